@@ -21,7 +21,7 @@ They keep the refusal of an unknown name fast.
 
 
 class UserError(Exception):
-    """Raised for a mistake of the caller. The message says what is wrong, where, and how to correct it."""
+    """Raised for an error of the caller. The message says what is wrong, where, and how to correct it."""
 
     code = "INVALID_REQUEST"
 
@@ -52,7 +52,7 @@ class FrameworkError(Exception):
 
 
 class ServiceUnavailableError(FrameworkError):
-    """Raised when a request cannot be answered now. The same request may succeed later.
+    """Raised when a request cannot be served now. The same request may succeed later.
 
     Attributes:
         retryable: whether the same request can succeed later.
@@ -67,7 +67,7 @@ class RolledBackError(FrameworkError):
 
 
 class RepeatRequestError(Exception):
-    """Raised from an error by a component of a GET request, which has changed nothing and can succeed when repeated."""
+    """Raised from an error by a component of a GET request, which has changed nothing and can succeed when retried."""
 
     KEY = "app_framework.is_repeated"
     """The key of the ASGI scope that says whether this is the repetition. It is absent if there can be none."""

@@ -1,4 +1,4 @@
-"""The user for whom the running code works. Child tasks keep it, also after the request has been answered.
+"""The user for whom the running code works. Child tasks keep it, also after the response has been sent.
 
 Code without a value has lost its user. So whatever begins the application's own work has to say so.
 """

@@ -41,7 +41,10 @@ def renamed_argument(former: str, *, to: str) -> Callable[[Callable[P, R]], Call
 
         # Tools that bind calls to the signature, such as `mock.create_autospec`, must accept the former name as well.
         signature = inspect.signature(function)
-        parameters = [each.replace(default=...) if each.name == to else each for each in signature.parameters.values()]
+        parameters = [
+            parameter.replace(default=...) if parameter.name == to else parameter
+            for parameter in signature.parameters.values()
+        ]
         parameters.append(inspect.Parameter("former_names", inspect.Parameter.VAR_KEYWORD, annotation=Any))
         vars(forward)["__signature__"] = signature.replace(parameters=parameters)
         return forward

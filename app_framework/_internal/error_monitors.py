@@ -7,7 +7,7 @@ from typing import Any
 
 
 def report_error(error: BaseException) -> None:
-    """Tell Sentry and the current span about an error that is only logged, such as that of a scheduled task."""
+    """Notify Sentry and the current span of an error that is only logged, such as that of a scheduled task."""
     record_in_span(error)
     if (capture := getattr(sys.modules.get("sentry_sdk"), "capture_exception", None)) is not None:
         capture(error)

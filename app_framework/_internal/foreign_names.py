@@ -1,4 +1,4 @@
-"""Names from Spring and FastAPI, each with the name to write instead. Only a mistake loads this module.
+"""Spring and FastAPI names, each with the name to write instead. This module is loaded only to explain an error.
 
 Names match regardless of case and underscores, so `PostConstruct` also stands for `post_construct`. Our names are in
 `app_framework` unless they have a package. A test compares these tables with the page for users of Spring Boot.
@@ -96,7 +96,7 @@ NAMES: Mapping[str, str] = {
     "TestPropertySource": "`testing.ContextRunner.of(app).properties({…})`",
     "DataJpaTest Testcontainers": "`testing.rolled_back` and `testing.postgres`",
 }
-"""The names that are imported."""
+"""Advice for names that users import."""
 
 ATTRIBUTES: Mapping[str, Mapping[str, str]] = {
     "Application": {
@@ -130,7 +130,7 @@ ATTRIBUTES: Mapping[str, Mapping[str, str]] = {
     },
     "Events": {"publish_event emit send": "`await events.publish(event)`"},
 }
-"""The attributes that are looked for, by class."""
+"""Advice for attributes that users access, by class."""
 
 _OF_COMPONENTS = {
     "profile profiles": _PROFILE,
@@ -183,7 +183,7 @@ KEYWORDS: Mapping[str, Mapping[str, str]] = {
         "profile": '`profiles=["prod"]`',
     },
 }
-"""The keyword arguments that are given, by function."""
+"""Advice for keyword arguments that users pass, by function."""
 
 SETTINGS: Mapping[str, str] = {
     "application.name": "app.name",
@@ -224,7 +224,7 @@ SETTINGS: Mapping[str, str] = {
 
 
 def find_advice(table: Mapping[str, str], name: str) -> str:
-    """Return what to write instead of a name, or an empty text.
+    """Return what to write instead of a name, or an empty string.
 
     >>> find_advice(NAMES, "event_listener")
     '`@on_event`'
@@ -233,7 +233,7 @@ def find_advice(table: Mapping[str, str], name: str) -> str:
 
 
 def find_setting(key: str) -> str:
-    """Return our key for a foreign one, or an empty text.
+    """Return our key for a foreign one, or an empty string.
 
     >>> find_setting("spring.datasource.url"), find_setting("spring.security.user.name")
     ('sql.url', 'security.users')

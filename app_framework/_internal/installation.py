@@ -1,4 +1,4 @@
-"""Finds out how app-framework was installed, and tells users how to install more of it from the same place.
+"""Finds out how app-framework was installed, and shows users how to install more of it from the same place.
 
 No package index has app-framework. By name alone, pip would find nothing there, or a package of somebody else.
 """
@@ -75,7 +75,9 @@ def _place_of_ours(name: str) -> list[str]:
     if "vcs_info" in source or ("dir_info" in source and (_path(source) / below / "pyproject.toml").is_file()):
         return [*_place(source), *(_place(source, below) if below else ())]
     # Paths, because pip looks for a name on the index too, even with --find-links. A starter names the framework.
-    wheels = [f"{each.replace('-', '_')}-{__version__}-py3-none-any.whl" for each in dict.fromkeys((FRAMEWORK, name))]
+    wheels = [
+        f"{package.replace('-', '_')}-{__version__}-py3-none-any.whl" for package in dict.fromkeys((FRAMEWORK, name))
+    ]
     folder = _path(source).parent
     is_known = "archive_info" in source and all((folder / wheel).is_file() for wheel in wheels)
     return [str((folder if is_known else Path(FOLDER_OF_WHEELS)) / wheel) for wheel in wheels]

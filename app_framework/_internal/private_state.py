@@ -31,7 +31,7 @@ class PrivateState:
     def note_peers(self, observer: str, peers: Sequence[str]) -> None:
         """Take the other processes that one of the heartbeats sees, and warn once of each name."""
         self._peers[observer] = peers
-        others = sorted({each for found in self._peers.values() for each in found})
+        others = sorted({peer for found in self._peers.values() for peer in found})
         if not (others and (names := self._list_names())):
             self.details = {}
             return

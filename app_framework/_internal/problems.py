@@ -1,4 +1,4 @@
-"""Errors in the form that callers receive, over HTTP and inside a node: a code, the single mistakes, and facts."""
+"""Errors in the form that callers receive, over HTTP and inside a node: a code, the individual errors, and facts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FACTS = (
 
 DETAIL_CHARS_MAX = 10_000
 FIELD_CHARS_MAX = 1_000
-"""The most characters of a client's own text that an answer repeats."""
+"""The most characters of a client's own text that a response repeats."""
 
 # Domain errors do not know the path parameter that contained the unknown name.
 _PATH_FIELDS = {"UNKNOWN_CUBE": "cube", "UNKNOWN_TABLE": "table"}
@@ -43,21 +43,21 @@ def describe_error(error: BaseException) -> dict[str, Any]:
     """Return the document of an error that callers may see."""
     entries = list_error_entries(error)
     code, detail = merge_error_entries(entries)
-    errors = [each.as_json() for each in entries]
+    errors = [entry.as_json() for entry in entries]
     status = CODES.get(code, (400, ""))[0]
     return {"status": status, "code": code, "detail": detail, "errors": errors, **read_facts(error)}
 
 
 def list_error_entries(error: BaseException) -> tuple[ErrorEntry, ...]:
-    """Return the mistakes of an error, at least one."""
+    """Return the entries of an error, at least one."""
     parts = getattr(error, "problems", ()) or getattr(error, "errors", ()) or (error,)
     return tuple(read_error_entry(part, getattr(error, "code", "INTERNAL")) for part in parts)
 
 
 def merge_error_entries(entries: Sequence[ErrorEntry]) -> tuple[str, str]:
-    """Return the common code of several mistakes, or INVALID_QUERY if the codes differ, and one sentence for all."""
-    codes = {mistake.code for mistake in entries}
-    return codes.pop() if len(codes) == 1 else "INVALID_QUERY", _joined([mistake.detail for mistake in entries])
+    """Return the common code of several entries, or INVALID_QUERY if the codes differ, and one sentence for all."""
+    codes = {entry.code for entry in entries}
+    return codes.pop() if len(codes) == 1 else "INVALID_QUERY", _joined([entry.detail for entry in entries])
 
 
 def read_facts(error: BaseException) -> dict[str, Any]:

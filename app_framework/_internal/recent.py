@@ -31,7 +31,7 @@ class RecentValues(Generic[K, V]):
         self._lock = threading.Lock()
 
     def get(self, key: K) -> V | None:
-        """Return the value of a key, or None if it is not kept."""
+        """Return the value of a key, or None if it is not cached."""
         with self._lock:
             value = self._values.get(key)
             if value is not None:

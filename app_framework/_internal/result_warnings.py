@@ -1,6 +1,6 @@
-"""The marks of a partial answer, which are the entries of its `missing`, and their words for people.
+"""The warnings of a partial result, which are the entries of its `missing`, and their descriptions for users.
 
-Each mark has `node` and `members`. One without a `reason` stands for a node that does not answer.
+Each warning has `node` and `members`. One without a `reason` stands for a node that does not respond.
 """
 
 from __future__ import annotations
@@ -43,20 +43,20 @@ class LeftOut:
 def list_table_warnings(
     node: str, tables: Container[str], behind: Mapping[str, str], left_out: Iterable[LeftOut]
 ) -> tuple[ResultWarning, ...]:
-    """Return the marks of an answer that has read some tables of a node, given what its tables lack."""
+    """Return the warnings of a result that has read some tables of a node, given what its tables lack."""
     gaps = [{"reason": BEHIND, "table": table, "since": since} for table, since in behind.items()]
-    gaps += [{"reason": LEFT_OUT, **asdict(each)} for each in left_out]
+    gaps += [{"reason": LEFT_OUT, **asdict(omission)} for omission in left_out]
     return tuple({"node": node, "members": {}, **gap} for gap in gaps if gap["table"] in tables)
 
 
 def merge_warnings(warnings: Iterable[ResultWarning]) -> tuple[ResultWarning, ...]:
-    """Return marks without repeats. Nodes that follow one source leave out the same rows, so one stands for all."""
+    """Merge duplicate warnings. Nodes that follow one source leave out the same rows, so one stands for all."""
     others: list[ResultWarning] = []
     largest: dict[tuple[str, str], ResultWarning] = {}
     for warning in warnings:
         if "count" in warning:
             key = warning["table"], warning["source"]
-            largest[key] = max(largest.get(key, warning), warning, key=lambda each: each["count"])
+            largest[key] = max(largest.get(key, warning), warning, key=lambda candidate: candidate["count"])
         elif warning not in others:
             others.append(warning)
     return (*others, *largest.values())
@@ -72,20 +72,20 @@ def count_left_out(warnings: Iterable[ResultWarning]) -> dict[str, int]:
 
 
 def has_faults(warnings: Iterable[ResultWarning]) -> bool:
-    """Return whether marks say more than that rows are left out.
+    """Return whether warnings say more than that rows are left out.
 
-    Those belong to a version of the data, and may stay for months. So they stop neither an answer nor its caching.
+    Those belong to a version of the data, and may stay for months. So they stop neither a result nor its caching.
     """
     return any(warning.get("reason") != LEFT_OUT for warning in warnings)
 
 
 def needs_consent(warning: ResultWarning) -> bool:
-    """Return whether a mark is too serious for a warning, because any number of rows may be uncounted."""
+    """Return whether a warning needs the caller's consent, because any number of rows may be uncounted."""
     return warning.get("reason") not in (DIFFERS, LEFT_OUT) and not warning.get("moving")
 
 
 def describe_warnings(warnings: Iterable[ResultWarning], show: Callable[[object], str] = str) -> str:
-    """Return the sentence that says why an answer is partial. `show` writes a member.
+    """Return the sentence that says why a result is partial. `show` writes a member.
 
     >>> describe_warnings([{"node": "b", "members": {}, "reason": "differs", "table": "rates"}])
     'Partial result: table rates on node b differs from that on other nodes.'
@@ -94,7 +94,7 @@ def describe_warnings(warnings: Iterable[ResultWarning], show: Callable[[object]
 
 
 def describe_warning(warning: ResultWarning, show: Callable[[object], str] = str) -> str:
-    """Return one mark as a clause."""
+    """Return one warning as a clause."""
     node = f"node {warning['node']}"
     reason = warning.get("reason")
     held = [f"{level} {', '.join(map(show, members))}" for level, members in warning.get("members", {}).items()]
@@ -129,5 +129,5 @@ def describe_warning(warning: ResultWarning, show: Callable[[object], str] = str
 
 
 def write_warnings(missing: Sequence[ResultWarning]) -> dict[str, object]:
-    """Return the fields that mark a JSON document, none without marks."""
+    """Return the fields that mark a JSON document, none without warnings."""
     return {"partial": True, "missing": [*missing]} if missing else {}

@@ -29,7 +29,7 @@ def refuse_name(module: str, name: str) -> NoReturn:
     caller = sys._getframe(2)
     operation = opcode.opname[caller.f_code.co_code[caller.f_lasti]]
     missing = f"module {module!r} has no attribute {name!r}"
-    # `hasattr` and circular imports of submodules are no mistakes, and must stay cheap.
+    # `hasattr` and circular imports of submodules are not errors, and must stay cheap.
     is_written = operation in ("IMPORT_FROM", "LOAD_ATTR", "LOAD_METHOD") and not name.startswith("_")
     if not is_written or f"{module}.{name}" in sys.modules or not (advice := _advise_on_name(module, name)):
         raise AttributeError(missing)
@@ -53,7 +53,7 @@ def refuse_attribute(owner: object, name: str) -> NoReturn:
 
 
 def explain_arguments(function: F) -> F:
-    """Let a function answer arguments that it does not take with those that it does."""
+    """Make a function list the arguments that it takes when it gets one that it does not."""
 
     @functools.wraps(function)
     def call(*arguments: Any, **keywords: Any) -> Any:
@@ -73,8 +73,8 @@ def _advise_on_name(module: str, name: str) -> str:
     from app_framework._internal.foreign_names import NAMES, find_advice
     from app_framework.errors import did_you_mean, near_matches
 
-    homes = [each for each in _PACKAGES if name in vars(import_module(each)).get("__all__", ())]
-    ways = [*filter(None, [find_advice(NAMES, name)]), *(f"`from {each} import {name}`" for each in homes[:1])]
+    homes = [package for package in _PACKAGES if name in vars(import_module(package)).get("__all__", ())]
+    ways = [*filter(None, [find_advice(NAMES, name)]), *(f"`from {home} import {name}`" for home in homes[:1])]
     return _instead(", or ".join(ways)) if ways else did_you_mean(near_matches(name, sys.modules[module].__all__))
 
 
@@ -84,12 +84,16 @@ def _advise_on_arguments(function: Callable[..., Any], given: list[str]) -> str:
     from app_framework._internal.foreign_names import KEYWORDS, find_advice
 
     parameters = inspect.signature(function).parameters.values()
-    known = [each.name for each in parameters if each.kind in (each.KEYWORD_ONLY, each.POSITIONAL_OR_KEYWORD)]
+    known = [
+        parameter.name
+        for parameter in parameters
+        if parameter.kind in (parameter.KEYWORD_ONLY, parameter.POSITIONAL_OR_KEYWORD)
+    ]
     table = KEYWORDS.get(function.__qualname__.removesuffix(".__init__").rpartition(".")[2], {})
     for name in given:
         if name not in known and (advice := find_advice(table, name)):
             return _instead(advice)
-    keywords = ", ".join(f"{each}=" for each in known if each != "self")
+    keywords = ", ".join(f"{name}=" for name in known if name != "self")
     return f"Its keywords are {keywords}" if keywords else "It has no keywords"
 
 

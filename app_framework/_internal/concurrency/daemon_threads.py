@@ -65,7 +65,9 @@ class DaemonTimer(DaemonThread):
 @atexit.register
 def _wait_for_threads() -> None:
     until_s = time.monotonic() + EXIT_WAIT_S
-    while threads := [each for each in threading.enumerate() if isinstance(each, DaemonThread) and each.is_alive()]:
+    while threads := [
+        thread for thread in threading.enumerate() if isinstance(thread, DaemonThread) and thread.is_alive()
+    ]:
         if time.monotonic() >= until_s:
             names = ", ".join(repr(thread.name) for thread in threads)
             _logger.warning("exiting although these threads are still running after %g s: %s", EXIT_WAIT_S, names)

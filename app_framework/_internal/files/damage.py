@@ -1,4 +1,4 @@
-"""Damaged files: the check that finds them, and the folder in which they are kept."""
+"""Damaged files: the check that finds them, and the folder in which they are quarantined."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from app_framework._internal.system.durability import sync
 
 QUARANTINE = "damaged"
-"""The folder of the files that were set aside. Only an operator deletes them."""
+"""The folder of the files that were quarantined. Only an operator deletes them."""
 CHECKED_AT_START_BYTES = 32 << 20
 """The largest file that is read completely before it is used. A larger one would delay the start."""
 _COMPANIONS = ("-wal", "-shm", "-journal", ".wal")
@@ -97,20 +97,20 @@ def quarantine(path: Path, folder: Path) -> Path | None:
     Return None if there was nothing to move.
     """
     # The file goes last. After a crash, a new file would otherwise get the log of this one.
-    moved = [each for each in (*(Path(f"{path}{suffix}") for suffix in _COMPANIONS), path) if each.exists()]
+    moved = [file for file in (*(Path(f"{path}{suffix}") for suffix in _COMPANIONS), path) if file.exists()]
     if not moved:
         return None
     (folder / QUARANTINE).mkdir(exist_ok=True)
     target = Path(tempfile.mkdtemp(prefix=f"{path.relative_to(folder).parts[0]}.", dir=folder / QUARANTINE))
-    for each in moved:
-        each.rename(target / each.name)
-    for each in (target, target.parent, path.parent):
-        sync(each)
+    for file in moved:
+        file.rename(target / file.name)
+    for directory in (target, target.parent, path.parent):
+        sync(directory)
     return target / path.name
 
 
 def describe_quarantined(folder: Path) -> str:
-    """Return the replicas that were set aside in a folder, and what to do with them; empty without any."""
+    """Return the replicas that were quarantined in a folder, and what to do with them; empty without any."""
     files = ", ".join(map(str, sorted((folder / QUARANTINE).glob("*/*.db"))))
     return files and (
         f"damaged files were set aside: {files}. Changes that no other node had received are only in them. Check the "

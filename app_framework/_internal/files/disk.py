@@ -54,11 +54,11 @@ class DiskReserve:
         """Give the space back if the disk is full, and return what is wrong with it; empty if nothing was given."""
         if not self._file.exists():
             return ""
-        trouble = diagnose_disk(self._folder, 2 * self._size() - self._present())
-        if trouble:
+        disk_error = diagnose_disk(self._folder, 2 * self._size() - self._present())
+        if disk_error:
             with suppress(OSError):  # the disk is read-only
                 os.truncate(self._file, 0)  # the file stays, so that the space is taken again even after a killed start
-        return trouble
+        return disk_error
 
     async def keep(self) -> None:
         """Reserve the space when the start is complete, and what is missing whenever there is room."""
@@ -70,7 +70,7 @@ class DiskReserve:
 
     def take(self) -> None:
         """Reserve the space again that a start has left. A node without a reserve gets it when there is plenty."""
-        if not self._folder.is_dir() or [each.name for each in self._folder.iterdir()] == [TEMPORARY]:
+        if not self._folder.is_dir() or [child.name for child in self._folder.iterdir()] == [TEMPORARY]:
             return
         wanted = self._size()
         free = shutil.disk_usage(self._folder).free
@@ -167,7 +167,7 @@ def size_of(file: Path) -> int:
 
 def nearest_existing(folder: Path) -> Path:
     """Return the folder, or its nearest parent that exists."""
-    return next(each for each in (folder, *folder.parents) if each.exists())
+    return next(ancestor for ancestor in (folder, *folder.parents) if ancestor.exists())
 
 
 def is_full(error: BaseException) -> bool:
@@ -179,13 +179,13 @@ def is_full(error: BaseException) -> bool:
 
 
 def advise_on_disk(path: Path) -> str:
-    """Return the cure if a file or folder cannot be written because it is read-only or its disk is full, else empty."""
+    """Return the hint if a file or folder cannot be written because it is read-only or its disk is full, else empty."""
     path = path.absolute()
-    present = next(each for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110 (it never raises)
+    present = next(ancestor for ancestor in (path, *path.parents) if os.path.exists(ancestor))  # noqa: PTH110 (it never raises)
     paths = (present,) if present.is_dir() else (present.parent, present)
-    for each in paths:
-        if not os.access(each, os.W_OK):
-            return f"{each} is read-only for this user: mount its disk for writing, or correct its permissions"
+    for checked_path in paths:
+        if not os.access(checked_path, os.W_OK):
+            return f"{checked_path} is read-only for this user: mount its disk for writing, or correct its permissions"
     return f"Free up disk space for {present}" if shutil.disk_usage(present).free < MEGABYTE else ""
 
 
@@ -237,7 +237,7 @@ def find_state_folder() -> Path:
 def measure_with_logs(path: Path) -> int:
     """Return the bytes of a database file and of the logs beside it."""
     size = 0
-    for each in path.parent.glob(f"{path.name}*"):
+    for file in path.parent.glob(f"{path.name}*"):
         with suppress(FileNotFoundError):  # a write-ahead log disappears when the database has taken it over
-            size += each.stat().st_size
+            size += file.stat().st_size
     return size

@@ -111,15 +111,21 @@ class Inventory:
                 f"once with --app.begin-empty={','.join([*self._given_up, id_])}. What is left of {remains} is kept."
                 f"{always if section else ''}",
             )
-        kept = quarantine(remains, remains.parent)
+        quarantined = quarantine(remains, remains.parent)
         setting = f"{section}.disposable" if is_disposable else "app.begin-empty"
         outcome = "is rebuilt from its sources" if is_derived else f"begins empty, as {setting} says"
-        _logger.warning("%s %s, and %s%s", path, damage, outcome, f". Its remains are in {kept.parent}" if kept else "")
+        _logger.warning(
+            "%s %s, and %s%s",
+            path,
+            damage,
+            outcome,
+            f". Its remains are in {quarantined.parent}" if quarantined else "",
+        )
         with _changing:
-            self._write({name: each for name, each in self._read().items() if name != role})
+            self._write({name: file for name, file in self._read().items() if name != role})
 
     def guard_store(self, path: Path, open_store: Callable[[], T], *, is_in_cluster: bool) -> Callable[[], T]:
-        """Check the decisions of a node without a cluster now, and return a function that opens and lists them.
+        """Check the metadata of a node without a cluster now, and return a function that opens and lists it.
 
         Raises:
             LostFileError: the file is lost.
@@ -128,7 +134,7 @@ class Inventory:
             return open_store
         role = self._relate(path)
         has_folder = path.parent.absolute() != self._folder
-        # Earlier releases wrote no inventory, but the files beside an emptied store tell that it was used.
+        # Earlier releases wrote no inventory, but the files beside an emptied store show that it was used.
         was_used = has_folder and path.exists() and any(path.parent.glob("*.json"))
         damage = ""
         if self.find(role, path) or was_used or not find_loss(path):
@@ -154,18 +160,20 @@ class Inventory:
     def _read(self) -> dict[str, StoredFile]:
         try:
             files = json.loads((self._folder / FILE).read_bytes())["files"]
-            return {role: StoredFile(*(each[name] for name in StoredFile.__slots__)) for role, each in files.items()}
+            return {
+                role: StoredFile(*(stored[name] for name in StoredFile.__slots__)) for role, stored in files.items()
+            }
         except (FileNotFoundError, NotADirectoryError, PermissionError):
             return {}
         except (ValueError, TypeError, KeyError, AttributeError):
             with suppress(OSError):
-                kept = quarantine(self._folder / FILE, self._folder)
-                _logger.warning("%s is damaged; a new inventory lists the files that are there now", kept)
+                quarantined = quarantine(self._folder / FILE, self._folder)
+                _logger.warning("%s is damaged; a new inventory lists the files that are there now", quarantined)
             return {}
 
     def _write(self, files: dict[str, StoredFile]) -> None:
         self._folder.mkdir(parents=True, exist_ok=True)
-        stored = {"format": FORMAT, "files": {role: asdict(each) for role, each in sorted(files.items())}}
+        stored = {"format": FORMAT, "files": {role: asdict(file) for role, file in sorted(files.items())}}
         replace_file(self._folder / FILE, json.dumps(stored, indent=1).encode())
 
 

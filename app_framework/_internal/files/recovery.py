@@ -38,7 +38,7 @@ class ClusterInstallation(ABC):
     @property
     @abstractmethod
     def is_joined(self) -> bool:
-        """True if the node is active in its cluster, and has read the decisions."""
+        """True if the node is active in its cluster, and has read the metadata."""
 
     @abstractmethod
     def read(self) -> bytes | None:

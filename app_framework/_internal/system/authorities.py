@@ -78,7 +78,7 @@ class LazyWebContext(ssl.SSLContext):
 
 
 def describe_certificate_error(error: BaseException) -> str:
-    """Return why the certificate of a server was refused, or an empty text if an error has another cause.
+    """Return why the certificate of a server was refused, or an empty string if an error has another cause.
 
     >>> describe_certificate_error(ssl.SSLCertVerificationError("certificate has expired"))
     'its certificate is not trusted: certificate has expired'
@@ -96,7 +96,7 @@ def describe_certificate_error(error: BaseException) -> str:
 
 def _load_distribution_bundle(context: ssl.SSLContext) -> None:
     """Add the authorities of Linux for a Python that brings its own OpenSSL and its own list, as that of conda does."""
-    bundle = next((each for each in BUNDLES if each.is_file()), None)
+    bundle = next((candidate for candidate in BUNDLES if candidate.is_file()), None)
     loaded = ssl.get_default_verify_paths().cafile
     if bundle is not None and not has_own_list() and not (loaded and bundle.samefile(loaded)):
         with suppress(OSError):  # it may be empty

@@ -45,8 +45,8 @@ def has_imported_psycopg() -> bool:
 
 class _WatchingLoop(asyncio.SelectorEventLoop):
     async def _refuse_subprocess(self, *_: Any, **__: Any) -> NoReturn:
-        cure = "Use: await asyncio.to_thread(subprocess.run, ...)"
-        raise NotImplementedError(f"asyncio cannot start a subprocess {_WHEN}. {cure}")
+        hint = "Use: await asyncio.to_thread(subprocess.run, ...)"
+        raise NotImplementedError(f"asyncio cannot start a subprocess {_WHEN}. {hint}")
 
     subprocess_exec = subprocess_shell = _refuse_subprocess
 

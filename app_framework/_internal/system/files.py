@@ -34,11 +34,11 @@ def read_url_path(path: str) -> Path:
 
 def rename_over(source: Path, target: Path) -> None:
     """Put a file in the place of another one. Windows refuses that while a reader or a virus scanner has one open."""
-    for pause_s in _RENAME_BACKOFF_S:
+    for delay_s in _RENAME_BACKOFF_S:
         with suppress(PermissionError):
             source.replace(target)
             return
-        time.sleep(pause_s)
+        time.sleep(delay_s)
     source.replace(target)
 
 

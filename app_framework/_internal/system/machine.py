@@ -18,7 +18,7 @@ if sys.platform == "win32":
     from app_framework._internal.system import windows
 
 NODE_BYTES = 256_000_000
-"""The memory that a node needs beside its data, for code, connections and answers."""
+"""The memory that a node needs beside its data, for code, connections and responses."""
 THREAD_BYTES = 500_000_000
 """The memory for each thread of a database. Each has hash tables of its own, and cannot move all to the disk."""
 _ROOT = Path("/")
@@ -55,7 +55,7 @@ def memory_bytes(root: Path = _ROOT) -> int:
     Args:
         root: the folder with `proc` and `sys`.
     """
-    limits = [_numbers(each) for each in _settings(root, "memory", "memory.max", "memory.limit_in_bytes")]
+    limits = [_numbers(text) for text in _settings(root, "memory", "memory.max", "memory.limit_in_bytes")]
     if sys.platform == "win32":
         physical = windows.read_physical_bytes()
     else:
@@ -106,7 +106,7 @@ def file_system(folder: Path, root: Path = _ROOT) -> str:
     """
     path = folder.absolute().resolve()
     found = {Path(place[4]): kind[0] for place, kind in _mounts(root)}
-    return next((found[each] for each in (path, *path.parents) if each in found), "")
+    return next((found[ancestor] for ancestor in (path, *path.parents) if ancestor in found), "")
 
 
 def _processor_times(root: Path) -> Iterator[tuple[int, int]]:
@@ -130,7 +130,7 @@ def _numbers(setting: Path) -> list[int]:
 def _settings(root: Path, controller: str, name: str, former_name: str) -> Iterator[Path]:
     """Yield the files with a setting of the process's group and of all groups around it, in both versions."""
     groups = [line.split(":", 2) for line in _lines(root / "proc/self/cgroup")]
-    paths = {each: path for _, controllers, path in groups for each in controllers.split(",")}
+    paths = {listed: path for _, controllers, path in groups for listed in controllers.split(",")}
     for (_, _, _, shown, mounted, *_), (system, _, options) in _mounts(root):
         if system == "cgroup2" and "" in paths:
             path = paths[""]

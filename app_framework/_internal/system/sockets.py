@@ -98,5 +98,5 @@ def receive_sockets(connection: socket.socket) -> Iterator[socket.socket | None]
             for line in lines:
                 yield socket.fromshare(shared) if (shared := bytes.fromhex(line)) else None
     else:
-        while (answer := socket.recv_fds(connection, 1, 1))[0]:
-            yield socket.socket(fileno=answer[1][0]) if answer[1] else None
+        while (received := socket.recv_fds(connection, 1, 1))[0]:
+            yield socket.socket(fileno=received[1][0]) if received[1] else None

@@ -26,7 +26,7 @@ def use_utf8_streams() -> None:
 def join_command(words: Iterable[str]) -> str:
     """Return a command as the user can type it. The command prompt of Windows knows only double quotes."""
     if sys.platform == "win32":
-        return " ".join(each if re.fullmatch(r"[\w.:=/\\-]+", each) else _quote_for_windows(each) for each in words)
+        return " ".join(word if re.fullmatch(r"[\w.:=/\\-]+", word) else _quote_for_windows(word) for word in words)
     else:
         return shlex.join(words)
 

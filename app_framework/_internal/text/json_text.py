@@ -58,8 +58,8 @@ def is_too_deep(value: object) -> bool:
     """
     level: list[Any] = [value]
     for _ in range(NESTING_MAX):
-        inner = (each.values() if isinstance(each, dict) else each for each in level)
-        level = [each for values in inner for each in values if isinstance(each, dict | list | tuple)]
+        inner = (container.values() if isinstance(container, dict) else container for container in level)
+        level = [item for values in inner for item in values if isinstance(item, dict | list | tuple)]
         if not level:
             return False
     return any(level)
@@ -136,9 +136,9 @@ def _write(value: object, sort_fields: bool, add: Any, depth: int) -> None:
         add("}" if separator == "," else "{}")
     elif isinstance(value, Sequence) and not isinstance(value, bytes | bytearray):
         separator = "["
-        for each in value:
+        for item in value:
             add(separator)
-            _write(each, sort_fields, add, depth + 1)
+            _write(item, sort_fields, add, depth + 1)
             separator = ","
         add("]" if separator == "," else "[]")
     elif isinstance(value, Decimal):

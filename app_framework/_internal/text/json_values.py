@@ -1,4 +1,4 @@
-"""Values of a node as a client reads them from JSON, and answers as the results of an application's routes."""
+"""Values of a node as a client reads them from JSON, and results as the results of an application's routes."""
 
 from __future__ import annotations
 
@@ -35,23 +35,23 @@ def to_json_value(value: Any, read_decimal: Callable[[str], object] = exact_numb
     if isinstance(value, Decimal):
         return int(value) if value.as_tuple().exponent == 0 else read_decimal(str(value))
     if isinstance(value, Mapping):
-        return {str(name): to_json_value(each, read_decimal) for name, each in value.items()}
+        return {str(name): to_json_value(item, read_decimal) for name, item in value.items()}
     if isinstance(value, list | tuple):
-        return [to_json_value(each, read_decimal) for each in value]
+        return [to_json_value(item, read_decimal) for item in value]
     if isinstance(value, timedelta):
         return value.total_seconds()
     return value.hex() if isinstance(value, bytes) else str(value)
 
 
 class DocumentAnswer:
-    """Base of answers that a route sends as their document, not as their attributes."""
+    """Base of results that a route sends as their document, not as their attributes."""
 
     def _to_document(self) -> Mapping[str, object]:
         raise NotImplementedError
 
 
 def encode_answer(answer: DocumentAnswer) -> Any:
-    """Return the document of an answer. A decimal that a float would round is text."""
+    """Return the document of a result. A decimal that a float would round is text."""
 
     def read_decimal(text: str) -> float | str:
         return number if isinstance(number := exact_number(text), float) else text

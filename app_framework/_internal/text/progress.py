@@ -44,7 +44,7 @@ class ProgressBar:
         self._stage = start, end, done
 
     def bar(self) -> str:
-        """Return the bar, which never goes back, or an empty text if the share is not known."""
+        """Return the bar, which never goes back, or an empty string if the share is not known."""
         if self._stage is None:
             return ""
         start, end, done = self._stage
@@ -67,7 +67,7 @@ def progress(text: str) -> Iterator[ProgressBar]:
         return
     done = threading.Event()
     begin = time.monotonic()
-    text = "".join(each if each.isprintable() else "?" for each in text)
+    text = "".join(char if char.isprintable() else "?" for char in text)
 
     def show() -> None:
         wait_s = FIRST_S

@@ -22,7 +22,7 @@ def write_values(value: object) -> str:
     '[{"price":2.50,"day":"2025-01-31"}]'
     """
     if isinstance(value, Mapping):
-        return "{" + ",".join(f"{json.dumps(str(key))}:{write_values(each)}" for key, each in value.items()) + "}"
+        return "{" + ",".join(f"{json.dumps(str(key))}:{write_values(item)}" for key, item in value.items()) + "}"
     if isinstance(value, Enum):
         return write_values(value.value)
     if isinstance(value, Decimal):
@@ -50,7 +50,7 @@ def to_mapping(row: Any) -> Any:
     if isinstance(row, Mapping | type):
         return row
     if is_dataclass(row):
-        return {each.name: getattr(row, each.name) for each in fields(row)}
+        return {field.name: getattr(row, field.name) for field in fields(row)}
     if isinstance(row, tuple) and hasattr(row, "_fields"):
         return dict(zip(row._fields, row, strict=True))
     return row.model_dump() if hasattr(row, "model_dump") else row

@@ -76,7 +76,7 @@ def _lines(document: Mapping[str, object], path: Path, comments: Mapping[Path, s
         reason = f"    {comment(comments[own])}" if own in comments else ""
         head = f"{indent}{scalar(name)}:"
         line = f"{head} {flow(_literal(value))}"
-        has_comments = any(len(each) > len(own) and each[: len(own)] == own for each in comments)
+        has_comments = any(len(commented) > len(own) and commented[: len(own)] == own for commented in comments)
         if isinstance(value, Mapping) and value and (has_comments or len(line) > LINE_CHARS_MAX or _depth(value) > 2):
             yield head + reason
             yield from _lines(value, own, comments)
