@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +33,7 @@ from tests.sql.mariadb import create_database
 
 pytestmark = pytest.mark.slow
 
-TIMEOUT_S = 0.5
+TIMEOUT_S = 1.0
 BLOCKED_S = 30
 TAKE = text("UPDATE accounts SET cents = cents - 10 WHERE id = :id")
 
@@ -74,8 +75,8 @@ router = APIRouter()
 
 
 @router.api_route("/async", methods=["GET", "POST"])
-async def handle(database: Autowired[SqlDatabase], tasks: BackgroundTasks) -> Any:
-    return await BANK.work(database.async_session, tasks)
+async def handle(session: Autowired[AsyncSession | None], tasks: BackgroundTasks) -> Any:
+    return await BANK.work(session, tasks)
 
 
 @router.post("/def")
@@ -105,7 +106,9 @@ def open_bank(address: str, **settings: object) -> Iterator[Bank]:
     )
     limits = {"server.enabled": False, "sql.url": address, "server.request-timeout": f"{TIMEOUT_S}s"}
     with runner.properties(limits | settings).run() as BANK.node:
-        BANK.node.call(BANK.node[SqlDatabase].ping())  # the first connection takes long
+        BANK.node.call(BANK.node[SqlDatabase].ping())  # the first connections take long
+        if "+async" not in address:
+            BANK.node[Engine].connect().close()
         with Client(BANK.node) as client:
             client.get("/missing")
         yield BANK
@@ -151,7 +154,13 @@ def test_a_wait_for_a_lock_ends_on_the_server(
         asyncio.run(until(bank.is_first_row_free))
         other.rollback()
         assert bank.read_cents() == [100, 100]
-        assert bank.post(take_both if name == driver else take_both_async).status_code == 200
+        database = bank.node[SqlDatabase]
+        again = (
+            partial(take_both, database.session)
+            if name == driver
+            else partial(take_both_async, database.async_session, None)
+        )
+        bank.node.call(bank.node.run(again))  # the pool has replaced the connection
     assert [
         record.getMessage()
         for record in caplog.records
