@@ -55,7 +55,7 @@ class FakeCluster:
         return next(tag for tag in string.ascii_uppercase if tag not in taken)
 
     def change(self, document: NodeDocument, command: str, reason: str) -> NodeDocument:
-        """Apply one decision, and tell everybody."""
+        """Apply one decision, and notify all nodes."""
         self.epoch += 1
         document = self.members[document.id] = replace(document, epoch=self.epoch)
         self.decide(command, document.id, reason)

@@ -1,4 +1,4 @@
-"""Nodes of a fake cluster that answer in this process, and a network to them that a test can cut."""
+"""Nodes of a fake cluster that respond in this process, and a network to them that a test can cut."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ URLS = ("http://127.0.0.1:8080", "http://127.0.0.1:8081", "http://127.0.0.1:8082
 
 
 class Node:
-    """A node that answers in this process.
+    """A node that responds in this process.
 
     Args:
         service: its membership.
@@ -32,7 +32,7 @@ class Network(httpx.BaseTransport):
 
     Attributes:
         dead: URLs where nothing listens.
-        silent: URLs where a request arrives and no answer comes.
+        silent: URLs where a request arrives and no response comes.
         asked: the URLs of all requests that were tried, in order.
     """
 

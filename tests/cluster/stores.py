@@ -161,7 +161,7 @@ class NatsCluster:
 
 
 async def settled(attempt: Callable[[], Awaitable[T]]) -> T:
-    """Repeat an attempt until it succeeds: servers refuse it while they elect."""
+    """Retry an attempt until it succeeds: servers refuse it while they elect."""
     async with asyncio.timeout(DEADLINE_S):
         while True:
             with contextlib.suppress(NoQuorumError, UnstableError, UnknownOutcomeError):

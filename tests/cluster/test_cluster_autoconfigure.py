@@ -1,4 +1,4 @@
-"""How the cluster is wired: what a section switches on, what health and metrics tell, what mistakes are told."""
+"""How the cluster is wired: what a section switches on, what health and metrics show, which errors are reported."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_a_section_makes_a_cluster_of_one_that_leads_and_is_ready(tmp_path: Path
         assert context.availability.readiness.reasons == {}
 
 
-def test_health_and_metrics_tell_state_term_leader_lag_and_elections(tmp_path: Path) -> None:
+def test_health_and_metrics_report_state_term_leader_lag_and_elections(tmp_path: Path) -> None:
     """What an operator looks at first."""
     with runner(tmp_path, IN_MEMORY).run() as context:
         names = set(context[Metrics].names)
@@ -138,7 +138,7 @@ def test_a_cluster_uses_servers_of_a_company_that_ask_for_a_certificate(tmp_path
     ],
 )
 def test_other_machines_reach_the_downloads_of_a_node(tmp_path: Path, yaml: str, address: str, host: str) -> None:
-    """Under the address of its NATS servers. Without a secret, strangers would reach them too."""
+    """Under the address of its NATS servers. Without a secret, other machines would reach them too."""
     if "127.0.0.2" in yaml and not all(map(has_address, ADDRESSES)):
         pytest.skip("needs 127.0.0.2 and 127.0.0.3, each with: sudo ifconfig lo0 alias ADDRESS")
     with runner(tmp_path, yaml).run() as context:
@@ -163,7 +163,7 @@ def test_other_machines_reach_the_downloads_of_a_node(tmp_path: Path, yaml: str,
         ),
     ],
 )
-def test_mistakes_in_the_section_name_their_place(tmp_path: Path, yaml: str, said: str) -> None:
+def test_errors_in_the_section_name_their_place(tmp_path: Path, yaml: str, said: str) -> None:
     """Before anything is started."""
     failure = runner(tmp_path, yaml).properties({"messaging.type": "in-memory"}).fails()
     assert said in f"{failure.description}\n{failure.action}"

@@ -1,4 +1,4 @@
-"""The store that rooms above use: it goes where the decisions of the node's cluster go."""
+"""The store that higher layers use: it follows the metadata of the node's cluster."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def run(folder: Path, scenario: object) -> None:
     run_virtually(within)
 
 
-def test_a_watch_goes_on_where_the_decisions_move(tmp_path: Path) -> None:
+def test_a_watch_goes_on_where_the_metadata_moves(tmp_path: Path) -> None:
     """From the founder's file to the store that three nodes keep; calls of every node go there."""
 
     async def scenario(nodes: World) -> None:
@@ -228,7 +228,7 @@ def test_entries_are_those_of_the_last_run_until_all_have_arrived(
 
 
 def voters_of(nodes: World) -> set[str]:
-    """Return the voting servers that run. Without them, the store answers like one whose servers choose a leader."""
+    """Return the voting servers that run. Without them, the store responds like one whose servers choose a leader."""
     return next(quorum for quorum in nodes.hub.quorums.values() if quorum.created).up
 
 
@@ -314,7 +314,7 @@ def test_a_slow_read_goes_on_while_there_is_a_majority(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_a_write_whose_answer_was_lost_is_sent_again_and_done_once(tmp_path: Path) -> None:
+def test_a_write_whose_response_was_lost_is_sent_again_and_done_once(tmp_path: Path) -> None:
     async def scenario(nodes: World) -> None:
         await nodes.trio()
         session = nodes.agents["b"].session
@@ -322,7 +322,7 @@ def test_a_write_whose_answer_was_lost_is_sent_again_and_done_once(tmp_path: Pat
         there, ids = session.registry_store.store, list[str]()
 
         class Deaf:
-            """The store behind a connection that loses the first answer."""
+            """The store behind a connection that loses the first response."""
 
             async def _write(self, action: str, key: str, value: bytes | None, revision: int, op_id: str) -> int:
                 ids.append(op_id)

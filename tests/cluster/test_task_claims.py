@@ -70,7 +70,7 @@ def test_a_run_that_was_interrupted_is_taken_over(is_graceful: bool) -> None:
 
 
 def test_a_run_continues_although_its_lease_could_not_be_renewed_once() -> None:
-    """The disk was full for a moment. No other node repeats the run."""
+    """The disk was full for a moment. No other node retries the run."""
 
     async def work() -> None:
         store = LocalConsensusStore(None)
@@ -152,7 +152,7 @@ def test_a_task_that_is_due_while_the_cluster_cannot_decide_runs_later() -> None
 
 
 @pytest.mark.slow
-def test_a_node_that_repeats_an_interrupted_run_does_not_begin_the_next_one_beside_it() -> None:
+def test_a_node_that_retries_an_interrupted_run_does_not_begin_the_next_one_beside_it() -> None:
     async def work() -> None:
         clock, events = LoopClock(asyncio.get_running_loop()), Events()
         store, running, most = LocalConsensusStore(None), 0, []

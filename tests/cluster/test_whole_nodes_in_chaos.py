@@ -1,7 +1,7 @@
 """Whole nodes with keyed tables, documents, a job and cubes, under all kinds of faults.
 
 Each key is written with 1, then perhaps with 2, and then perhaps deleted, which counts as step 3. So one number tells
-how new its state is, in an answer and on a disk.
+how new its state is, in a response and on a disk.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 
 DELETED = 3
 LAG_S = 15.0
-"""The age of writes that a total without a mark must include."""
+"""The age of writes that a total without a warning must include."""
 PATHS = {"two": "/tables/two/entries", "three": "/tables/three/entries", "doc": "/databases/Shop/docs"}
 SOURCES = {"two": {"table": "two"}, "doc": {"documents": "Shop/Steps"}}
 PROPERTIES = {
@@ -88,7 +88,7 @@ class Clients:
             self.history.append((self.distribution.now, key, step))
 
     def check_total(self) -> None:
-        """Check that the cube of the table is right, refuses, or marks its answer. No disk may have been restored."""
+        """Check that the table's cube is right, refuses, or warns in its result. No disk may have been restored."""
         oldest = {key: step for time_s, key, step in self.history if time_s < self.distribution.now - LAG_S}
         answer = query(self.nodes[0], "two")
         if answer.status_code != 503 and not answer.raise_for_status().json()["partial"]:
@@ -184,7 +184,7 @@ def check_a_lasting_cut(distribution: DistributionTestHelper, nodes: Sequence[Ap
 
 
 IN_CI = (2, 5, 9, 80)
-"""Seeds that have found mistakes."""
+"""Seeds that have found bugs."""
 
 
 @pytest.mark.parametrize(

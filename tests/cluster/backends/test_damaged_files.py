@@ -59,7 +59,7 @@ def test_each_of_two_nodes_survives_the_damage_of_any_one_file(kind: str, tmp_pa
 
 
 @pytest.mark.parametrize("kind", DAMAGES)
-def test_the_command_that_a_lone_node_names_brings_its_decisions_back(kind: str, tmp_path: Path) -> None:
+def test_the_command_that_a_lone_node_names_brings_its_metadata_back(kind: str, tmp_path: Path) -> None:
     async def main() -> None:
         async with world(tmp_path) as nodes:
             await nodes.start("a", folder="cluster")

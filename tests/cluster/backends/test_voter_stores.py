@@ -111,7 +111,7 @@ def test_a_voter_with_damaged_messages_gets_them_all_or_stays_stopped(tmp_path, 
     asyncio.run(main())
 
 
-def test_a_store_that_an_earlier_release_has_set_aside_is_never_deleted(tmp_path):
+def test_a_store_that_an_earlier_release_has_quarantined_is_never_deleted(tmp_path):
     async def main():
         node = EmbeddedBackend(tmp_path, find_binary())
         try:

@@ -48,7 +48,7 @@ def test_the_page_shows_state_term_leader_and_members(three: list[Node]) -> None
 
 @pytest.mark.over_budget
 def test_the_twin_has_the_same_facts(three: list[Node]) -> None:
-    """As `GET /api/cluster`, with the decisions and who answers."""
+    """As `GET /api/cluster`, with the decisions and the responding node."""
     http = three[1].http
     twin = http.get("/studio/cluster?format=json").json()
     facts = http.get("/api/cluster").json()

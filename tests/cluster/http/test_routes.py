@@ -57,7 +57,7 @@ def test_three_nodes_are_registered_as_curl_does_it(nodes: list[Node]) -> None:
 
 
 def test_registering_twice_changes_nothing(three: list[Node]) -> None:
-    """Whoever is unsure may repeat it."""
+    """A client that is unsure may retry it."""
     before = three[0].http.get("/api/cluster").json()
     assert three[0].http.post("/api/cluster/register", json={"url": "127.0.0.1:8081/"}).status_code == 200
     assert three[0].http.get("/api/cluster").json() == before
@@ -121,7 +121,7 @@ def test_without_a_majority_nothing_is_changed(cluster: FakeCluster, three: list
 
 
 def test_a_membership_document_is_an_entry(three: list[Node]) -> None:
-    """In the shape of keyed tables; the node that answers is named; what is not there is 404."""
+    """In the shape of keyed tables; the node that responds is named; what is not there is 404."""
     http = three[1].http
     entry = http.get("/tables/_system._clusternodes/entries/node3").json()
     assert (entry["key"], entry["value"]["tag"], entry["version"], entry["sourcenode"]) == ("node3", "C", 3, "node2")
@@ -147,7 +147,7 @@ def test_the_status_of_the_log_is_where_old_tools_look(unchanged: list[Node]) ->
         assert "allow" in refused.headers
 
 
-def test_nodes_call_each_other_through_a_bounded_door(unchanged: list[Node]) -> None:
+def test_nodes_call_each_other_through_a_bounded_endpoint(unchanged: list[Node]) -> None:
     """The service checks the proof; a body over the bound is not read to its end."""
     http = unchanged[0].http
     assert http.post("/api/cluster/peer/join", json={"proof": "right"}).json() == {"door": "join", "welcome": True}
@@ -172,6 +172,6 @@ def test_a_node_without_a_cluster_says_so(web: ContextRunner) -> None:
         assert "af node start" in refused.json()["detail"]
 
 
-def test_every_answer_tells_the_epoch(three: list[Node]) -> None:
+def test_every_response_contains_the_epoch(three: list[Node]) -> None:
     """So that a client knows when what it remembers is old."""
     assert three[0].http.get("/api/cluster").headers["x-cluster-epoch"] == "3"

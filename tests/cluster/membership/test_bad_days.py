@@ -118,7 +118,7 @@ def test_a_founder_without_room_gives_up_the_lead_says_why_and_takes_it_again(tm
 
 @pytest.mark.over_budget
 def test_a_node_that_cannot_write_its_folder_follows_all_the_same(tmp_path: Path) -> None:
-    """It hears of every change; the copy of the decisions follows when the folder can be written again."""
+    """It hears of every change; the copy of the metadata follows when the folder can be written again."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -258,7 +258,7 @@ def test_whoever_is_asked_finds_the_same_words(
 
 
 def test_a_node_that_waits_to_be_registered_refuses_as_one(tmp_path: Path) -> None:
-    """No door tells it to try again."""
+    """No endpoint advises it to retry."""
 
     async def scenario(nodes: World) -> None:
         waiting = await nodes.start("w", bootstrap=False)
@@ -271,7 +271,7 @@ def test_a_node_that_waits_to_be_registered_refuses_as_one(tmp_path: Path) -> No
     run(tmp_path, scenario)
 
 
-def test_the_last_node_and_the_keeper_of_the_decisions_cannot_be_removed(tmp_path: Path) -> None:
+def test_the_last_node_and_the_holder_of_the_metadata_cannot_be_removed(tmp_path: Path) -> None:
     """They are told what to do instead, and nothing about joining."""
 
     async def scenario(nodes: World) -> None:
@@ -286,7 +286,7 @@ def test_the_last_node_and_the_keeper_of_the_decisions_cannot_be_removed(tmp_pat
     run(tmp_path, scenario)
 
 
-def test_without_the_founder_two_nodes_answer_no_quorum_within_the_command_timeout(tmp_path: Path) -> None:
+def test_without_the_founder_two_nodes_report_no_quorum_within_the_command_timeout(tmp_path: Path) -> None:
     """Before and after the lease has run out, in words that hold no subject of ours."""
 
     async def scenario(nodes: World) -> None:

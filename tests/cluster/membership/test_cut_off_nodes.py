@@ -73,7 +73,7 @@ def test_a_leader_that_one_follower_cannot_reach_goes_on(follower: str, tmp_path
 
 @pytest.mark.slow
 @pytest.mark.parametrize("away_s", sample(2, [12.4, 21.0, 5.0, 9.0]))
-def test_a_leader_that_could_not_renew_because_no_server_answered_leads_again(away_s: float, tmp_path: Path) -> None:
+def test_a_leader_that_could_not_renew_because_no_server_responded_leads_again(away_s: float, tmp_path: Path) -> None:
     """The voting servers elect for some seconds. Nobody could have renewed a lease then."""
 
     async def scenario(nodes: World) -> None:
@@ -129,7 +129,7 @@ def test_a_node_that_the_leader_does_not_hear_does_not_call_itself_inactive(tmp_
 
 
 def test_a_port_that_is_closed_for_messages_is_named(tmp_path: Path) -> None:
-    """The other node answers over HTTP, so it need not be started."""
+    """The other node responds over HTTP, so it need not be started."""
 
     async def scenario(nodes: World) -> None:
         await nodes.start("a")

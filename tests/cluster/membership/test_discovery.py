@@ -31,7 +31,7 @@ def run(folder: Path, scenario: Callable[[World], Awaitable[None]]) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("delays_s", [(0, 0, 0), (9, 0, 0), (0, 3, 30), (40, 20, 0)])
 def test_of_three_new_nodes_exactly_one_founds_the_cluster(tmp_path: Path, delays_s: tuple[int, ...]) -> None:
-    """In whatever order they start; nobody founds one before all of them answer."""
+    """In whatever order they start; nobody founds one before all of them respond."""
 
     async def scenario(nodes: World) -> None:
         async def late(node: str, delay_s: float) -> None:

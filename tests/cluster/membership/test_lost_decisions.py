@@ -1,4 +1,4 @@
-"""A consensus store that returns to an earlier state, as after a snapshot of its disk, gets lost decisions back."""
+"""A consensus store that returns to an earlier state, as after a snapshot of its disk, gets lost metadata back."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def restored(
         return await texts(store), {each.key: each.value.decode() for each in returned.others}
 
 
-def test_lost_decisions_return_and_new_ones_stay(tmp_path: Path) -> None:
+def test_lost_metadata_is_restored_and_new_entries_stay(tmp_path: Path) -> None:
     before = {"kept": "1", "changed": "1", "deleted": "1", "both": "1", "anew": "1"}
     lost = {"changed": "2", "deleted": None, "created": "2", "both": "2"}
     found, others = asyncio.run(restored(tmp_path, before, lost, {"both": "3", "anew": "3"}))

@@ -63,7 +63,7 @@ def test_a_node_gets_its_tag_with_the_first_content_of_its_cluster(tmp_path: Pat
 
 @pytest.mark.over_budget
 def test_three_nodes_show_the_same_documents_and_one_leader(tmp_path: Path) -> None:
-    """Joined by peers: the third machine moves the decisions to voters, and one of them may die."""
+    """Joined by peers: the third machine moves the metadata to voters, and one of them may die."""
 
     async def scenario(nodes: World) -> None:
         await nodes.trio()
@@ -378,7 +378,7 @@ def test_a_folder_is_one_nodes_and_one_processes(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-def test_registering_a_url_where_nothing_answers_is_refused(tmp_path: Path) -> None:
+def test_registering_a_url_where_nothing_responds_is_refused(tmp_path: Path) -> None:
     """Nothing is added."""
 
     async def scenario(nodes: World) -> None:
@@ -390,7 +390,7 @@ def test_registering_a_url_where_nothing_answers_is_refused(tmp_path: Path) -> N
     run(tmp_path, scenario)
 
 
-def test_a_peer_that_never_answers_does_not_hold_up_the_start_for_ever(tmp_path: Path) -> None:
+def test_a_peer_that_never_responds_does_not_hold_up_the_start_for_ever(tmp_path: Path) -> None:
     """After the join timeout the node serves what it can alone, says so, and joins as soon as it can."""
 
     async def scenario(nodes: World) -> None:
@@ -511,7 +511,7 @@ def lossy(folder: Path, seed: int) -> None:
 
 
 def test_without_a_secret_no_node_of_another_machine_is_let_in(tmp_path: Path) -> None:
-    """Users on the doors do not make the nodes known to each other."""
+    """Users on the endpoints do not make the nodes known to each other."""
 
     async def scenario(nodes: World) -> None:
         agent = await nodes.start("a")
@@ -552,7 +552,7 @@ def test_a_member_that_joins_before_the_founder_is_announced_is_told_how_to_reac
 
 @pytest.mark.over_budget
 def test_a_node_whose_invitation_fails_continues_to_join(tmp_path: Path) -> None:
-    """It has peers of its own, which may answer later."""
+    """It has peers of its own, which may respond later."""
 
     async def scenario(nodes: World) -> None:
         await nodes.start("a")

@@ -67,7 +67,7 @@ def test_a_node_without_a_starter_lacks_its_feature(tmp_path: Path) -> None:
 
 
 def test_heartbeats_have_what_the_previous_release_looks_for(tmp_path: Path) -> None:
-    """A node whose disk is full also sends its trouble."""
+    """A node whose disk is full also sends its storage error."""
 
     async def scenario(nodes: World) -> None:
         a = await nodes.start("a")

@@ -52,7 +52,7 @@ def test_a_follower_that_hears_the_leader_does_nothing() -> None:
 
 
 def test_silence_alone_is_a_suspicion_and_the_route_decides() -> None:
-    """A leader whose messenger answers is waited for until its lease is over."""
+    """A leader whose messenger responds is waited for until its lease is over."""
     state, told = run(following(), (102.6, Tick()), (102.7, ProbeFinished("a", reachable=True)), (103.0, Tick()))
     assert told == [ProbeLeader("a")]
     state, told = run(state, (103.6, Tick()), (103.7, ProbeFinished("a", reachable=False)))
@@ -220,7 +220,7 @@ def simulate(seed: int) -> None:
         else:
             document.sequence += 1
         if random_.random() < 0.1:
-            tell(name, LeaseFailed())  # written, and the answer was lost
+            tell(name, LeaseFailed())  # written, and the response was lost
         else:
             tell(name, LeaseConfirmed(document.term, document.sequence, now_s))
 

@@ -27,7 +27,7 @@ from app_framework.cluster.state.voters import (
 
 
 def cluster(*names: str, inactive: str = "", watchers: str = "", witnesses: str = "") -> Registry:
-    """A cluster whose first node has moved the decisions to its voter and its witness."""
+    """A cluster whose first node has moved the metadata to its voter and its witness."""
     members = tuple(
         Member(
             name,

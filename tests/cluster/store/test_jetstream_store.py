@@ -136,7 +136,7 @@ def test_a_short_interruption_is_waited_for(server: NatsCluster) -> None:
     run(server, use)
 
 
-def test_a_repeated_call_is_known_after_all_servers_were_killed(server: NatsCluster) -> None:
+def test_a_retried_call_is_known_after_all_servers_were_killed(server: NatsCluster) -> None:
     """They forget the ids of messages that were replaced; the entry itself remembers."""
 
     async def use(store: JetStreamConsensusStore, messenger: Messenger) -> None:
@@ -247,7 +247,7 @@ def test_a_deletion_is_forgotten_after_a_while(server: NatsCluster) -> None:
 
 
 @pytest.mark.slow
-def test_a_listing_tells_what_a_watch_has_missed(server: NatsCluster) -> None:
+def test_a_listing_reports_what_a_watch_has_missed(server: NatsCluster) -> None:
     """Here all trace of a deletion is gone before the watcher hears of it."""
 
     async def use(store: JetStreamConsensusStore, messenger: Messenger) -> None:

@@ -17,7 +17,7 @@ SEEDS = st.integers(0, 10**9)
 
 
 def atomic_history(random: Random, count: int = 60, clients: int = 5, unknown: float = 0.05) -> list[Operation]:
-    """What some clients saw of an entry where everything happens at one moment between call and answer."""
+    """What some clients saw of an entry where everything happens at one moment between call and response."""
     free = [0.0] * clients
     moments = []
     for _ in range(count):

@@ -30,7 +30,7 @@ def path(tmp_path: Path) -> Path:
 
 
 def test_what_was_written_is_there_after_a_restart(path: Path) -> None:
-    """Entries, deletions, revisions and the memory of repeated calls."""
+    """Entries, deletions, revisions and the memory of retried calls."""
 
     async def use() -> None:
         store = LocalConsensusStore(path)
@@ -171,7 +171,7 @@ def test_a_gate_cuts_the_quorum() -> None:
     asyncio.run(use())
 
 
-def test_every_thread_may_use_it_and_is_told(path: Path) -> None:
+def test_every_thread_may_use_it_and_is_notified(path: Path) -> None:
     """Writers on several loops race, a watcher on yet another one hears of every win."""
     store, threads, increments = LocalConsensusStore(path), 4, 25
 
@@ -205,7 +205,7 @@ def test_every_thread_may_use_it_and_is_told(path: Path) -> None:
 
 
 def test_what_is_remembered_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The last deletions and the last calls that can be repeated."""
+    """The last deletions and the last calls that can be retried."""
     for name, value in (("DELETIONS_RETAINED", 5), ("OPERATIONS_RETAINED", 5), ("SWEEP_EVERY", 10)):
         monkeypatch.setattr(local_store, name, value)
 

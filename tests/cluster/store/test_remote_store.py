@@ -63,8 +63,8 @@ def test_a_holder_that_is_not_there_is_no_quorum() -> None:
     run(use)
 
 
-def test_a_write_that_nobody_answers_may_have_happened() -> None:
-    """It is repeated within the time, and told to be unknown; the same call later tells."""
+def test_a_write_that_nobody_responds_to_may_have_happened() -> None:
+    """It is retried until the timeout, and its outcome is reported as unknown. The same call later finds the result."""
 
     async def use(network: MemoryNetwork, holder: LocalConsensusStore, store: RemoteConsensusStore) -> None:
         await store.create("warm", b"")
@@ -169,7 +169,7 @@ def test_a_watch_goes_on_after_a_split() -> None:
 
 
 def test_a_watch_goes_on_when_the_holder_comes_back() -> None:
-    """Its doors were closed and are open again."""
+    """Its service was stopped and runs again."""
 
     async def use(network: MemoryNetwork, holder: LocalConsensusStore, store: RemoteConsensusStore) -> None:
         async with Messenger(network.bus("holder")) as again:

@@ -76,7 +76,7 @@ def test_a_missing_one_and_one_of_a_later_version_are_told_apart(path: Path) -> 
         read_snapshot(path)
 
 
-def test_a_folder_that_cannot_be_is_told(path: Path) -> None:
+def test_a_folder_that_cannot_be_created_is_reported(path: Path) -> None:
     """Here a file is in its place."""
     path.parent.write_text("not a folder")
     with pytest.raises(ClusterDataError, match=r"snapshot\.json cannot be used: File exists"):

@@ -260,7 +260,7 @@ def test_a_watch_tells_what_is_and_then_what_happens(kind: StoreKind) -> None:
 
 
 def test_a_watch_resumes_where_another_ended(kind: StoreKind) -> None:
-    """Nothing comes twice, and a deletion in between is told."""
+    """Nothing comes twice, and a deletion in between is reported."""
 
     async def use(store: ConsensusStore, other: ConsensusStore) -> None:
         a = await store.create("a", b"1")
