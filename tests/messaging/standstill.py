@@ -20,7 +20,7 @@ def stand_still(pid: int) -> None:
 
 
 def _stands(pid: int) -> bool:
-    """Tell whether all threads of a process are stopped; where that cannot be seen, it is believed."""
+    """Return whether all threads of a process are stopped; where that cannot be seen, it is believed."""
     threads = Path(f"/proc/{pid}/task")
     return all(
         (thread / "stat").read_text().rpartition(")")[2].split()[0] in "TtZX"

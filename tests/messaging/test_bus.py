@@ -183,7 +183,7 @@ def test_a_subject_with_holes_spaces_or_wildcards_cannot_be_published_to(wire: W
 
 
 @pytest.mark.parametrize("reply", ["a b", "a.*", "a 0\r\n\r\nPUB b", "x" * 5000])
-def test_a_subject_for_answers_is_checked_like_any_other(wire: Wire, reply: str) -> None:
+def test_a_subject_for_responses_is_checked_like_any_other(wire: Wire, reply: str) -> None:
     async def talk(a: Bus, b: Bus) -> None:
         with pytest.raises(InvalidSubjectError):
             await a.publish("a", reply=reply)

@@ -54,7 +54,7 @@ def test_a_handler_may_end_its_own_service(wire: Wire) -> None:
     wire.run(talk)
 
 
-def test_draining_answers_what_is_here_and_then_closes(wire: Wire) -> None:
+def test_draining_serves_pending_requests_and_then_closes(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         held = Held()
         await b.serve("held", held, concurrency_max=1)
@@ -85,8 +85,8 @@ def test_draining_does_not_wait_for_ever(wire: Wire) -> None:
     wire.run(talk)
 
 
-def test_closing_tells_callers_on_both_sides(wire: Wire) -> None:
-    """Those that this node answers hear that it goes away; its own requests end."""
+def test_closing_notifies_callers_on_both_sides(wire: Wire) -> None:
+    """Callers of this node learn that it goes away, and its own requests end."""
 
     async def talk(a: Messenger, b: Messenger) -> None:
         held = Held()
@@ -108,7 +108,7 @@ def test_closing_tells_callers_on_both_sides(wire: Wire) -> None:
     wire.run(talk)
 
 
-def test_closing_also_tells_callers_whose_calls_still_wait(wire: Wire) -> None:
+def test_closing_also_notifies_callers_whose_calls_still_wait(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         held = Held()
         await b.serve("held", held, concurrency_max=1)
@@ -141,7 +141,7 @@ def test_traffic_is_counted(wire: Wire) -> None:
     wire.run(talk)
 
 
-def test_a_messenger_waits_for_so_many_answers_and_no_more() -> None:
+def test_a_messenger_waits_for_so_many_responses_and_no_more() -> None:
     async def talk() -> None:
         network = MemoryNetwork()
         held = Held()
@@ -194,7 +194,7 @@ def test_a_call_that_arrives_during_the_end_is_refused(wire: Wire) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("direct", [False, True])
 def test_draining_finishes_a_running_download(wire: Wire, direct: bool) -> None:
-    """As the last answer of a node that stops, which may be large."""
+    """As the last response of a node that stops, which may be large."""
 
     async def talk(a: Messenger, b: Messenger) -> None:
         begun = asyncio.Event()

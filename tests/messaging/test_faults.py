@@ -89,7 +89,7 @@ def test_a_request_that_is_lost_ends_at_its_deadline() -> None:
     run_virtually(day)
 
 
-def test_an_answer_that_is_lost_looks_the_same_and_the_work_was_done() -> None:
+def test_a_response_that_is_lost_looks_the_same_and_the_work_was_done() -> None:
     async def day() -> None:
         network = MemoryNetwork()
         a, b = await pair(network)
@@ -132,7 +132,7 @@ def test_messages_may_come_twice_or_overtake_each_other() -> None:
     run_virtually(day)
 
 
-def test_an_answer_that_comes_twice_is_taken_once() -> None:
+def test_a_response_that_comes_twice_is_taken_once() -> None:
     async def day() -> None:
         network = MemoryNetwork()
         a, _ = await pair(network)
@@ -166,7 +166,7 @@ def test_a_stream_that_loses_or_swaps_frames_breaks_and_is_never_short(seed: int
 
 
 def test_lost_credit_does_not_stop_a_stream() -> None:
-    """The reader tells how much it read in all, and repeats it when a beat shows that the producer waits."""
+    """The reader reports how much it read in all, and repeats it when a beat shows that the producer waits."""
 
     async def day() -> None:
         network = MemoryNetwork(seed=5)
@@ -239,7 +239,7 @@ def test_held_messages_go_on_in_order_when_they_are_released() -> None:
     run_virtually(day)
 
 
-def test_across_a_split_nobody_answers_until_it_heals() -> None:
+def test_across_a_split_nobody_responds_until_it_heals() -> None:
     """Nodes that no group names are together."""
 
     async def day() -> None:
@@ -342,7 +342,7 @@ def test_interest_takes_a_while_to_be_known_elsewhere() -> None:
     run_virtually(day)
 
 
-def test_the_network_tells_whether_one_node_reaches_another() -> None:
+def test_the_network_reports_whether_one_node_reaches_another() -> None:
     async def day() -> None:
         network = MemoryNetwork()
         await pair(network)

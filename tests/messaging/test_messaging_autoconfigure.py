@@ -366,7 +366,7 @@ def test_without_the_library_the_starter_is_named() -> None:
     assert install_command("app-framework-starter-nats") in failure.action
 
 
-def test_a_server_that_does_not_answer_is_named_with_its_line() -> None:
+def test_a_server_that_does_not_respond_is_named_with_its_line() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))  # nobody listens on it, and nobody else takes it
         url = f"nats://127.0.0.1:{closed.getsockname()[1]}"
@@ -386,7 +386,7 @@ def test_a_failed_connection_of_another_messenger_is_not_one_of_nats(tmp_path: P
     assert "nats" not in (failure.description + failure.action).lower()
 
 
-def test_wrong_credentials_are_told_at_the_start(tmp_path: Path) -> None:
+def test_wrong_credentials_are_reported_at_the_start(tmp_path: Path) -> None:
     async def story() -> None:
         async with stranger(tmp_path) as server:
             nats = f"nats: {{servers: ['{server.client_url}'], user: app, password: wrong, connect-timeout: 30s}}"
@@ -400,7 +400,7 @@ def test_wrong_credentials_are_told_at_the_start(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
-def test_a_program_that_is_not_there_is_told_with_every_other_way(tmp_path: Path) -> None:
+def test_a_program_that_is_not_there_is_reported_with_every_other_way(tmp_path: Path) -> None:
     failure = on_nats(tmp_path, f"nats: {{binary: {tmp_path}/nowhere}}").fails()
     assert f"{tmp_path}/nowhere is not a program that can be run" in failure.description
     assert "(nats.binary, <inline>:2:16)" in failure.description

@@ -26,8 +26,8 @@ from tests.messaging.traces import new_traceparent
 pytestmark = pytest.mark.over_budget
 
 
-def test_a_request_is_answered(wire: Wire) -> None:
-    """Also an empty one, with an empty answer."""
+def test_a_request_gets_a_response(wire: Wire) -> None:
+    """Also an empty one, with an empty response."""
 
     async def talk(a: Messenger, b: Messenger) -> None:
         await b.serve("echo", echo)
@@ -38,7 +38,7 @@ def test_a_request_is_answered(wire: Wire) -> None:
     wire.run(talk)
 
 
-def test_many_requests_at_once_find_their_own_answers(wire: Wire) -> None:
+def test_many_requests_at_once_find_their_own_responses(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         await b.serve("echo", echo)
         await b.flush()
@@ -49,7 +49,7 @@ def test_many_requests_at_once_find_their_own_answers(wire: Wire) -> None:
     wire.run(talk)
 
 
-def test_a_subject_that_nobody_serves_is_told_at_once(wire: Wire) -> None:
+def test_a_subject_that_nobody_serves_is_reported_at_once(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         with pytest.raises(NoRespondersError, match=r"no service answers on 'nobody\.here'"):
             await a.request("nobody.here", timeout_s=60)
@@ -136,7 +136,7 @@ def test_a_handler_that_awaits_something_cancelled_has_failed(wire: Wire) -> Non
     wire.run(talk)
 
 
-def test_without_an_answer_in_time_the_caller_is_told_and_the_handler_is_cancelled(wire: Wire) -> None:
+def test_without_a_response_in_time_the_caller_is_notified_and_the_handler_is_cancelled(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         held = Held()
         await b.serve("held", held)
@@ -264,7 +264,7 @@ def test_the_members_of_a_queue_share_the_calls(wire: Wire) -> None:
 
 
 def test_what_a_node_stamps_is_heard_by_the_other_on_every_message(wire: Wire) -> None:
-    """As the cluster does with its epoch: on requests, answers, errors, frames and plain messages."""
+    """As the cluster does with its epoch: on requests, responses, errors, frames and plain messages."""
 
     async def talk() -> None:
         heard: list[Mapping[str, str]] = []
@@ -334,7 +334,7 @@ def test_a_trace_goes_on_in_the_handler_and_in_what_it_calls(wire: Wire) -> None
     wire.run(talk)
 
 
-def test_an_answer_in_pieces_is_joined_for_a_plain_request(wire: Wire) -> None:
+def test_a_response_in_pieces_is_joined_for_a_plain_request(wire: Wire) -> None:
     async def pieces(call: Call) -> AsyncIterator[bytes]:
         for word in (b"one ", b"two ", b"three"):
             yield word
@@ -347,7 +347,7 @@ def test_an_answer_in_pieces_is_joined_for_a_plain_request(wire: Wire) -> None:
     wire.run(talk)
 
 
-def test_a_request_or_an_answer_that_is_too_large_is_refused_by_name(wire: Wire) -> None:
+def test_a_request_or_a_response_that_is_too_large_is_refused_by_name(wire: Wire) -> None:
     async def grow(call: Call) -> bytes:
         return bytes(2 << 20)
 
@@ -363,7 +363,7 @@ def test_a_request_or_an_answer_that_is_too_large_is_refused_by_name(wire: Wire)
     wire.run(talk)
 
 
-def test_a_served_subject_with_wildcards_tells_what_was_meant(wire: Wire) -> None:
+def test_a_served_subject_with_wildcards_reports_what_was_meant(wire: Wire) -> None:
     async def tell(call: Call) -> bytes:
         return call.subject.encode()
 
@@ -375,7 +375,7 @@ def test_a_served_subject_with_wildcards_tells_what_was_meant(wire: Wire) -> Non
     wire.run(talk)
 
 
-def test_ask_puts_nothing_on_the_message_and_returns_the_answer_as_it_is(
+def test_ask_puts_nothing_on_the_message_and_returns_the_response_as_it_is(
     wire: Wire, request: pytest.FixtureRequest
 ) -> None:
     """For servers that do not speak our protocol, such as JetStream's API."""
@@ -396,7 +396,7 @@ def test_ask_puts_nothing_on_the_message_and_returns_the_answer_as_it_is(
     wire.run(talk)
 
 
-def test_a_plain_request_of_another_program_is_answered_too(wire: Wire) -> None:
+def test_a_plain_request_of_another_program_gets_a_response_too(wire: Wire) -> None:
     """`nats req` knows nothing of our headers; the service's own deadline holds."""
 
     async def talk(a: Messenger, b: Messenger) -> None:

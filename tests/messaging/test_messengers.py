@@ -1,4 +1,4 @@
-"""The messengers of a node by name, subjects, traces: the small parts of the room."""
+"""The messengers of a node by name, subjects, traces: the small parts of the package."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ def server(tmp_path: Path) -> Iterator[NatsServer]:
 
 
 def test_after_a_restart_of_the_server_everything_goes_on(server: NatsServer) -> None:
-    """Subscriptions are as before, and the events tell what happened."""
+    """Subscriptions are as before, and the events report what happened."""
 
     async def talk() -> None:
         events: list[BusEvent] = []
@@ -117,7 +117,7 @@ def test_a_bus_moves_to_other_servers_with_other_credentials(server: NatsServer,
 def test_the_end_of_the_old_connection_leaves_a_flush_of_the_new_one_alone(
     server: NatsServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """nats-py stops reading a connection when the answer to a cancelled flush arrives."""
+    """nats-py stops reading a connection when the response to a cancelled flush arrives."""
 
     async def talk() -> None:
         bus, close, flushes = await NatsBus.connect(server.connection(), name="a"), NatsClient.close, []
@@ -183,7 +183,7 @@ def test_a_bus_that_cannot_move_stays_where_it_is(server: NatsServer) -> None:
     asyncio.run(talk())
 
 
-def test_refused_credentials_are_told_at_once_and_without_the_password(shared_server: NatsServer) -> None:
+def test_refused_credentials_are_reported_at_once_and_without_the_password(shared_server: NatsServer) -> None:
     async def talk() -> None:
         wrong = NatsConnection(shared_server.connection().servers, user="app", password="hunter2")
         with pytest.raises(DisconnectedError) as refused:
@@ -238,7 +238,7 @@ def test_a_connection_that_the_server_ends_for_good_is_built_anew(server: NatsSe
 
 
 def test_a_server_that_hangs_for_a_while_costs_time_but_not_the_connection(server: NatsServer) -> None:
-    """A flush that nobody waits for any more must not end nats-py's reader when its answer comes."""
+    """A flush that nobody waits for any more must not end nats-py's reader when its response comes."""
 
     async def talk() -> None:
         events: list[BusEvent] = []

@@ -1,4 +1,4 @@
-"""The nats-server child, with the real program: it starts, answers, ends with us, and says why when it does not."""
+"""The nats-server child, with the real program: it starts, responds, ends with us, and says why when it does not."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def test_it_comes_back_on_the_port_it_had(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
-def test_an_unexpected_end_is_told_on_any_thread(tmp_path: Path) -> None:
+def test_an_unexpected_end_is_reported_on_any_thread(tmp_path: Path) -> None:
     async def story() -> None:
         server = server_in(tmp_path)
         await server.start()
@@ -156,7 +156,7 @@ def test_a_server_outlives_the_thread_that_started_it(tmp_path: Path) -> None:
     assert asyncio.run(server.exited()) == -9
 
 
-def test_a_port_that_is_taken_is_told_in_the_servers_own_words(tmp_path: Path) -> None:
+def test_a_port_that_is_taken_is_reported_in_the_servers_own_words(tmp_path: Path) -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()
@@ -199,7 +199,7 @@ def test_nobody_gets_in_with_wrong_credentials(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_servers_with_routes_are_one_and_a_stranger_is_not_admitted(tmp_path: Path) -> None:
+def test_servers_with_routes_are_one_and_an_unknown_server_is_not_admitted(tmp_path: Path) -> None:
     """A message published at one arrives at the other; a server with another secret hears nothing."""
 
     async def story() -> None:

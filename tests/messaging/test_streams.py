@@ -1,4 +1,4 @@
-"""Streamed answers: in frames with credit, over a direct connection, by a ticket; in memory and on NATS."""
+"""Streamed responses: in frames with credit, over a direct connection, by a ticket; in memory and on NATS."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def read(messenger: Messenger, subject: str, data: bytes = b"", timeout_s:
 
 @pytest.mark.over_budget
 @either_way
-def test_a_streamed_answer_comes_whole_and_in_order(wire: Wire, direct: bool) -> None:
+def test_a_streamed_response_comes_whole_and_in_order(wire: Wire, direct: bool) -> None:
     """8 MB, many times the window."""
 
     async def talk(a: Messenger, b: Messenger) -> None:
@@ -84,7 +84,7 @@ def test_chunks_of_any_size_may_be_yielded(wire: Wire, direct: bool) -> None:
 
 
 @either_way
-def test_a_plain_answer_can_be_read_as_a_stream(wire: Wire, direct: bool) -> None:
+def test_a_plain_response_can_be_read_as_a_stream(wire: Wire, direct: bool) -> None:
     async def plain(call: Call) -> bytes:
         return bytes(1_500_000)
 
@@ -169,7 +169,7 @@ def test_a_reader_that_dies_is_noticed_by_the_server(wire: Wire) -> None:
 
 @either_way
 def test_what_fails_midway_is_an_error_after_what_came(wire: Wire, direct: bool) -> None:
-    """Never a short answer that looks whole."""
+    """Never a short response that looks whole."""
 
     async def half(call: Call) -> AsyncIterator[bytes]:
         yield b"first half"
@@ -230,7 +230,7 @@ def test_a_producer_that_hangs_up_at_the_deadline_has_not_broken_the_stream(wire
     wire.run(talk, direct=True)
 
 
-def test_a_stream_that_nobody_serves_is_told_at_once(wire: Wire) -> None:
+def test_a_stream_that_nobody_serves_is_reported_at_once(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
         with pytest.raises(NoRespondersError):
             await read(a, "nobody.here")
@@ -355,7 +355,7 @@ def test_a_withdrawn_ticket_is_refused_and_frees_its_place() -> None:
 
 
 def test_connections_without_a_ticket_are_cut_and_bounded() -> None:
-    """Whoever knows no token gets no byte, and cannot hold the door open for others."""
+    """A client without a token gets no data, and cannot keep the port open for others."""
 
     async def talk() -> None:
         direct = DirectStreams(tickets_max=2)

@@ -224,7 +224,7 @@ def test_a_listener_has_its_own_timeouts_and_is_cancelled_by_a_late_stop() -> No
     assert traffic.errors == 3
 
 
-def test_all_mistakes_are_named_with_their_lines() -> None:
+def test_all_errors_are_named_with_their_lines() -> None:
     @component
     class Wrong:
         @on_message
