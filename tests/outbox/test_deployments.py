@@ -243,6 +243,6 @@ def test_an_optional_field_without_a_column_is_named_and_left_out(
         ({}, {"connections": 11}, "only 10 connections"),
     ],
 )
-def test_mistakes_stop_the_start(sqlite: str, options: dict, settings: dict, expected: str) -> None:
+def test_errors_stop_the_start(sqlite: str, options: dict, settings: dict, expected: str) -> None:
     runner = make_runner(sqlite, make_listener([], **options)).properties({"messaging.durable": settings})
     assert expected in runner.fails().description

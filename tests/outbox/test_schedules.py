@@ -57,7 +57,7 @@ def test_only_a_lone_process_runs_a_task_at_its_start(address: str) -> None:
             wait_until(lambda: runs)
 
 
-def test_an_interrupted_run_is_repeated_on_request(
+def test_an_interrupted_run_is_retried_on_request(
     address: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(scheduler, "LOOK_S", 0.2)

@@ -75,7 +75,7 @@ def test_reading_listeners_leave_connections_and_the_write_lock_to_others(addres
     assert sorted(begun) == [*range(8)]
 
 
-def test_a_listener_that_writes_despite_its_mark_has_its_effect_once(sqlite: str) -> None:
+def test_a_listener_that_writes_despite_its_marker_has_its_effect_once(sqlite: str) -> None:
     others = ["INSERT INTO orders (number) VALUES (9)"]
 
     @component

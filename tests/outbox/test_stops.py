@@ -25,7 +25,7 @@ SHORT_STOP = {"app.lifecycle.timeout-per-phase": "200ms"}
 
 
 @pytest.mark.slow
-def test_a_scheduled_run_that_a_stop_interrupts_is_repeated(sqlite: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_scheduled_run_that_a_stop_interrupts_is_retried(sqlite: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "LOOK_S", 0.1)
     monkeypatch.setattr(heartbeat, "BEAT_S", 0.1)
     runs = []
