@@ -141,7 +141,7 @@ def test_a_file_that_returns_to_an_earlier_content_counts_if_the_table_has_a_key
 
 
 @pytest.mark.slow
-def test_a_bad_file_is_put_aside_with_its_problems_and_the_next_one_is_taken(shop: Shop) -> None:
+def test_a_bad_file_is_quarantined_with_its_problems_and_the_next_one_is_taken(shop: Shop) -> None:
     shop.put("1.csv", "id,itme\nx,tea\n")
     shop.put("2.csv", "id,item\n1,tea\nmany,cup\n")
     shop.put("3.json", "[1, 2")
@@ -222,7 +222,7 @@ def test_a_file_that_was_committed_and_not_moved_is_moved_only(shop: Shop) -> No
 
 @pytest.mark.slow
 def test_files_may_stay_where_they_are(tmp_path: Path) -> None:
-    """Each is committed once, also by the next start; a bad one is told beside the others and stays too."""
+    """Each is committed once, also by the next start; a bad one is reported beside the others and stays too."""
     shop = Shop(tmp_path, "afterwards: keep")
     shop.put("1.csv", "id\n1\n")
     shop.put("2.csv", "id\nx\n")
@@ -269,7 +269,7 @@ def test_the_oldest_file_is_first_where_that_is_asked_for(tmp_path: Path) -> Non
     shop.run(work)
 
 
-def test_what_is_in_the_way_is_told_and_tried_again(tmp_path: Path) -> None:
+def test_what_is_in_the_way_is_reported_and_tried_again(tmp_path: Path) -> None:
     shop = Shop(tmp_path, "max-files: 1")
     shop.put("1.csv", "id\n1\n")
     shop.put("2.csv", "id\n2\n")

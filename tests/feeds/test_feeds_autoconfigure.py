@@ -1,4 +1,4 @@
-"""The section `feeds`: every mistake of it is told at once, at its place, by a check and by a start."""
+"""The section `feeds`: every error of it is reported at once, at its place, by a check and by a start."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_without_a_section_there_are_no_feeds() -> None:
         assert context.all(Feeds) == []
 
 
-def test_every_mistake_is_told_at_once_at_its_place(tmp_path: Path) -> None:
+def test_every_error_is_reported_at_once_at_its_place(tmp_path: Path) -> None:
     (tmp_path / "in").mkdir()
     (tmp_path / "file").write_text("")
     description = told(

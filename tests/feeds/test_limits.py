@@ -30,7 +30,7 @@ def configure(feed: str) -> ContextRunner:
 
 
 async def send(context: ApplicationContext, *numbers: int) -> list[Any]:
-    """Send a message for each number at the same time, and return the answers or errors."""
+    """Send a message for each number at the same time, and return the responses or errors."""
 
     async def request(number: int) -> Any:
         return json.loads((await context[Messenger].request("sold", b'{"id": %d}' % number, timeout_s=60)).data)

@@ -1,4 +1,4 @@
-"""A feed of messages: together one commit, each with its own answer; over memory, and once over a real nats-server."""
+"""A feed of messages: one commit for all, a response for each; over memory, and once over a real nats-server."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def rows(context: ApplicationContext) -> list[tuple[object, ...]]:
 
 
 async def send(till: Messenger, document: object) -> Any:
-    """Ask for rows to be taken, and return the answer."""
+    """Ask for rows to be taken, and return the response."""
     data = document if isinstance(document, bytes) else json.dumps(document).encode()
     return json.loads((await till.request("tills.7.sold", data, timeout_s=30)).data)
 
@@ -88,7 +88,7 @@ class _Lazy:
         return self._make()
 
 
-def test_who_asks_is_told_when_the_rows_are_safe(tmp_path: Path) -> None:
+def test_the_sender_is_notified_when_the_rows_are_safe(tmp_path: Path) -> None:
     async def talk(context: ApplicationContext, till: Messenger) -> None:
         answer = await send(till, [{"id": 1, "item": "tea"}, {"id": 2}])
         assert answer == {"table": "sales", "rows": 2, "version": context[Database].version}
@@ -119,7 +119,7 @@ def test_messages_without_a_reply_are_committed_together(held: Any) -> None:
 
 @pytest.mark.over_budget
 def test_a_bad_message_is_refused_alone(held: Any) -> None:
-    """Those that came with it are taken, and each is told what became of it."""
+    """Those that came with it are taken, and each is notified of what became of it."""
 
     async def talk(context: ApplicationContext, till: Messenger) -> None:
         (feed,) = context[Feeds].feeds
@@ -166,7 +166,7 @@ def test_bytes_that_wait_are_bounded_too() -> None:
 
 
 @pytest.mark.over_budget
-def test_what_cannot_be_committed_is_told_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_cannot_be_committed_is_reported_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     """The next one may succeed, and then nothing is in the way."""
 
     async def talk(context: ApplicationContext, till: Messenger) -> None:
