@@ -98,7 +98,7 @@ def test_programs_get_the_values_and_the_format_beside_them(sales: Cube) -> None
     assert [column.to_dict().get("format", "no key") for column in answer.columns] == ["%d.%m.%Y", "#,##0.00", None]
 
 
-def test_a_format_that_a_type_does_not_have_is_a_mistake_of_the_model(sales: Cube) -> None:
+def test_a_format_that_a_type_does_not_have_is_an_error_of_the_model(sales: Cube) -> None:
     with Database.open(tables=[Table("t", columns={"x": "bigint", "name": "varchar"})]) as opened:
         levels = {"name": {"column": "name", "format": "0"}}
         measures = {"n": {"count": "*", "format": "0;0"}, "f": {"formula": "n / 2", "format": "none"}}
