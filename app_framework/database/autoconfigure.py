@@ -100,7 +100,7 @@ def copies_own_tables(context: ConditionContext) -> Outcome:
     tables = context.environment.bind(DatabaseProperties).tables
     if not any(table.source is not None and table.source.sql for table in tables.values()):
         return Outcome(False, "found no table with `source: {sql: …}`")
-    is_ours = all(each.owner == "database" for each in context.find(Database))
+    is_ours = all(definition.owner == "database" for definition in context.find(Database))
     return Outcome(is_ours, "found a table that copies a query" if is_ours else "found the application's own Database")
 
 
@@ -170,15 +170,19 @@ class Retentions(Lifecycle):
         self.all = tuple(retentions)
 
     async def start(self) -> None:
-        """Run each for the first time, which may delete the data of years."""
-        for each in self.all:
+        """Run each retention for the first time, which may delete the data of years."""
+        for retention in self.all:
             with uncounted_time():
-                await (self._tables.run_when_ready(each.start) if await each.could_spoil_start() else each.start())
+                await (
+                    self._tables.run_when_ready(retention.start)
+                    if await retention.could_spoil_start()
+                    else retention.start()
+                )
 
     async def stop(self) -> None:
         """Begin no further runs."""
-        for each in self.all:
-            await each.stop()
+        for retention in self.all:
+            await retention.stop()
 
 
 class TableRetentions(Retentions):
@@ -217,7 +221,7 @@ class DatabaseAutoConfiguration:
 
         if problems := _source_problems(properties):
             raise ModelError(problems)
-        for name in (each.name for each in table_beans if each.name in properties.tables):
+        for name in (table.name for table in table_beans if table.name in properties.tables):
             _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
         tables = await _with_columns(list_tables(properties, table_beans), queries)
         tables = placer.place(tables) if placer else tables
@@ -269,17 +273,19 @@ class DatabaseAutoConfiguration:
         context: ApplicationContext,
     ) -> LoadedTables:
         """The component that confirms the loaded tables after a successful start."""
-        unused = [f"table {each.name!r}" for each in table_beans if each.name not in database.tables]
-        unused += [f"reference {each}" for each in reference_beans if each not in database.references]
-        for each in unused:
-            _logger.warning("the application's own Database lacks the %s of a bean. Pass it to Database.open", each)
+        unused = [f"table {table.name!r}" for table in table_beans if table.name not in database.tables]
+        unused += [f"reference {reference}" for reference in reference_beans if reference not in database.references]
+        for table in unused:
+            _logger.warning("the application's own Database lacks the %s of a bean. Pass it to Database.open", table)
         return LoadedTables(database, context)
 
     @bean(on_component(Database))
     def lake_tables(self, database: Database, properties: DatabaseProperties, table_beans: list[Table]) -> LakeTables:
         """The component that follows lake tables."""
         every_s = {
-            name: each.source.every_s for name, each in properties.tables.items() if each.source and each.source.every
+            name: declared.source.every_s
+            for name, declared in properties.tables.items()
+            if declared.source and declared.source.every
         }
         feeds = [
             LakeFeed(table.name, table.source, every_s.get(table.name), database)
@@ -336,7 +342,7 @@ class DatabaseAutoConfiguration:
 
     @failure_analyzer
     def explain_model(self, error: ModelError, environment: Environment) -> FailureAnalysis:
-        """Show every mistake in a model with its place."""
+        """Show every error in a model with its place."""
         return explain_model(error, environment)
 
     @failure_analyzer
@@ -368,11 +374,11 @@ class DatabaseAutoConfiguration:
 
 def list_tables(properties: DatabaseProperties, beans: Sequence[Table]) -> list[Table]:
     """Return the configured tables, and those of beans whose names the configuration does not use."""
-    return [*properties.declared(), *(each for each in beans if each.name not in properties.tables)]
+    return [*properties.declared(), *(table for table in beans if table.name not in properties.tables)]
 
 
 def _source_problems(properties: DatabaseProperties) -> list[ModelProblem]:
-    """Return the mistakes in sources that are not files: settings for files, and a query without a key."""
+    """Return the errors in sources that are not files: settings for files, and a query without a key."""
     problems: list[ModelProblem] = []
     for name, table in properties.tables.items():
         source = table.source
@@ -391,7 +397,7 @@ def _source_problems(properties: DatabaseProperties) -> list[ModelProblem]:
 
 
 def _keep_problems(properties: DatabaseProperties, database: Database | None = None) -> list[ModelProblem]:
-    """Return the mistakes in `keep`. Without a database, only declared columns are known."""
+    """Return the errors in `keep`. Without a database, only declared columns are known."""
     references = [*database.references] if database else []
     for text in properties.references:
         with suppress(ReferenceSyntaxError):  # the start reports it
@@ -402,9 +408,9 @@ def _keep_problems(properties: DatabaseProperties, database: Database | None = N
             types = None
             if database is not None:
                 stored = database.tables[name].columns.values() if name in database.tables else ()
-                types = {each.name: each.type for each in stored}
+                types = {stored_column.name: stored_column.type for stored_column in stored}
             elif column in table.columns or (table.columns and table.source is None):
-                types = {each: DataType.of_engine(kind) for each, kind in table.columns.items()}
+                types = {column_name: DataType.of_engine(kind) for column_name, kind in table.columns.items()}
             problems += check_retention_column(name, column, types, references)
     return problems
 
@@ -414,13 +420,13 @@ async def _with_columns(tables: Sequence[Table], queries: Sequence[TableQueries]
     copies = [table for table in tables if table.is_copy]
     if not copies:
         return tables
-    if missing := [table for table in copies if not any(table.name in each.tables for each in queries)]:
+    if missing := [table for table in copies if not any(table.name in query.tables for query in queries)]:
         text = "the application has no such database. Set `sql.url`, or describe the engine in `engines`."
         raise ModelError([ModelProblem((*table.path, "source"), "UNKNOWN_DATABASE", text) for table in missing])
     found: dict[str, Mapping[str, str]] = {}
-    for each in queries:
-        found |= await each.columns([table for table in copies if table.name in each.tables])
-    left_out = {name: each.get_unsupported_columns(name) for each in queries for name in each.tables}
+    for query in queries:
+        found |= await query.columns([table for table in copies if table.name in query.tables])
+    left_out = {name: query.get_unsupported_columns(name) for query in queries for name in query.tables}
     return [
         replace(table, columns=found.get(table.name, table.columns), _unsupported=left_out.get(table.name, {}))
         for table in tables
@@ -428,9 +434,9 @@ async def _with_columns(tables: Sequence[Table], queries: Sequence[TableQueries]
 
 
 def _choose_hint(error: DatabaseError, *, configured: bool) -> str:
-    """Return the cure for a file that cannot be opened.
+    """Return the hint for a file that cannot be opened.
 
-    The file may be the only copy of the data, so the cure is never to delete it.
+    The file may be the only copy of the data, so the hint is never to delete it.
     """
     if isinstance(error, DatabaseLockedError):
         owner = error.owner or "the process that uses it"
@@ -506,7 +512,7 @@ def explain_model(error: ModelError, environment: Environment) -> FailureAnalysi
     """Return the analysis of a model that cannot be built: every problem with the place of its value."""
     problems = located(error, environment)
     advised = [problem for problem in problems if problem.action]
-    # The messages of the other problems contain their cures.
+    # The messages of the other problems contain their hints.
     more = "Fix the rest of the model and restart." if advised else "Fix the model and restart."
     others = [
         replace(problem, action=CORRECT_DATA if problem.code in ABOUT_DATA else more)
@@ -524,7 +530,7 @@ def located(error: ModelError, environment: Environment) -> list[ConfigProblem]:
 def _located(problem: ModelProblem, environment: Environment) -> ConfigProblem:
     origin = environment.origin(problem.path, of_key=problem.of_key)
     message, _, example = problem.message.partition("\n")
-    # A model written in code has no place in a file. Its path tells which part is meant.
+    # A model written in code has no place in a file. Its path shows which part is meant.
     place = "" if origin else f"{problem.where}: "
     return ConfigProblem(
         problem.code.lower().replace("_", "-"),

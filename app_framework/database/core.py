@@ -279,7 +279,7 @@ class DatabaseCore:
             return job(self._catalog)
 
     def admit_write(self, tables: Sequence[str], branch: str) -> None:
-        """Take note of a commit that no source could repeat, before it is submitted.
+        """Take note of a commit that no source could replay, before it is submitted.
 
         Raises:
             ReadOnlyTableError: only its source changes one of the tables.
@@ -309,7 +309,7 @@ class DatabaseCore:
                 listener(table)
 
     def find_last_write(self, tables: Iterable[str]) -> int:
-        """Return a version with all commits to some tables that no source could repeat; 0 if there were none."""
+        """Return a version with all commits to some tables that no source could replay; 0 if there were none."""
         changes = self.snapshots.changes
         versions = (changes.get(name, UNCHANGED).last or self.found_version for name in tables if name in self.written)
         return min(max(versions, default=0), self.snapshots.newest)
@@ -346,10 +346,10 @@ class DatabaseCore:
         """Check references against all rows, and add them in the place of `dropped`. Call this in a job of the writer.
 
         Raises:
-            ModelError: one of them has mistakes; none was added.
+            ModelError: one of them has errors; none was added.
         """
         check = ReferenceCheck(self.tables, self.tables)
-        retained = [each for each in self.references if each not in dropped]
+        retained = [reference for reference in self.references if reference not in dropped]
         checked = check.read([*retained, *references])
         if problems := [*check.problems, *check_rows(cursor, self.tables, (), check.references)]:
             raise ModelError(problems)
@@ -410,7 +410,7 @@ class DatabaseCore:
         self.writer.feed.tell(news)
 
     def _keep(self, stream: RowStream) -> None:
-        """Count a stream that stays open. Answers that are already complete do not count."""
+        """Count a stream that stays open. Results that are already complete do not count."""
         if not stream.is_open:
             return
         with self._catalog_lock:
@@ -428,5 +428,5 @@ class DatabaseCore:
         self._indexes.forget()
         yield
         self.snapshots.refresh(self.engine.cursor())
-        for told in tuple(self._reopened):
-            told()
+        for callback in tuple(self._reopened):
+            callback()

@@ -111,7 +111,7 @@ class Database:
             discard: the written values that may be discarded, as a refusal names them: ``["orders.amount"]``.
 
         Raises:
-            ModelError: the model has mistakes; nothing was changed.
+            ModelError: the model has errors; nothing was changed.
             DatabaseLockedError: another process, or another database of this process, has the file open.
             DatabaseError: the file cannot be opened.
         """
@@ -250,7 +250,7 @@ class Database:
 
         Raises:
             OverloadedError: too many queries are running or waiting. The result raises it if too many streams are open.
-            VersionGoneError: raised by the result if the version is not kept.
+            VersionGoneError: raised by the result if the version is not retained.
         """
         return self._core.submit_stream(opened, timeout_s, version, branch)
 
@@ -261,13 +261,16 @@ class Database:
         self._core.sources.put(table, status)
 
     def allow_reads(self, table: str) -> None:
-        """Answer queries of cubes that need a table again."""
+        """Stop refusing the queries of cubes that need a table."""
         self._core.sources.get(table).refusal = None
 
     @property
     def left_out(self) -> Mapping[str, Mapping[str, int]]:
         """For each table, the number of documents or entries that are in conflict or do not fit, by their source."""
-        return {each.table: {each.source: each.count} for each in self._core.sources.list_left_out(self.tables)}
+        return {
+            left_out.table: {left_out.source: left_out.count}
+            for left_out in self._core.sources.list_left_out(self.tables)
+        }
 
     @property
     def behind(self) -> Mapping[str, str]:
@@ -358,7 +361,7 @@ class Database:
             since: the version.
 
         Raises:
-            VersionGoneError: the version is not kept.
+            VersionGoneError: the version is not retained.
         """
         return self._core.snapshots.read_changes(cursor, job, since)
 
@@ -444,7 +447,7 @@ class Database:
             receipt: identifies the source of the rows. If an earlier commit has the same receipt, nothing is done.
 
         Raises:
-            UnknownTableError, InvalidRowsError: the changes have mistakes; nothing was changed.
+            UnknownTableError, InvalidRowsError: the changes have errors; nothing was changed.
             TooManyCommitsError, QueryTimeoutError: too many commits are waiting, or the commit took too long.
         """
         pending = self.submit_commit(changes, branch=branch, on_error=on_error, timeout_s=timeout_s, receipt=receipt)
@@ -524,7 +527,7 @@ class Database:
         """Run an empty query outside of the queue.
 
         Raises:
-            DatabaseError: the engine does not answer.
+            DatabaseError: the engine does not respond.
         """
         self._core.look_up(lambda cursor: cursor.rows("SELECT 1"))
 
@@ -548,7 +551,7 @@ class Database:
         """Add references between the tables, for cubes that are built from now on. Wait for the result.
 
         Raises:
-            ModelError: raised by the result if one of them has mistakes; none was added.
+            ModelError: raised by the result if one of them has errors; none was added.
         """
         return self._core.submit_commit_job(lambda cursor: self._core.add_references(cursor, references))
 

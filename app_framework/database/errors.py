@@ -3,10 +3,10 @@
 UserError
 ├── ModelError             the model cannot be built: all problems, each with its path
 ├── ExpressionError        a text is not a scalar expression over known names
-├── QueryTimeoutError      TIMEOUT     the answer took too long
+├── QueryTimeoutError      TIMEOUT     the query took too long
 │   └── CommitTimeoutError                 a commit took too long
 ├── OverloadedError        OVERLOADED  every thread is busy and the queue is full
-│   └── TooManyStreamsError                too many answers are being streamed
+│   └── TooManyStreamsError                too many results are being streamed
 │   └── TooManyCommitsError                too many commits are waiting
 ├── InvalidRowsError       INVALID_ROWS  rows do not fit their table
 │   └── TooManyRejectedError               more rows have problems than one commit may reject
@@ -16,8 +16,8 @@ UserError
 │   └── NoSuchBranchError  UNKNOWN_BRANCH  there is no branch of that name
 ├── BranchConflictError    CONFLICT    a branch or its base has changed
 │   └── BranchExistsError  ALREADY_EXISTS  a branch with this name exists
-├── VersionGoneError       UNKNOWN_VERSION  a version is no longer kept, or never existed
-└── ResultTooLargeError    TOO_LARGE   the answer has too many rows, or needs too much memory
+├── VersionGoneError       UNKNOWN_VERSION  a version is no longer retained, or never existed
+└── ResultTooLargeError    TOO_LARGE   the result has too many rows, or needs too much memory
     └── MemoryLimitError                   a start or a commit needs too much memory
 FrameworkError
 └── DatabaseError          the database file cannot be opened, read or written
@@ -49,14 +49,14 @@ from app_framework.errors import (
 
 @dataclass(frozen=True, slots=True)
 class ModelProblem:
-    """One mistake in a model, and its place in the configuration.
+    """One error in a model, and its place in the configuration.
 
     Args:
         path: the place of the value: ``("database", "tables", "orders", "key", 0)``.
-        code: the stable name of this kind of mistake, in capitals.
+        code: the stable name of this kind of error, in capitals.
         message: a description, in one sentence or a few lines.
         near: the names that were probably meant.
-        of_key: whether the mistake is the key at `path`, not its value.
+        of_key: whether the error is the key at `path`, not its value.
         word: the word that one of `near` should replace; the key itself if `of_key`.
     """
 
@@ -74,7 +74,7 @@ class ModelProblem:
 
     @property
     def advice(self) -> str:
-        """The cure if there are similar names, else an empty text."""
+        """The hint if there are similar names, else an empty text."""
         word = self.word or (str(self.path[-1]) if self.of_key else "")
         return f"Write {self.near[0]!r} instead of {word!r}." if self.near and word else ""
 
@@ -124,7 +124,7 @@ class ExpressionError(UserError):
 
     text: str  # the expression
     reason: str  # a description, without the text
-    position: int | None = None  # the position of the mistake, from 0; None if it concerns the whole expression
+    position: int | None = None  # the position of the error, from 0; None if it concerns the whole expression
     near: tuple[str, ...] = ()  # the names that were probably meant
     word: str = ""  # the name that one of `near` should replace, or ""
 
@@ -177,7 +177,7 @@ class OverloadedError(UserError):
 
 
 class TooManyStreamsError(OverloadedError):
-    """Raised when too many answers are being read row by row, so that this one was not started."""
+    """Raised when too many results are being read row by row, so that this one was not started."""
 
     reason = "answers are being streamed already (`database.max-streams`)"
 
@@ -190,7 +190,7 @@ class TooManyCommitsError(OverloadedError):
 
 @dataclass(frozen=True, slots=True)
 class RowProblem:
-    """A mistake in one row, or in a column of all rows.
+    """An error in one row, or in a column of all rows.
 
     Args:
         row: the number of the row, from 1; 0 for all rows.
@@ -292,7 +292,7 @@ class BranchConflictError(UserError):
     code = "CONFLICT"
     field = "branch"
     name: str  # the branch
-    reason: str  # the cause and the cure
+    reason: str  # the cause and the hint
 
     def __str__(self) -> str:
         return f"Branch {self.name!r}: {self.reason}."
@@ -309,7 +309,7 @@ class BranchExistsError(BranchConflictError):
 
 @dataclass(eq=False)
 class VersionGoneError(UserError):
-    """Raised when a version is no longer kept, or never existed."""
+    """Raised when a version is no longer retained, or never existed."""
 
     code = "UNKNOWN_VERSION"
     field = "version"
@@ -322,7 +322,7 @@ class VersionGoneError(UserError):
 
 @dataclass(eq=False)
 class ResultTooLargeError(UserError):
-    """Raised when an answer is larger than allowed. No part of it is returned."""
+    """Raised when a result is larger than allowed. No part of it is returned."""
 
     code = "TOO_LARGE"
     limit: int | None  # the largest number of rows, None if there was not enough memory
@@ -343,8 +343,8 @@ class MemoryLimitError(ResultTooLargeError):
     action: Literal["start", "commit"]
 
     def __str__(self) -> str:
-        cure = "lower `database.threads`" if self.action == "start" else "change fewer rows at once"
-        return f"The {self.action} needs more memory than `database.memory-limit` allows. Raise the limit, or {cure}."
+        hint = "lower `database.threads`" if self.action == "start" else "change fewer rows at once"
+        return f"The {self.action} needs more memory than `database.memory-limit` allows. Raise the limit, or {hint}."
 
 
 @dataclass(eq=False)
@@ -481,7 +481,7 @@ class ReadOnlyTableError(UserError):
 
     code = "CONFLICT"
     table: str  # the name of the table
-    reason: str  # the cause and the cure
+    reason: str  # the cause and the hint
 
     def __str__(self) -> str:
         return f"Table {self.table!r} cannot be changed: {self.reason}."

@@ -18,7 +18,7 @@ from app_framework.database.usage import DatabaseUsage
 
 
 class DatabaseHealth(HealthIndicator):
-    """UP while the engine answers, UNKNOWN while a table lacks rows of its source, and DOWN while `keep` is held up."""
+    """UP while the engine responds, UNKNOWN while a table lacks rows of its source, DOWN while `keep` is held up."""
 
     def __init__(
         self, database: Database, lakes: Sequence[TableFeed] = (), retentions: Sequence[Retention] = ()
@@ -53,9 +53,9 @@ class DatabaseHealth(HealthIndicator):
             details["behind"] = behind
             reasons.append(f"behind their source: {', '.join(behind)}")
         if left_out := core.sources.list_left_out(self._database.tables):
-            details["leftOut"] = {each.table: each.count for each in left_out}
-            reasons.append(f"rows are left out of: {', '.join(each.table for each in left_out)}")
-        if problems := [each.problem for each in self._retentions if each.problem]:
+            details["leftOut"] = {gap.table: gap.count for gap in left_out}
+            reasons.append(f"rows are left out of: {', '.join(gap.table for gap in left_out)}")
+        if problems := [retention.problem for retention in self._retentions if retention.problem]:
             return Health.down("; ".join(problems), **details)
         return Health.unknown(reason="; ".join(reasons), **details) if reasons else Health.up(**details)
 
@@ -85,7 +85,7 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
         return None if read_age_s(table) is None else float(table in database.behind)
 
     def count_left_out(table: str) -> float | None:
-        return None if read_age_s(table) is None else sum(each.count for each in statuses.list_left_out({table}))
+        return None if read_age_s(table) is None else sum(gap.count for gap in statuses.list_left_out({table}))
 
     def read_interval_s(table: str) -> float | None:
         if read_age_s(table) is None:

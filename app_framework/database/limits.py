@@ -15,7 +15,7 @@ class DatabaseLimits:
         pool_size: the number of queries that run at once.
         queue_size: the number of waiting queries above which more are refused.
         query_timeout_s: the default time for a query, including waiting.
-        streams_max: the number of answers that can be read row by row at once.
+        streams_max: the number of results that can be read row by row at once.
         commit_queue_size: the number of commits that can wait for the running one.
         commit_timeout_s: the default time for a commit, including waiting.
         versions_kept: the number of versions that can be read, including the newest.

@@ -280,7 +280,7 @@ class SourceProperties(_FilesByFormat):
     @property
     def _mirrored_kind(self) -> str:
         """The kind of source that replaces the rows of the table although no `reload` says so; otherwise empty."""
-        if kind := next((each for each in ("sql", "engine", "documents", "table") if getattr(self, each)), ""):
+        if kind := next((name for name in ("sql", "engine", "documents", "table") if getattr(self, name)), ""):
             return kind
         return "lake" if self.every is not None and self.reload == "never" else ""
 
@@ -474,7 +474,7 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
     def _list_given_up(self) -> list[str]:
         """Return the names in `discard`."""
         names = self.discard.split(",") if isinstance(self.discard, str) else self.discard
-        return [each.strip() for each in names if each.strip()]
+        return [name.strip() for name in names if name.strip()]
 
     def declared(self) -> list[Table]:
         """Return the declared tables."""

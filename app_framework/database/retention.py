@@ -42,7 +42,7 @@ class Retention(ABC):
 
     Args:
         name: the subject of messages, under which the last run is recorded: ``table sales``.
-        period: the period that is kept, in words.
+        period: the period that is retained, in words.
         database: has the clock, and the record of the last run.
         confirmed: the date that an operator has confirmed as today's.
 
@@ -164,7 +164,7 @@ def check_retention_column(
 ) -> Iterator[ModelProblem]:
     """Yield the reasons why a table cannot have `keep` with a column. `types` is None until its files are read."""
     path = ("database", "tables", table, "keep", column)
-    if reference := next((each for each in references if each.target == table), None):
+    if reference := next((candidate for candidate in references if candidate.target == table), None):
         text = (
             f"table {table!r} cannot have `keep`, because rows of {reference.source!r} would lose the rows that they"
             f" refer to ({reference}). Remove `keep`, and delete unused rows yourself."

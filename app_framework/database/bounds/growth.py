@@ -29,23 +29,23 @@ def result_size(function: str, arguments: Sequence[ValueSize]) -> ValueSize:
     if function in _OF_FIXED_SIZE or not arguments:
         return ValueSize()
     if function in _FACTORS:
-        return ValueSize(_FACTORS[function] * sum(each.bytes for each in arguments))
+        return ValueSize(_FACTORS[function] * sum(argument.bytes for argument in arguments))
     return _RULES.get(function, largest)(arguments)
 
 
 def largest(sizes: Sequence[ValueSize]) -> ValueSize:
     """Return a size that holds for each of several values."""
-    elements = [each.element for each in sizes if each.element is not None]
-    return ValueSize(max((each.bytes for each in sizes), default=NUMBER_BYTES), max(elements, default=None))
+    elements = [size.element for size in sizes if size.element is not None]
+    return ValueSize(max((size.bytes for size in sizes), default=NUMBER_BYTES), max(elements, default=None))
 
 
 def _joined(sizes: Sequence[ValueSize]) -> ValueSize:
-    return replace(largest(sizes), bytes=sum(each.bytes for each in sizes))
+    return replace(largest(sizes), bytes=sum(size.bytes for size in sizes))
 
 
 def _concatenated(sizes: Sequence[ValueSize]) -> ValueSize:
     """Count arrays twice, because as text their quotes are escaped."""
-    return replace(largest(sizes), bytes=sum(each.bytes * (1 if each.element is None else 2) for each in sizes))
+    return replace(largest(sizes), bytes=sum(size.bytes * (1 if size.element is None else 2) for size in sizes))
 
 
 def _separated(sizes: Sequence[ValueSize]) -> ValueSize:
@@ -53,7 +53,7 @@ def _separated(sizes: Sequence[ValueSize]) -> ValueSize:
 
 
 def _listed(sizes: Sequence[ValueSize]) -> ValueSize:
-    return ValueSize(sum(each.bytes + ELEMENT_BYTES for each in sizes), largest(sizes).bytes)
+    return ValueSize(sum(size.bytes + ELEMENT_BYTES for size in sizes), largest(sizes).bytes)
 
 
 def _split(sizes: Sequence[ValueSize]) -> ValueSize:
@@ -86,7 +86,7 @@ def _replaced_by_pattern(sizes: Sequence[ValueSize]) -> ValueSize:
     if len(sizes) < 3:
         return largest(sizes)
     value, _, new, *options = sizes
-    if new.text is None or any(each.text is None or "g" in each.text for each in options):
+    if new.text is None or any(option.text is None or "g" in option.text for option in options):
         return ValueSize((value.bytes + 1) * max(1, new.bytes))
     return ValueSize(value.bytes * max(1, new.text.count("\\")) + new.bytes)
 

@@ -119,10 +119,12 @@ class _Scope:
         scopes = list(self._chain())
         found = [scope.columns[name] for scope in scopes for name in path if name in scope.columns]
         rows = [rows for scope in scopes for name, rows in scope.tables if name == path[-1]]
-        found += [result_size("row", [size for _, size in each.columns]) for each in rows if len(each.columns) > 1]
+        found += [
+            result_size("row", [size for _, size in estimate.columns]) for estimate in rows if len(estimate.columns) > 1
+        ]
         size = largest(found) if found else ValueSize(max(scope.largest_bytes for scope in scopes))
         varies = any(scope.has_many_rows for scope in scopes)
-        return replace(size, varies=varies, parts=max((each.parts for each in found), default=1))
+        return replace(size, varies=varies, parts=max((known.parts for known in found), default=1))
 
     def _chain(self) -> Iterator[_Scope]:
         scope: _Scope | None = self
@@ -178,7 +180,7 @@ class _Estimate:
             return self._select(node, scope)
         if node["type"] == "RECURSIVE_CTE_NODE":
             return self._recursive(node, scope)
-        rows = _united([self._query(each, scope) for each in node.get("children", ())])
+        rows = _united([self._query(child, scope) for child in node.get("children", ())])
         self._add_table(scope, "", rows)
         self._below(node.get("modifiers"), scope)
         return rows
@@ -186,12 +188,12 @@ class _Estimate:
     def _with(self, node: Node, outer: _Scope) -> Mapping[str, _RowEstimate]:
         named = node["cte_map"]["map"]
         queries = dict(outer.queries) if named else {}
-        for each in named:
+        for cte in named:
             before = self._parts
-            query = each["value"]
+            query = cte["value"]
             rows = _renamed(self._query(query["query_node"], _Scope(outer, queries)), query["aliases"])
             is_written_out = query.get("materialized") == "CTE_MATERIALIZE_NEVER"
-            queries[each["key"].lower()] = replace(rows, parts=self._parts - before if is_written_out else 0)
+            queries[cte["key"].lower()] = replace(rows, parts=self._parts - before if is_written_out else 0)
         return queries or outer.queries
 
     def _recursive(self, node: Node, scope: _Scope) -> _RowEstimate:
@@ -222,7 +224,7 @@ class _Estimate:
         scope.aggregates_to_many = (
             bool(node.get("group_expressions")) or node["aggregate_handling"] != "STANDARD_HANDLING"
         )
-        called = {_name(each) for each in _calls(node["select_list"])}
+        called = {_name(call) for call in _calls(node["select_list"])}
         is_one_group = not scope.aggregates_to_many and not called.isdisjoint(_ONE_ROW)
         are_many = (scope.has_many_rows and not is_one_group) or not called.isdisjoint(_SETS)
         columns: list[tuple[str, ValueSize]] = []
@@ -230,7 +232,7 @@ class _Estimate:
             if item["class"] == "STAR":
                 self._below(list(item.values()), scope)
                 table = item.get("relation_name", "").lower()
-                columns += [each for name, rows in scope.tables if table in ("", name) for each in rows.columns]
+                columns += [column for name, rows in scope.tables if table in ("", name) for column in rows.columns]
             else:
                 size = self._value(item, scope)
                 columns.append(((item["alias"] or item.get("column_names", [""])[-1]).lower(), size))
@@ -261,12 +263,12 @@ class _Estimate:
             rows = self._query(node["subquery"]["node"], scope)
         elif kind == "EXPRESSION_LIST":
             rows = _united(
-                [_RowEstimate([("", self._value(each, scope)) for each in row], True) for row in node["values"]]
+                [_RowEstimate([("", self._value(cell, scope)) for cell in row], True) for row in node["values"]]
             )
             rows.are_many = len(node["values"]) > 1
         elif kind == "TABLE_FUNCTION":  # it returns its rows in batches
-            sizes = [self._value(each, scope) for each in _arguments(node["function"])]
-            rows = _RowEstimate([("", result_size("unnest", [each])) for each in sizes] or rows.columns, are_many=True)
+            sizes = [self._value(argument, scope) for argument in _arguments(node["function"])]
+            rows = _RowEstimate([("", result_size("unnest", [size])) for size in sizes] or rows.columns, are_many=True)
         elif kind == "BASE_TABLE" and len(path := node["qualified_name"]["path"]) == 1:
             rows = scope.queries.get(path[0].lower(), rows)
             name = name or path[0]
@@ -290,7 +292,7 @@ class _Estimate:
             part = list(part.values())
         if not isinstance(part, list):
             return []
-        return [size for each in part if isinstance(each, dict | list) for size in self._below(each, scope)]
+        return [size for item in part if isinstance(item, dict | list) for size in self._below(item, scope)]
 
     def _value(self, node: Node, scope: _Scope) -> ValueSize:
         before = self._parts
@@ -307,11 +309,11 @@ class _Estimate:
         self._conjunctions += kind == "CONJUNCTION"
         if self._conjunctions > CONJUNCTIONS_MAX:
             raise BoundExceededError(f"AND and OR are nested too deeply: the limit is {CONJUNCTIONS_MAX} levels.")
-        given = [self._value(each, scope) for each in _arguments(node)]
+        given = [self._value(argument, scope) for argument in _arguments(node)]
         others = self._below([value for key, value in node.items() if key not in ("arguments", "subquery")], scope)
         self._conjunctions -= kind == "CONJUNCTION"
         given = given or others
-        varies = any(each.varies for each in (*given, *others)) or (
+        varies = any(argument.varies for argument in (*given, *others)) or (
             name in _SETS or name in ("random", "gen_random_uuid")
         )
         if kind == "SUBQUERY":
@@ -337,15 +339,15 @@ class _Estimate:
         if name == "text" and given:
             return _cast({"type_name": "VARCHAR"}, given[0])
         if name in ("repeat", "lpad", "rpad") and len(given) > 1:
-            each = max(1, given[0].bytes if name == "repeat" else min(4, given[-1].bytes))
+            unit_bytes = max(1, given[0].bytes if name == "repeat" else min(4, given[-1].bytes))
             count = _number(given[1].text)
             if count is None:
-                count = self._allowance // each
+                count = self._allowance // unit_bytes
                 self.checks.append(RunTimeCheck("count", _arguments(node)[1], count, name))
-            return ValueSize(each * count + (0 if name == "repeat" else min(given[0].bytes, 4 * count)))
+            return ValueSize(unit_bytes * count + (0 if name == "repeat" else min(given[0].bytes, 4 * count)))
         if name == "generate_series" and len(given) > 1:
             self.checks.append(RunTimeCheck("series", node, self._allowance // NUMBER_BYTES, name))
-            self._count(3 * sum(each.parts for each in given))
+            self._count(3 * sum(argument.parts for argument in given))
             return ValueSize(self._allowance, NUMBER_BYTES)
         return result_size(name, given)
 
@@ -360,7 +362,7 @@ class _Estimate:
 
 def _count_comparisons(items: Sequence[ValueSize]) -> int:
     """Return how often DuckDB may write the operand of `IN`. Only a long list of constants becomes a join."""
-    return len(items) if any(each.varies for each in items) else min(len(items), _COMPARED_CONSTANTS_MAX)
+    return len(items) if any(item.varies for item in items) else min(len(items), _COMPARED_CONSTANTS_MAX)
 
 
 def _cast(kind: Node, value: ValueSize) -> ValueSize:
@@ -383,9 +385,9 @@ def _number(text: str | None) -> int | None:
 def _united(parts: Sequence[_RowEstimate]) -> _RowEstimate:
     """Return the columns of rows that follow each other."""
     names = [name for name, _ in parts[0].columns] if parts else []
-    if all(len(each.columns) == len(names) for each in parts):
+    if all(len(part.columns) == len(names) for part in parts):
         return _RowEstimate([(name, largest([p.columns[i][1] for p in parts])) for i, name in enumerate(names)], True)
-    size = largest([size for each in parts for _, size in each.columns])  # `*` stands for an unknown number of columns
+    size = largest([size for part in parts for _, size in part.columns])  # `*` stands for an unknown number of columns
     return _RowEstimate([(name, size) for name in names], True)
 
 
@@ -401,7 +403,7 @@ def _renamed(rows: _RowEstimate, names: Sequence[str] | None) -> _RowEstimate:
 def _builds_text(item: Node) -> bool:
     """Return whether an expression calls a function whose result is larger than its arguments."""
     some = [ValueSize(STORED_BYTES)] * 3
-    names = {_name(each) for each in _calls(item)}
+    names = {_name(call) for call in _calls(item)}
     return "repeat" in names or any(result_size(name, some).bytes > STORED_BYTES for name in names)
 
 
@@ -409,13 +411,13 @@ def _calls(part: object) -> Iterator[Node]:
     """Yield the calls of functions in a part of a tree, without those in subqueries."""
     left = [part]
     while left:
-        each = left.pop()
-        if isinstance(each, list):
-            left += each
-        elif isinstance(each, dict):
-            if each.get("class") == "FUNCTION":
-                yield each
-            left += (value for key, value in each.items() if key != "subquery")
+        node = left.pop()
+        if isinstance(node, list):
+            left += node
+        elif isinstance(node, dict):
+            if node.get("class") == "FUNCTION":
+                yield node
+            left += (value for key, value in node.items() if key != "subquery")
 
 
 def _name(node: Node) -> str:
@@ -426,4 +428,4 @@ def _name(node: Node) -> str:
 
 
 def _arguments(node: Node) -> list[Node]:
-    return [each["expression"] for each in node.get("arguments") or ()]
+    return [argument["expression"] for argument in node.get("arguments") or ()]

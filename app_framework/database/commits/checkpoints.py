@@ -84,7 +84,7 @@ class Checkpoints:
         return IDLE_S if self._is_needed(is_idle=True) else None
 
     def make(self) -> None:
-        """Make a checkpoint. If readers prevent it, it is repeated soon; if the disk does, after as many changes."""
+        """Make a checkpoint. If readers prevent it, it is retried soon; if the disk does, after as many changes."""
         self._transactions = self._rows = self._held_bytes = 0
         try:
             with self._guard.watching():

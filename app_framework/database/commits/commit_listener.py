@@ -88,8 +88,8 @@ class CommitListener:
     def tell(self, news: Iterable[CommitNews]) -> None:
         """Add news. The writer's thread calls this, so it only stores the news and wakes the waiting thread or task."""
         with self._changed:
-            for each in news:
-                self._news[each.branch] = each.after(self._news.get(each.branch))
+            for item in news:
+                self._news[item.branch] = item.after(self._news.get(item.branch))
             self._wake()
 
     def close(self) -> None:
@@ -139,13 +139,13 @@ class CommitFeed:
     def leave(self, listener: CommitListener) -> None:
         """Remove a listener."""
         with self._lock:
-            self._listeners = tuple(each for each in self._listeners if each is not listener)
+            self._listeners = tuple(other for other in self._listeners if other is not listener)
 
     def tell(self, news: Iterable[CommitNews]) -> None:
         """Send news to all listeners. The writer's thread calls this when a commit can be read."""
-        told = tuple(news)
+        items = tuple(news)
         for listener in self._listeners:
-            listener.tell(told)
+            listener.tell(items)
 
     def close(self) -> None:
         """Close all listeners."""

@@ -137,7 +137,7 @@ class CommitQueue(QueryPool):
         requests = [entry.request for entry in group if entry.request is not None]
         try:
             commits = self._run_own(lambda cursor: self._writer.commit(cursor, requests, check_wanted))
-        except EngineLostError as error:  # the log may have the transaction, so it must not be repeated
+        except EngineLostError as error:  # the log may have the transaction, so it must not be retried
             for entry in group:
                 self._fail(entry, error)
         except Exception as error:

@@ -1,7 +1,8 @@
 """The compression of rows in memory. Texts then take a tenth of the space, and a third of the time of a scan.
 
 DuckDB compresses them only in an explicit checkpoint, which takes about as long as loading them did. It cannot be
-limited to some rows, or stopped. Queries go on during it, but a commit waits for its end. So it begins in a pause.
+limited to some rows, or stopped. Queries go on during it, but a commit waits for its end. So it begins when the
+database is idle.
 """
 
 from __future__ import annotations
@@ -22,14 +23,14 @@ MEMORY_BYTES_MIN = 128_000_000
 FIRST_QUERY_S = 1.0
 """The time after the start that is left to the first query."""
 QUIET_S = 0.25
-"""The time without queries and commits that counts as a pause."""
+"""The time without queries and commits that counts as idle."""
 BRIEF_ROWS_MAX = 250_000
 """A checkpoint of at most so many rows is too short for a commit to wait noticeably."""
 LONG_QUIET_S = 12.0
 """A longer one waits until commits have stopped for this time, which exceeds the gaps of most feeds."""
 SHORT_WAIT_S = 5.0
-"""The longest wait for a pause of queries, which only share the processors with a checkpoint. A brief checkpoint waits
-no longer for a pause of commits, or else a feed would make it a long one."""
+"""The longest wait for a gap in queries, which only share the processors with a checkpoint. A brief checkpoint waits
+no longer for a gap in commits, or else a feed would make it a long one."""
 COMMITS_WAIT_S = 60.0
 """The time after which a long checkpoint follows the next commit, because the feed may never stop."""
 
@@ -82,7 +83,7 @@ class Compression:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether rows wait for a pause."""
+        """Whether rows wait for the database to become idle."""
         is_allowed = self._begins_s < math.inf and self._engine.memory_limit >= MEMORY_BYTES_MIN
         return is_allowed and self._count_rows() + self._widened >= UNCOMPRESSED_ROWS_MAX
 

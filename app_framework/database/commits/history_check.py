@@ -1,4 +1,4 @@
-"""The check of branches and kept versions against keys and references that are newer than their rows."""
+"""The check of branches and retained versions against keys and references that are newer than their rows."""
 
 # ruff: noqa: S608 - names are quoted
 
@@ -36,7 +36,7 @@ class _Rule:
 
     def write_suspects(self, rows: str, others: Iterable[str]) -> str:
         """Write those rows whose values are also in some other tables."""
-        values = " UNION ALL ".join(f"SELECT {names(self.columns)} FROM {each}" for each in others)
+        values = " UNION ALL ".join(f"SELECT {names(self.columns)} FROM {other}" for other in others)
         same = " AND ".join(f"a.{name} IS NOT DISTINCT FROM b.{name}" for name in map(quote, self.columns))
         return f"(FROM {rows} AS a SEMI JOIN ({values}) AS b ON {same})"
 
@@ -59,9 +59,9 @@ class HistoryCheck:
         changed = tables_with_history(cursor) & tables.keys() if tables else frozenset()
         self._rules = [_Rule(tables[e.name], e.key, (*e.path, "key")) for e in declared if e.key and e.name in changed]
         self._rules += [
-            _Rule(tables[each.target], each.target_columns, path, each)
-            for each, path in references
-            if each.target in changed and not is_guaranteed(each, tables[each.target])
+            _Rule(tables[reference.target], reference.target_columns, path, reference)
+            for reference, path in references
+            if reference.target in changed and not is_guaranteed(reference, tables[reference.target])
         ]
 
     def check_branches(self, branches: Collection[Branch]) -> Iterator[ModelProblem]:

@@ -22,7 +22,7 @@ EXAMPLES_MAX = 3
 
 
 class ReferenceCheck:
-    """Reads the references of a model and collects all their mistakes.
+    """Reads the references of a model and collects all their errors.
 
     Args:
         tables: the existing tables.
@@ -146,7 +146,7 @@ def renew_proofs(
 
 def _describe_rules(table: TableSchema, references: Sequence[Reference]) -> str:
     """Return the key of a table and its other unique columns, with their types."""
-    targets = {each.target_columns for each in references if each.target == table.name} - {table.key}
+    targets = {reference.target_columns for reference in references if reference.target == table.name} - {table.key}
     types = {name: column.type.sql for name, column in table.columns.items()}
     return json.dumps([{name: types.get(name) for name in columns} for columns in (table.key, *sorted(targets))])
 

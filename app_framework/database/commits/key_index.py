@@ -225,8 +225,8 @@ class KeyIndex:
     def find_rows(self, cursor: Cursor, keys: KeyQuery) -> dict[int, int]:
         """Return the rowids of the rows with some keys, including rows of the open transaction."""
         candidates = self.find_candidates(cursor, keys)
-        found = {each.rowid: each.number for each in candidates if each.is_certain}
-        if hints := [each.rowid for each in candidates if not each.is_certain]:
+        found = {candidate.rowid: candidate.number for candidate in candidates if candidate.is_certain}
+        if hints := [candidate.rowid for candidate in candidates if not candidate.is_certain]:
             condition, bound = match_rowids(hints, len(keys.parameters) + 1)
             # OFFSET keeps the comparison out of the scan, where it would unpack all keys of a row group.
             rows = cursor.rows(keys.match(f"{self._rows} WHERE {condition} OFFSET 0"), [*keys.parameters, bound])

@@ -30,7 +30,7 @@ class CommitRequest:
     receipt: Receipt | None
     new_version: bool
     record_rejects: RejectsRecorder | None = None
-    is_copy: bool = False  # whether a source could repeat it
+    is_copy: bool = False  # whether a source could replay it
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ def check_few_rows(tables: Mapping[str, TableSchema], changes: Sequence[Change])
     inserted = [change.rows for change in changes if isinstance(change, Insert)]
     if sum(len(rows) for rows in inserted if isinstance(rows, list | tuple)) > FEW_ROWS:
         return changes
-    return [_check_rows(tables[each.table], each) if isinstance(each, Insert) else each for each in changes]
+    return [_check_rows(tables[change.table], change) if isinstance(change, Insert) else change for change in changes]
 
 
 def _check_rows(table: TableSchema, insert: Insert) -> CheckedRows | Insert:

@@ -309,7 +309,11 @@ class Staging:
 
 def find_unique_references(table: TableSchema, references: Iterable[Reference]) -> list[Reference]:
     """Return the references that need unique values in other columns of a table than its key."""
-    return [each for each in references if each.target == table.name and set(each.target_columns) != set(table.key)]
+    return [
+        reference
+        for reference in references
+        if reference.target == table.name and set(reference.target_columns) != set(table.key)
+    ]
 
 
 def explain_unreadable(table: str, error: EngineError) -> Exception:

@@ -88,8 +88,8 @@ class Transaction:
             self._remove_keys(table, table.key, keys, [whole(row[-1]) for row in rows])
         columns = [*table.columns, FROM]
         if len(rows) == 1:  # an appender would take twice as long
-            marks = ", ".join("?" * len(columns))
-            self._cursor.execute(f"INSERT INTO {present_rows(table)} ({names(columns)}) SELECT {marks}", rows[0])
+            placeholders = ", ".join("?" * len(columns))
+            self._cursor.execute(f"INSERT INTO {present_rows(table)} ({names(columns)}) SELECT {placeholders}", rows[0])
         else:
             self._cursor.append(present_rows(table), columns, rows)
         self._count(table, added=len(rows))
@@ -153,8 +153,8 @@ class Transaction:
         candidates = self._indexes.find_candidates(self._cursor, table, KeyQuery.of_values(table, columns, keys))
         removed = 0
         while candidates:  # a row that is a candidate for two keys takes a second round
-            numbers = {each.rowid: each.number for each in candidates}
-            candidates = [each for each in candidates if each.number != numbers[each.rowid]]
+            numbers = {candidate.rowid: candidate.number for candidate in candidates}
+            candidates = [candidate for candidate in candidates if candidate.number != numbers[candidate.rowid]]
             ends = {rowid: versions[number] for rowid, number in numbers.items()}
             expected = {name: [keys[n][place] for n in numbers.values()] for place, name in enumerate(columns)}
             removed += remove_rowids(self._cursor, table, ends, expected)

@@ -56,7 +56,7 @@ class TransactionResult:
         news: the news for listeners; empty if nothing has to be committed.
         effects: the changes of master's tables.
         of_branch: the changes of a branch's tables.
-        is_copy: whether sources could repeat all of it.
+        is_copy: whether sources could replay all of it.
     """
 
     news: tuple[CommitNews, ...] = ()
@@ -118,12 +118,12 @@ class Writer:
         self._checkpoints = checkpoints
         self._rowids_lock = threading.RLock()  # held while rowids are used or changed
         self._keep = keep
-        self._sharing: set[int] = set()  # the kept versions that share a transaction with the one before
+        self._sharing: set[int] = set()  # the retained versions that share a transaction with the one before
         self._branches_max = branches_max
         self._rejects = rejects
         self._state: WriterState | None = None
         self._compacted: Mapping[str, int] = {}  # by table, the version up to which only branches need removed rows
-        self._bases: frozenset[int] = frozenset()  # the versions that are kept only for branches
+        self._bases: frozenset[int] = frozenset()  # the versions that are retained only for branches
         self.opened_ms = 0
         """The time at which the database was opened. Later versions have a later number."""
         self.constraints = Constraints(tables)
@@ -131,7 +131,7 @@ class Writer:
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
         self.before_write: Callable[[], None] = lambda: None
-        """Called before a transaction is committed that no source could repeat."""
+        """Called before a transaction is committed that no source could replay."""
         self._placed = {
             name: f"it is placed, and nodes only hold copies. Write to its source: {placement.source}"
             for name, table in tables.items()
@@ -139,12 +139,12 @@ class Writer:
         }
         self._placed |= {name: explain_log(name) for name, table in tables.items() if is_logged(table)}
         self.read_only: Mapping[str, str] = ChainMap(self._placed, cast("dict[str, str]", followed))
-        """The tables that only their source changes in master, each with the reason and the cure."""
+        """The tables that only their source changes in master, each with the reason and the hint."""
         self.is_provisional = False
         """Whether the next start would undo the changes of this one."""
 
     def check(self, changes: Sequence[Change], on_error: OnError) -> None:
-        """Refuse changes with mistakes that can be found without reading rows.
+        """Refuse changes with errors that can be found without reading rows.
 
         Raises:
             UnknownTableError: a change names a table that does not exist.
@@ -190,7 +190,7 @@ class Writer:
         self._transact(cursor, drop)
 
     def can_share(self, request: CommitRequest) -> bool:
-        """Return whether a commit can share a transaction: it is quick, and can be repeated if another one fails."""
+        """Return whether a commit can share a transaction: it is quick, and can be retried if another one fails."""
         is_position = request.record_rejects or (request.receipt is not None and request.receipt.replaces)
         return request.branch == MASTER and not is_position and all(map(self._is_quick, request.changes))
 
@@ -209,9 +209,9 @@ class Writer:
             NoSuchBranchError: there is no such branch.
         """
         with self._rowids_lock:
-            if not all(isinstance(change, CheckedRows) for each in requests for change in each.changes):
+            if not all(isinstance(change, CheckedRows) for queued in requests for change in queued.changes):
                 self._indexes.await_memory(cursor)
-            self._indexes.await_builds(cursor, [change.table for each in requests for change in each.changes])
+            self._indexes.await_builds(cursor, [change.table for queued in requests for change in queued.changes])
         written: list[Path] = []
         branch = requests[0].branch
         receipt = requests[0].receipt
@@ -243,7 +243,7 @@ class Writer:
             check_wanted()
             self._checkpoints.count_widened(transaction.widened)
             if branch == MASTER:
-                is_copy = all(each.is_copy for each in requests)
+                is_copy = all(queued.is_copy for queued in requests)
                 return commits, TransactionResult(tuple(news), transaction.effects, is_copy=is_copy)
             return commits, TransactionResult(tuple(news), of_branch=transaction.effects)
 
@@ -268,7 +268,7 @@ class Writer:
 
         Raises:
             BranchConflictError: the name is not allowed, or there are too many branches.
-            VersionGoneError: the version is not kept.
+            VersionGoneError: the version is not retained.
         """
 
         def create(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
@@ -373,7 +373,7 @@ class Writer:
     def _advance(self, ledger: Ledger, count: int) -> int:
         """Add the versions of a transaction, and return the newest one.
 
-        They count as one of the kept versions. Otherwise, a single transaction could drop the version that a query
+        They count as one of the retained versions. Otherwise, a single transaction could drop the version that a query
         cube has just learnt, and versions of its own before they are acknowledged.
         """
         retained = ledger.retained()
@@ -408,7 +408,9 @@ class Writer:
         """Apply the changes of a commit. Return the number of rows of each, and the tables that have changed."""
         changes = request.changes
         if isinstance(target, Overlay) and target.branch.follows:
-            self._check_followable(request.branch, {each.table for each in changes if not isinstance(each, Delete)})
+            self._check_followable(
+                request.branch, {change.table for change in changes if not isinstance(change, Delete)}
+            )
         rejected_max = self._rejects.rows_max if self._rejects and request.on_error == "reject" else None
         rows = tuple(transaction.apply(change, target, rejected_max) for change in changes)
         receipts = [*request.record_rejects(transaction.rejected, version)] if request.record_rejects else []
@@ -425,7 +427,7 @@ class Writer:
 
     def _check_followable(self, branch: str, tables: set[str]) -> None:
         """Refuse rows beside which master could add a second target of a reference, so that facts would count twice."""
-        for reference in (each for each in self.references if each.target in tables):
+        for reference in (reference for reference in self.references if reference.target in tables):
             columns = reference.target_columns
             if not is_guaranteed(reference, self._tables[reference.target]):
                 raise BranchConflictError(
@@ -475,14 +477,14 @@ class Writer:
         self.constraints.end_transaction(is_committed=True)
         self._compacted = compacted
         self._bases = bases
-        if versions := [each.version for each in outcome.news if each.branch == MASTER]:
+        if versions := [news.version for news in outcome.news if news.branch == MASTER]:
             self._sharing = {version for version in self._sharing if version > retained[0]} | {*versions[1:]}
         self._indexes.count_changes({**dict.fromkeys(outcome.of_branch, Effect()), **outcome.effects})
         self._checkpoints.count_transaction(outcome.effects or outcome.of_branch)
         assert ledger.entries is not None
         self._state = WriterState(ledger.entries, frozenset(written_to), leaving)
         following = [name for name, branch in branches.items() if branch.follows]
-        passed_on = [replace(each, branch=name) for each in outcome.news if each.branch == MASTER for name in following]
+        passed_on = [replace(news, branch=name) for news in outcome.news if news.branch == MASTER for name in following]
         self.feed.tell((*outcome.news, *passed_on))
         self.on_commit(time.perf_counter() - began_s)
         return result
@@ -492,14 +494,14 @@ class Writer:
         if not outcome.is_copy:
             self.before_write()
         if self.is_provisional:
-            for each in outcome.news:
+            for news in outcome.news:
                 if outcome.is_copy:
-                    Savepoint(cursor).note_copy(each.tables or ())
+                    Savepoint(cursor).note_copy(news.tables or ())
                 else:
-                    Savepoint(cursor).note_commit(each.tables)
+                    Savepoint(cursor).note_commit(news.tables)
 
     def _read_state(self, cursor: Cursor) -> WriterState:
-        """Read the state from the database. Every kept version is assumed to have removed rows from every table."""
+        """Read the state from the database. Every retained version is assumed to have removed rows from every table."""
         entries = Ledger(cursor, self._clock).read(opened_ms=self.opened_ms)
         names = tables_with_history(cursor)
         return WriterState(entries, names, dict.fromkeys(names, frozenset({0, *entries.retained})))
@@ -507,13 +509,13 @@ class Writer:
     def _compact(
         self, cursor: Cursor, leaving: Mapping[str, frozenset[int]], oldest: int, bases: frozenset[int]
     ) -> tuple[Mapping[str, frozenset[int]], Mapping[str, int]]:
-        """Delete removed rows that no kept version, branch or hold needs.
+        """Delete removed rows that no retained version, branch or hold needs.
 
         Returns:
             for each table, the versions for which this remains, and the version up to which it is done.
         """
         compacted = dict(self._compacted)
-        if self._bases - bases:  # the rows that were kept for a branch are read again only when it lets go of them
+        if self._bases - bases:  # the rows that were retained for a branch are read again only when it lets go of them
             leaving = {name: versions | {0} for name, versions in leaving.items()}
             compacted = {}
         left = dict(leaving)

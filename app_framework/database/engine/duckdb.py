@@ -55,7 +55,7 @@ REOPEN_S = 10.0
 STOP_S = 10.0
 """The time to wait for the end of an interrupted statement before its session is closed."""
 READERS_WAIT_S = (0.002, 0.005, 0.01, 0.02, 0.04, 0.08, 0.1)
-"""The pauses in which a checkpoint waits for readers of an earlier state. Commits wait as well, so it soon gives up."""
+"""The delays while a checkpoint waits for readers of an earlier state. Commits wait as well, so it soon gives up."""
 _RECOVERY_FACTORS = (1, 2, 4, 16, 256, 65_536)
 """The multiples of the memory limit with which a log is replayed, until one is enough. The limit may have been higher
 when the log was written, and without the replay no data could be read."""
@@ -400,11 +400,11 @@ class Cursor:
     def checkpoint(self) -> None:
         """Make a checkpoint. DuckDB refuses it while a transaction from before the last commit is open."""
         with self._guarded():
-            for pause_s in READERS_WAIT_S:
+            for delay_s in READERS_WAIT_S:
                 with suppress(duckdb.TransactionException):
                     self._connection.execute("CHECKPOINT").fetchall()
                     return
-                time.sleep(pause_s)
+                time.sleep(delay_s)
             self._connection.execute("CHECKPOINT").fetchall()
 
     @contextmanager

@@ -1,7 +1,7 @@
 """A pool of engines for databases in memory, so that tests that open hundreds of them create few engines.
 
 Starting and closing an engine takes about fifty times as long as replacing its database with an empty one. Each engine
-is used by one database at a time. It is only kept if all its statements are known to leave nothing else behind.
+is used by one database at a time. It is only reused if all its statements are known to leave nothing else behind.
 
 DuckDB never regains access to files. These engines are therefore sealed from the start, except for a private folder,
 through which they get copies of source files and hand over copies of the database.
@@ -104,14 +104,14 @@ class EnginePool:
         """Return an engine with an empty database. The arguments are those of `Engine`."""
         limits = threads or data_threads(memory_limit), memory_limit or data_memory_bytes()
         with _lock:
-            kept = next((each for each in reversed(self._idle) if (each.threads, each.memory_limit) == limits), None)
-            if kept is not None:
-                self._idle.remove(kept)
-        if kept is None:
+            pooled = next((idle for idle in reversed(self._idle) if (idle.threads, idle.memory_limit) == limits), None)
+            if pooled is not None:
+                self._idle.remove(pooled)
+        if pooled is None:
             folder = Path(tempfile.gettempdir(), f"app-framework-{uuid.uuid4().hex}").resolve()
-            kept = Engine(MEMORY, threads=limits[0], memory_limit=limits[1], copies=folder)
-            kept.seal()
-        engine = RecycledEngine(self, kept, copies)
+            pooled = Engine(MEMORY, threads=limits[0], memory_limit=limits[1], copies=folder)
+            pooled.seal()
+        engine = RecycledEngine(self, pooled, copies)
         self._used[engine] = None
         return engine
 

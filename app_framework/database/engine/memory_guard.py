@@ -30,7 +30,7 @@ class MemoryGuard:
 
     Args:
         engine: the engine of the database.
-        readers: the pools whose jobs can be repeated. Without any, nothing is watched.
+        readers: the pools whose jobs can be retried. Without any, nothing is watched.
     """
 
     def __init__(self, engine: Engine, readers: Sequence[QueryPool]) -> None:

@@ -224,14 +224,14 @@ class PendingResult(Generic[T]):
                 self._again.cancel()
 
     def suspend(self, until: threading.Event) -> None:
-        """Interrupt the job if it runs. If that ends it, it is repeated after an event."""
+        """Interrupt the job if it runs. If that ends it, it is retried after an event."""
         with self._lock:
             if self._running is not None:
                 self._resumed = until
                 self._running.interrupt()
 
     def await_resumption(self) -> bool:
-        """Wait until a suspended job may be repeated, or is no longer wanted. Return False if it was not suspended."""
+        """Wait until a suspended job may be retried, or is no longer wanted. Return False if it was not suspended."""
         with self._lock:
             resumed, self._resumed = self._resumed, None
         while resumed is not None and self._is_wanted and not resumed.wait(INTERRUPT_AGAIN_S):

@@ -22,7 +22,7 @@ class ScratchTable:
 
     name: str  # the name of the table, as SQL
     version: int  # the newest version, in which the tables of the model are read
-    oldest: int  # the oldest kept version. Rows removed since then can still be read.
+    oldest: int  # the oldest retained version. Rows removed since then can still be read.
 
     def beside(self, number: int) -> str:
         """Return the name, as SQL, of an additional table that belongs to this one."""

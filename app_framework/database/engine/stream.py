@@ -1,4 +1,4 @@
-"""Rows that are read from the database in batches, so that large answers need little memory."""
+"""Rows that are read from the database in batches, so that large results need little memory."""
 
 from __future__ import annotations
 
@@ -147,5 +147,5 @@ class RowStream:
             self._batches.close()  # an open result would keep the database open
         with suppress(DatabaseError):
             cursor.close()
-        for told in self._closed:
-            told()
+        for callback in self._closed:
+            callback()

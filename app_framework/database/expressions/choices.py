@@ -39,11 +39,11 @@ def choices(part: Any) -> Iterator[list[TreePosition]]:
     Choices within others come first.
     """
     if isinstance(part, list):
-        for each in part:
-            yield from choices(each)
+        for child in part:
+            yield from choices(child)
     elif isinstance(part, dict):
-        for each in part.values():
-            yield from choices(each)
+        for child in part.values():
+            yield from choices(child)
         values = [(holder, key) for holder, key in _values(part) if not _is_whole(holder[key])]
         if len(values) > 1 and not any(_has_parameter(holder[key]) for holder, key in values):
             yield values
@@ -68,7 +68,7 @@ def _count_nodes(node: dict[str, Any]) -> int:
         if isinstance(part, dict):
             count += "class" in part
             part = part.values()
-        left += [each for each in part if isinstance(each, dict | list)]
+        left += [child for child in part if isinstance(child, dict | list)]
     return count
 
 

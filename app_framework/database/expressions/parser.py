@@ -41,7 +41,7 @@ from app_framework.errors import near_matches
 Node = dict[str, object]
 TEXT_MAX = 10_000
 CACHED_CHARS_MAX = 200_000
-"""The length of all texts whose trees are kept. A tree takes several hundred bytes for each character."""
+"""The length of all texts whose trees are cached. A tree takes several hundred bytes for each character."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +145,7 @@ class ExpressionParser:
         return expression
 
     def _keyword_error(self, text: str, resolve: Resolve) -> ExpressionError | None:
-        """Return the error that names columns with the names of keywords, such as `at`, if they are the mistake."""
+        """Return the error that names columns with the names of keywords, such as `at`, if they are the cause."""
         known = [word for word in dict.fromkeys(_words(text)) if _is_known(word, resolve)]
         named = [word for word in known if not self._is_name(word)]
         for words in [*([word] for word in named), *([named] if len(named) > 1 else [])]:
@@ -181,7 +181,7 @@ class ExpressionParser:
         tree = _copy(tree)
         changed = False
         found = [*choices(tree)]
-        unchanged = iter(read_types([each for values in found for each in values]))
+        unchanged = iter(read_types([value for values in found for value in values]))
         for values in found:
             # A choice within another one comes first. With its casts, the other one has other types.
             casts = exact_types(read_types(values) if changed else [next(unchanged) for _ in values])
@@ -468,12 +468,12 @@ def _copy(tree: Node) -> Node:
 def _filled(part: object, given: Mapping[str, Node]) -> object:
     """Return a part of a syntax tree with columns replaced by the nodes in `given`."""
     if isinstance(part, list):
-        return [_filled(each, given) for each in part]
+        return [_filled(child, given) for child in part]
     if not isinstance(part, dict):
         return part
     if part.get("class") == "COLUMN_REF" and (name := part["column_names"][0]) in given:
         return given[name]
-    return {key: _filled(each, given) for key, each in part.items()}
+    return {key: _filled(child, given) for key, child in part.items()}
 
 
 def _is_count(node: Node) -> bool:

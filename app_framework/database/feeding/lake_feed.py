@@ -58,8 +58,8 @@ class LakeFeed(TableFeed):
 
     def report(self) -> dict[str, object]:
         """Return the snapshot that the table has, and the reason why it has no newer one."""
-        trouble = {"trouble": self.state.error} if self.state.error else {}
-        return {**self.source_name, "snapshot": next(iter(self._position), None), **trouble}
+        failure = {"trouble": self.state.error} if self.state.error else {}
+        return {**self.source_name, "snapshot": next(iter(self._position), None), **failure}
 
     def _continue(self, position: Any) -> bool:
         self._position = position

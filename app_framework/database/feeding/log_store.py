@@ -10,13 +10,13 @@ from typing import Any
 class LogStore(ABC):
     """Keeps values by key for each table, on several nodes. No user can reach them.
 
-    Its coroutines raise `ServiceUnavailableError` if there is no answer. A change may then have been made.
+    Its coroutines raise `ServiceUnavailableError` if there is no response. A change may then have been made.
     """
 
     @property
     @abstractmethod
     def is_alone(self) -> bool:
-        """Whether the node has no cluster, so that the store answers during the start."""
+        """Whether the node has no cluster, so that the store responds during the start."""
 
     @abstractmethod
     async def read(self, table: str, keys: Sequence[str]) -> list[Any]:

@@ -40,7 +40,7 @@ class Misfits:
     @staticmethod
     async def load(database: Database, table: str) -> Misfits:
         """Return what the last commit has stored."""
-        items = {each.item: json.loads(each.digest) for each in await database.receipts(_name(table)).wait()}
+        items = {receipt.item: json.loads(receipt.digest) for receipt in await database.receipts(_name(table)).wait()}
         history = tuple((version, LeftOut(*fields)) for version, *fields in items.pop(HISTORY, ()))
         return Misfits(table, {name: set(ids) for name, ids in items.items()}, history)
 
@@ -59,9 +59,12 @@ class Misfits:
         now = LeftOut(self.table, source, sum(map(len, self.buckets.values())) + conflicts, conflicts)
         if now == (self.history[-1][1] if self.history else LeftOut(self.table, source, 0, 0)):
             return self
-        needed = {max((first for first, _ in self.history if first <= each), default=0) for each in readable}
-        kept = [each for each in self.history if each[0] in needed]
-        return Misfits(self.table, self.buckets, (*kept, (version, now)))
+        needed = {
+            max((first for first, _ in self.history if first <= readable_version), default=0)
+            for readable_version in readable
+        }
+        retained = [entry for entry in self.history if entry[0] in needed]
+        return Misfits(self.table, self.buckets, (*retained, (version, now)))
 
     def list_receipts(self, stored: Misfits) -> list[Receipt]:
         """Return the receipts that store the difference from an earlier record."""
@@ -71,7 +74,7 @@ class Misfits:
             if ids is not (before := stored.buckets.get(name)) and ids != before
         }
         if self.history != stored.history:
-            items[HISTORY] = [(version, *astuple(each)) for version, each in self.history]
+            items[HISTORY] = [(version, *astuple(left_out)) for version, left_out in self.history]
         return [Receipt(_name(self.table), item, json.dumps(value), replaces=True) for item, value in items.items()]
 
 
@@ -100,10 +103,10 @@ async def drop_unwanted_misfits(
         for number, row in enumerate(rows):
             values, problems = reader.read(number, row)
             if problems:
-                alike[frozenset(each.column for each in problems)].append((number, *values))
+                alike[frozenset(problem.column for problem in problems)].append((number, *values))
         for unreadable, found in alike.items():
-            readable = (each for name, each in table.columns.items() if name not in unreadable)
-            columns = "".join(f", CAST(unnest(?) AS {each.type.sql}) AS {quote(each.name)}" for each in readable)
+            readable = (column for name, column in table.columns.items() if name not in unreadable)
+            columns = "".join(f", CAST(unnest(?) AS {column.type.sql}) AS {quote(column.name)}" for column in readable)
             source = f"(SELECT unnest(?) AS {ROW}{columns}) AS {quote(table.name)}"
             with suppress(EngineError):  # the condition needs a value that does not fit
                 sql = f"SELECT {ROW} FROM {source} WHERE ({where}) IS NOT TRUE"  # noqa: S608 - from the configuration

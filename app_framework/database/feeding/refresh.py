@@ -56,7 +56,7 @@ class RefreshQueue:
         self._last_duration_s = 0.0
 
     def request(self) -> asyncio.Future[bool]:
-        """Return a future that tells whether the next refresh has succeeded. Cancel it to stop waiting."""
+        """Return a future that reports whether the next refresh has succeeded. Cancel it to stop waiting."""
         result: asyncio.Future[bool] = self.loop.create_future()
         result.add_done_callback(self._waiting.discard)
         self._waiting.add(result)
@@ -65,7 +65,7 @@ class RefreshQueue:
 
     @contextmanager
     def refreshing(self, has_failed: Callable[[], bool] = lambda: False) -> Iterator[None]:
-        """Answer those who wait now with the result of a block, which reads the source."""
+        """Complete the requests that are waiting now with the result of a block, which reads the source."""
         served = [*self._waiting]
         began_s = loop_time_s()
         has_succeeded = False
@@ -89,7 +89,7 @@ class RefreshQueue:
             await wait_briefly(self._requested, seconds - self._min_interval_s)
 
     async def serve(self, catch_up: Callable[[], Awaitable[None]], expected: tuple[type[Exception], ...]) -> None:
-        """Answer the requests for a source that sends its changes, until cancelled.
+        """Serve the requests for a source that sends its changes, until cancelled.
 
         Args:
             catch_up: waits for the changes that the source has now. They may never come, so it is cancelled when

@@ -1,4 +1,4 @@
-"""The status of each table that follows a source. Feeds write it, and answers, health and metrics read it."""
+"""The status of each table that follows a source. Feeds write it, and results, health and metrics read it."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class SourceStatus:
 
     def find_left_out(self, version: int) -> LeftOut | None:
         """Return the documents or entries that a version of the table lacks; None if it has all."""
-        found = next((each for first, each in reversed(self.left_out) if first <= version), None)
+        found = next((left_out for first, left_out in reversed(self.left_out) if first <= version), None)
         return found if found and found.count else None
 
 
@@ -49,12 +49,12 @@ class CopyWarnings(Protocol):
 
     @property
     def condition(self) -> str:
-        """A text that changes with the marks; empty if no answer has any."""
+        """A text that changes with the warnings; empty if no result has any."""
 
     def list_result_warnings(
         self, tables: Container[str], branch: str, *, is_local: bool = True
     ) -> tuple[ResultWarning, ...]:
-        """Return the marks of an answer from some tables."""
+        """Return the warnings of a result from some tables."""
 
     def is_doubtful(self, branch: str) -> bool:
         """Return whether a branch of this node may be from an old disk."""
@@ -70,7 +70,7 @@ class SourceStatuses:
 
     Attributes:
         by_table: the statuses. The mapping is replaced and never changed.
-        copies: adds its marks in an application with placement; None in others.
+        copies: adds its warnings in an application with placement; None in others.
     """
 
     def __init__(self, snapshots: Snapshots, clock: Clock, notify: Callable[[list[CommitNews]], None]) -> None:
@@ -94,7 +94,7 @@ class SourceStatuses:
 
     def remove(self, table: str) -> None:
         """Forget the status of a table that no longer has a source."""
-        self.by_table = {name: each for name, each in self.by_table.items() if name != table}
+        self.by_table = {name: status for name, status in self.by_table.items() if name != table}
         self.announce()
 
     def set_error(self, status: SourceStatus, error: str) -> None:
@@ -107,11 +107,15 @@ class SourceStatuses:
             self.announce()
 
     def announce(self, *, is_for_all: bool = False) -> None:
-        """Tell the listeners of commits that marks have changed, even if no row has; `is_for_all` branches or not."""
+        """Notify commit listeners that warnings have changed, even if no row has; `is_for_all` branches or not."""
         newest = self._snapshots.newest
         branches = self._snapshots.branches.values()
-        told = {each.name: newest if each.follows else each.version for each in branches if each.follows or is_for_all}
-        self._notify([CommitNews(name, version, None) for name, version in {MASTER: newest, **told}.items()])
+        versions = {
+            branch.name: newest if branch.follows else branch.version
+            for branch in branches
+            if branch.follows or is_for_all
+        }
+        self._notify([CommitNews(name, version, None) for name, version in {MASTER: newest, **versions}.items()])
 
     def read_age_s(self, status: SourceStatus) -> float | None:
         """Return the time since a table was last known to be current; None if it has no feed."""
@@ -121,34 +125,34 @@ class SourceStatuses:
 
     def list_behind(self) -> dict[str, str]:
         """Return the tables that are behind, each with the time at which it was last known to be current."""
-        return {name: since for name, each in self.by_table.items() if (since := each.behind_since)}
+        return {name: since for name, status in self.by_table.items() if (since := status.behind_since)}
 
     def list_left_out(
         self, tables: Container[str], branch: str = MASTER, version: int | None = None
     ) -> tuple[LeftOut, ...]:
         """Return what some tables lack in a version, by default the newest. A frozen branch lacks what its base did."""
         version = self._find_frozen_base(branch) or version or self._snapshots.newest
-        found = (each.find_left_out(version) for name, each in self.by_table.items() if name in tables)
+        found = (status.find_left_out(version) for name, status in self.by_table.items() if name in tables)
         return tuple(filter(None, found))
 
     def list_result_warnings(
         self, node: str, tables: Container[str], branch: str = MASTER, version: int | None = None
     ) -> tuple[ResultWarning, ...]:
-        """Return the marks of an answer that has read some tables. A frozen branch is never behind."""
+        """Return the warnings of a result that has read some tables. A frozen branch is never behind."""
         behind = {} if self._find_frozen_base(branch) else self.list_behind()
-        marks = list_table_warnings(node, tables, behind, self.list_left_out(tables, branch, version))
-        return (*marks, *self.copies.list_result_warnings(tables, branch)) if self.copies else marks
+        warnings = list_table_warnings(node, tables, behind, self.list_left_out(tables, branch, version))
+        return (*warnings, *self.copies.list_result_warnings(tables, branch)) if self.copies else warnings
 
     @property
     def has_gaps(self) -> bool:
-        """Whether any answer can have a mark."""
-        return bool(self._differences) or any(each.error or each.left_out for each in self.by_table.values())
+        """Whether any result can have a warning."""
+        return bool(self._differences) or any(status.error or status.left_out for status in self.by_table.values())
 
     @property
     def condition(self) -> str:
-        """A text that changes whenever the same rows get other marks."""
-        if any(each.uncommitted for each in self.by_table.values()):  # no cached answer may hide the refusal
-            return f"uncommitted {[name for name, each in self.by_table.items() if each.uncommitted]}"
+        """A text that changes whenever the same rows get other warnings."""
+        if any(status.uncommitted for status in self.by_table.values()):  # no cached result may hide the refusal
+            return f"uncommitted {[name for name, status in self.by_table.items() if status.uncommitted]}"
         return f"{self.list_behind()}{self.list_left_out(self.by_table)}{self._differences}" if self.has_gaps else ""
 
     @property
@@ -173,7 +177,7 @@ class FollowedTables(Mapping[str, str]):
         return f"it follows {status.followed}, which would undo the change. Write to this source, or to a branch"
 
     def __iter__(self) -> Iterator[str]:
-        return (name for name, each in self._statuses.by_table.items() if each.refreshes)
+        return (name for name, status in self._statuses.by_table.items() if status.refreshes)
 
     def __len__(self) -> int:
         return sum(1 for _ in self)

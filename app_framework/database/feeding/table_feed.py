@@ -29,11 +29,11 @@ POSITION = "position"
 """The item of the receipt that has the position of the feed."""
 RETRY_S = 1.0
 GRACE_S = 10.0
-"""The time by which a reading may be late before the table is behind, so that a busy machine causes no marks."""
+"""The time by which a reading may be late before the table is behind, so that a busy machine causes no warnings."""
 READINGS_RETAINED = 5
 """The number of readings of each kind whose median is the usual time. One that has waited for a lock does not count."""
 FIRST_COPY_S = 5.0
-"""The time that a start waits for the first copy of what tables follow. Queries answer 503 until it is complete."""
+"""The time that a start waits for the first copy of what tables follow. Queries return 503 until it is complete."""
 
 
 class TableFeed(ABC):
@@ -52,7 +52,7 @@ class TableFeed(ABC):
     expected: ClassVar[tuple[type[Exception], ...]] = (ServiceUnavailableError, UserError, DatabaseError)
     """The errors that end when their cause does, so that they are reported without a traceback."""
     _is_polled: ClassVar[bool] = True
-    """Whether a query with `fresh` causes a reading. Other sources tell of their changes."""
+    """Whether a query with `fresh` causes a reading. Other sources report their changes."""
     _is_pushed: ClassVar[bool] = False
     """Whether the source also reports its own silence, so that the table is current while nothing arrives."""
     _failures_tolerated: ClassVar[int] = 0
@@ -62,7 +62,7 @@ class TableFeed(ABC):
     _is_following = True
     """Whether the table takes the changes of its source while the node runs."""
     _every_s = 0.0
-    """The longest pause between two readings."""
+    """The longest interval between two readings."""
     _refreshes: RefreshQueue
 
     def __init__(self, table: str, followed: str, name: str, database: Database) -> None:
@@ -139,7 +139,7 @@ class TableFeed(ABC):
         age_s = max(0.0, clock.now().timestamp() - stored_ns / 1e9) if (stored_ns := receipts[-1].changed_ns) else 0.0
         self.state.current_s = clock.monotonic_s() - age_s
         if self._is_polled and age_s > self._every_s:
-            self._ready.clear()  # the start waits, so that the first answer is current or marked
+            self._ready.clear()  # the start waits, so that the first result is current or has a warning
         self._set_deadline(max(self._stall_timeout_s - age_s, FIRST_COPY_S if self._is_polled else GRACE_S))
 
     async def stop(self) -> None:
@@ -188,7 +188,7 @@ class TableFeed(ABC):
 
     def _list_usual_times(self) -> list[tuple[bool, bool, float]]:
         """Return each kind of reading with its usual time. During the first one, that is the time so far."""
-        usual = [(*kind, median_low(each)) for kind, each in self._durations_s.items()]
+        usual = [(*kind, median_low(durations_s)) for kind, durations_s in self._durations_s.items()]
         return usual or [(True, self._reads_all, self._core.clock.monotonic_s() - self._began_s)]
 
     @property
@@ -196,7 +196,7 @@ class TableFeed(ABC):
         return self._every_s + 2 * max(map(median_low, self._durations_s.values()), default=0.0) + GRACE_S
 
     def _report(self, error: str) -> None:
-        """Record that the source has answered, and why the table may lack changes anyway; empty if it is current."""
+        """Record that the source has responded, and why the table may lack changes anyway; empty if it is current."""
         self._failures = 0
         if not error:
             self.state.current_s = self._core.clock.monotonic_s()
@@ -222,7 +222,7 @@ class TableFeed(ABC):
         self._deadline = None if seconds is None else asyncio.get_running_loop().call_later(seconds, self._report_late)
 
     def _report_late(self) -> None:
-        """Record that the source has neither answered nor failed in time."""
+        """Record that the source has neither responded nor failed in time."""
         if self.state.refusal is None and not self.state.error:
             self._set_error(f"reading {self.followed} takes longer than usual. The source may be locked or busy")
 
@@ -250,7 +250,7 @@ class TableFeed(ABC):
     @property
     def _must_catch_up(self) -> bool:
         """Whether cubes over placed tables wait until this table has the changes from before the start."""
-        return not self.state.is_caught_up and any(placement_of(each) for each in self._database.tables.values())
+        return not self.state.is_caught_up and any(placement_of(table) for table in self._database.tables.values())
 
     def _refuse_reads(self) -> None:
         self.state.refusal = f"{self.followed} are being copied"

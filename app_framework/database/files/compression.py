@@ -32,7 +32,7 @@ def compression_of(path: Path) -> Compression | None:
     """Return the compression of a file, or None."""
     with path.open("rb") as file:
         start = file.read(4)
-    return next((name for mark, name in _MAGIC_BYTES.items() if start.startswith(mark)), None)
+    return next((name for magic, name in _MAGIC_BYTES.items() if start.startswith(magic)), None)
 
 
 def unpacked(path: Path, folder: Path, *, file: str = "", bytes_max: int | None = None) -> Path:

@@ -45,7 +45,7 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
     """
     with path.open("rb") as opened:
         start = opened.read(START_BYTES)
-    marked = next((name for mark, name in _BYTE_ORDER_MARKS if start.startswith(mark)), "")
+    marked = next((name for bom, name in _BYTE_ORDER_MARKS if start.startswith(bom)), "")
     chosen = marked or (_known(encoding) if encoding else _unmarked(start))
     if chosen in ("utf-16", "utf-32") and not marked:  # Python refuses them without a mark
         chosen = found if (found := _unmarked(start)).startswith(chosen) else f"{chosen}-le"

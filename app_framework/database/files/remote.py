@@ -75,7 +75,7 @@ def find_remote(address: str) -> list[RemoteFile]:
     Options for the connection to S3 follow a question mark: ``s3://bucket/key?region=eu-west-1``.
 
     Raises:
-        FileRefusedError: there is none, or the server does not answer.
+        FileRefusedError: there is none, or the server does not respond.
     """
     _check_password(address)
     try:
@@ -85,7 +85,7 @@ def find_remote(address: str) -> list[RemoteFile]:
         raise FileRefusedError(text, file=shown_address(address), advice="Write a space as %20") from None
     except (OSError, HTTPException, UnicodeError) as error:
         if isinstance(error, urllib.error.HTTPError):
-            error.close()  # it is also the open answer
+            error.close()  # it is also the open response
         reason = describe_certificate_error(error) or f"it cannot be found: {error}"
         raise FileRefusedError(reason, file=shown_address(address)) from None
 
@@ -98,19 +98,19 @@ def _check_password(address: str) -> None:
 
 
 def _on_web_server(address: str) -> RemoteFile:
-    """Return the file at an address. Without an ETag, only its content tells whether it has changed."""
+    """Return the file at an address. Without an ETag, only its content shows whether it has changed."""
     shown = shown_address(address)
-    with open_address(address, TIMEOUT_S) as answer:  # addresses that were signed for reading refuse HEAD
-        if answer.headers.get("ETag"):
-            state = [answer.headers.get(name, "") for name in ("ETag", "Last-Modified", "Content-Length")]
+    with open_address(address, TIMEOUT_S) as response:  # addresses that were signed for reading refuse HEAD
+        if response.headers.get("ETag"):
+            state = [response.headers.get(name, "") for name in ("ETag", "Last-Modified", "Content-Length")]
             return RemoteFile(shown, " ".join(state), lambda: open_address(address, TIMEOUT_S))
-        with ExitStack() as kept:
+        with ExitStack() as cleanup:
             folder = Path(mkdtemp(prefix="app-framework-"))
-            kept.callback(shutil.rmtree, folder, ignore_errors=True)
-            copy = RemoteFile(shown, "", lambda: answer).fetch(folder)
+            cleanup.callback(shutil.rmtree, folder, ignore_errors=True)
+            copy = RemoteFile(shown, "", lambda: response).fetch(folder)
             with copy.open("rb") as content:
                 file = RemoteFile(shown, hashlib.file_digest(content, "sha256").hexdigest(), lambda: copy.open("rb"))
-            weakref.finalize(file, kept.pop_all().close)  # a load takes this copy, so the server sends it only once
+            weakref.finalize(file, cleanup.pop_all().close)  # a load takes this copy, so the server sends it only once
     return file
 
 
@@ -122,7 +122,7 @@ def open_bucket(address: str, attempts: int | None = None) -> S3FileSystem:
     Raises:
         ImportError: pyarrow is not installed.
         ValueError: an option is unknown.
-        OSError: the server does not answer.
+        OSError: the server does not respond.
     """
     from pyarrow import fs
 
@@ -146,9 +146,9 @@ def connect_to_bucket(address: str) -> S3FileSystem:
         FileRefusedError: the address cannot be used.
     """
     _check_password(address)
-    place, question, options = address.removeprefix("s3://").partition("?")
+    place, separator, options = address.removeprefix("s3://").partition("?")
     try:
-        return open_bucket(f"s3://{place.partition('/')[0]}{question}{options}")
+        return open_bucket(f"s3://{place.partition('/')[0]}{separator}{options}")
     except ImportError:
         raise FileRefusedError("S3 URLs require pyarrow", advice="Install it with: pip install pyarrow") from None
     except ValueError as error:
@@ -170,10 +170,10 @@ def _in_bucket(address: str) -> list[RemoteFile]:
         names.append("**")
     if fixed < len(names):
         listed = bucket.get_file_info(fs.FileSelector("/".join(names[:fixed]), recursive=True))
-        found = [each for each in listed if not is_job_file(each.path.split("/")[fixed:])]
+        found = [entry for entry in listed if not is_job_file(entry.path.split("/")[fixed:])]
     files = sorted(
-        (each for each in found if each.type == fs.FileType.File and _matches(each.path.split("/"), names)),
-        key=lambda each: str(each.path),
+        (entry for entry in found if entry.type == fs.FileType.File and _matches(entry.path.split("/"), names)),
+        key=lambda entry: str(entry.path),
     )
     if not files:
         raise FileRefusedError("there is no such file", file=shown_address(address))
@@ -184,12 +184,12 @@ def _in_bucket(address: str) -> list[RemoteFile]:
 
     return [
         RemoteFile(
-            f"s3://{each.path}",
-            f"{each.size} {each.mtime_ns}",
-            opening(each.path),
-            folder_values(each.path.split("/")[fixed:-1]),
+            f"s3://{file.path}",
+            f"{file.size} {file.mtime_ns}",
+            opening(file.path),
+            folder_values(file.path.split("/")[fixed:-1]),
         )
-        for each in files
+        for file in files
     ]
 
 

@@ -47,12 +47,12 @@ class FileSettings:
 
     def __str__(self) -> str:
         # Database files store a hash of this text, so settings that came later appear only if they have a value.
-        later = {each.name for each in fields(self) if not each.repr}
+        later = {setting.name for setting in fields(self) if not setting.repr}
         return repr(self) + "".join(f" {name}={value!r}" for name, value in self.chosen().items() if name in later)
 
     def chosen(self) -> dict[str, Any]:
         """Return the settings with a value, by name."""
-        values = {each.name: (getattr(self, each.name), each.default) for each in fields(self)}
+        values = {setting.name: (getattr(self, setting.name), setting.default) for setting in fields(self)}
         return {name: value for name, (value, default) in values.items() if value != default}
 
     def over(self, other: FileSettings) -> FileSettings:

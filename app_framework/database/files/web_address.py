@@ -15,10 +15,10 @@ _AUTHORIZATION = "Authorization"
 
 
 def open_address(address: str, timeout_s: float) -> HTTPResponse:
-    """Return the answer to a GET request. User and password in the address are sent with Basic authentication.
+    """Return the response to a GET request. User and password in the address are sent with Basic authentication.
 
     Raises:
-        OSError: the server does not answer, or refuses the request.
+        OSError: the server does not respond, or refuses the request.
         InvalidURL: the address has a space or a control character.
         UnicodeError: the name of the host is invalid.
     """
@@ -30,15 +30,15 @@ def open_address(address: str, timeout_s: float) -> HTTPResponse:
         user, _, password = account.partition(":")
         token = base64.b64encode(unquote_to_bytes(f"{user}:{password}")).decode()
         request.add_unredirected_header(_AUTHORIZATION, f"Basic {token}")
-    answer: HTTPResponse = build_opener(_Redirects, _SystemTrust).open(request, timeout=timeout_s)
-    return answer
+    response: HTTPResponse = build_opener(_Redirects, _SystemTrust).open(request, timeout=timeout_s)
+    return response
 
 
 class _SystemTrust(HTTPSHandler):
     """Trusts the authorities of the operating system, and loads them only for an encrypted request."""
 
     def https_open(self, req: Request) -> HTTPResponse:
-        """Return the answer to a request."""
+        """Return the response to a request."""
         return self.do_open(HTTPSConnection, req, context=create_system_context())
 
 

@@ -162,11 +162,11 @@ async def insert_rows(
         except RowFormatError as error:
             raise body_error(error) from None
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
-    answer: dict[str, object] = {"table": table, "rows": commit.rows[0], "version": commit.version}
-    answer["versions"] = {context.node_name: commit.version}
+    result: dict[str, object] = {"table": table, "rows": commit.rows[0], "version": commit.version}
+    result["versions"] = {context.node_name: commit.version}
     if on_error == "reject":
-        answer |= {"rejected": commit.rejected, "rejects": str(commit.rejects) if commit.rejects else None}
-    return _json(answer)
+        result |= {"rejected": commit.rejected, "rejects": str(commit.rejects) if commit.rejects else None}
+    return _json(result)
 
 
 @router.post("/database/tables/{table}/delete")
@@ -186,8 +186,8 @@ async def delete_rows(
     change = delete_where(schema, body.where)
     commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
-    answer = {"table": table, "rows": commit.rows[0], "version": commit.version}
-    return _json({**answer, "versions": {context.node_name: commit.version}})
+    result = {"table": table, "rows": commit.rows[0], "version": commit.version}
+    return _json({**result, "versions": {context.node_name: commit.version}})
 
 
 @router.get("/database/branches")

@@ -71,7 +71,7 @@ class DeltaSnapshot(LakeSnapshot):
                 files |= {unquote(path).removeprefix(root): False for path in batch.column("filepath").to_pylist()}
         if self._selected is not None:
             # The library spells addresses in several ways. A file that is kept for its name alone does no harm.
-            names = {_name_file(each) for each in self._selected}
+            names = {_name_file(file) for file in self._selected}
             files = {path: is_whole for path, is_whole in files.items() if _name_file(path) in names}
         return files
 
@@ -122,7 +122,7 @@ def _write_predicate(predicate: Predicate) -> str:
     values = predicate.values
     if not values:
         return f"({column} {operator})"
-    if any(isinstance(each, datetime) and each.year not in _NANOSECOND_YEARS for each in values):
+    if any(isinstance(value, datetime) and value.year not in _NANOSECOND_YEARS for value in values):
         return f"({column} IS NOT NULL)"
     if isinstance(values[0], datetime) and operator != "<":
         after = f"{column} > {_write_value(min(values) - _STATISTICS_STEP)}"

@@ -1,4 +1,4 @@
-"""Folders on disk or in S3, and the marks by which those of lake tables are recognised."""
+"""Folders on disk or in S3, and the markers by which those of lake tables are recognised."""
 
 from __future__ import annotations
 
@@ -52,11 +52,11 @@ class Folder:
     def list_names(self) -> list[str]:
         """Return the names of its entries."""
         if self.bucket is None:
-            return [each.name for each in Path(self.path).iterdir()] if Path(self.path).is_dir() else []
+            return [entry.name for entry in Path(self.path).iterdir()] if Path(self.path).is_dir() else []
         from pyarrow.fs import FileSelector
 
         found = self.bucket.get_file_info(FileSelector(str(self.path), allow_not_found=True))
-        return [each.base_name for each in found]
+        return [entry.base_name for entry in found]
 
     def read(self, name: str) -> bytes:
         """Return the content of one of its files."""

@@ -1,4 +1,4 @@
-"""The two questions about the log of a table that are answered without its library."""
+"""The two checks of a table's log that are made without its library."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def has_only_appends(table: Folder, kind: LakeFormat) -> bool:
     try:
         if kind == "iceberg":
             metadata = _read_metadata(table, find_metadata(table))
-            left = {each["snapshot-id"]: each for each in metadata["snapshots"]}
+            left = {snapshot["snapshot-id"]: snapshot for snapshot in metadata["snapshots"]}
             current = metadata["current-snapshot-id"]
             while current is not None and left[current]["summary"]["operation"] == "append":
                 first = left.pop(current)
@@ -71,7 +71,7 @@ def has_only_appends(table: Folder, kind: LakeFormat) -> bool:
         log = table / DELTA_LOG
         commits = sorted(filter(DELTA_COMMIT.fullmatch, log.list_names()))
         actions = (json.loads(line) for name in commits for line in log.read(name).splitlines() if line.strip())
-        removes = (each.get("remove") or (each.get("add") or {}).get("deletionVector") for each in actions)
+        removes = (action.get("remove") or (action.get("add") or {}).get("deletionVector") for action in actions)
         return commits[-1] == f"{len(commits) - 1:020}.json" and not any(removes)
     except (FileRefusedError, OSError, ValueError, LookupError):
         return False

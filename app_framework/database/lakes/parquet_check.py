@@ -49,7 +49,7 @@ def _find_tables(
 ) -> Iterator[tuple[Folder, LakeFormat, str, dict[PurePath, SourceFile]]]:
     """Yield the tables above files, with their formats, their places as sources, and the files by relative path."""
     written = [urlsplit(name) for name in source.files if name.startswith("s3://")]
-    addresses = {each.netloc.rpartition("@")[2]: each for each in written}
+    addresses = {address.netloc.rpartition("@")[2]: address for address in written}
     connect = cache(lambda name: Folder.at(addresses[name].geturl()).bucket)
     find_format = cache(Folder.find_format)
     resolve = cache(Path.resolve)
@@ -65,8 +65,8 @@ def _find_tables(
         else:
             continue
         # A request for each partition would take long.
-        above = [each for each in path.parents if each.parts and (bucket is None or "=" not in each.name)]
-        for folder in (Folder(each, bucket) for each in above):
+        above = [parent for parent in path.parents if parent.parts and (bucket is None or "=" not in parent.name)]
+        for folder in (Folder(parent, bucket) for parent in above):
             if kind := find_format(folder):
                 tables.setdefault((folder, kind), {})[path.relative_to(folder.path)] = file
                 break

@@ -1,7 +1,7 @@
 """The part of a source's `where` that a library can use to skip files.
 
 A predicate holds for every row that the condition keeps, and may hold for more, because DuckDB filters the rows again.
-It has no NOT, on whose treatment of nulls the libraries disagree. DuckDB computes its values.
+It has no NOT, because the libraries disagree on how NOT treats nulls. DuckDB computes its values.
 """
 
 from __future__ import annotations
@@ -65,7 +65,8 @@ def derive_predicate(
     types = {
         name: kind.sql
         for name, kind in stored.items()
-        if kind.sql == loaded[name].sql or all(re.fullmatch(_INTEGER, each.sql) for each in (kind, loaded[name]))
+        if kind.sql == loaded[name].sql
+        or all(re.fullmatch(_INTEGER, data_type.sql) for data_type in (kind, loaded[name]))
     }
     tree: Any = cursor.parse(f"SELECT {condition}")
     return None if tree["error"] else _Reader(cursor, types).read(tree["statements"][0]["node"]["select_list"][0])
@@ -84,13 +85,13 @@ class _Reader:
         if column := self._find_column(node):
             return Comparison(column, "IN", [not is_negated]) if self._types[column] == "BOOLEAN" else None
         if node.get("function_name") in ("~~", "starts_with") and not is_negated:
-            return self._read_prefix(*(each["expression"] for each in node["arguments"]))
+            return self._read_prefix(*(argument["expression"] for argument in node["arguments"]))
         if (operator := _OPERATORS.get(node["type"])) is None:
             return None
         operator = _NEGATED[operator] if is_negated else operator
         match node["class"]:
             case "CONJUNCTION":
-                return _join(operator, [self.read(each, is_negated=is_negated) for each in node["children"]])
+                return _join(operator, [self.read(child, is_negated=is_negated) for child in node["children"]])
             case "BETWEEN":
                 both = self._compare(node["input"], "IN", [node["lower"], node["upper"]])
                 if both is None:
@@ -108,7 +109,7 @@ class _Reader:
         return name if name in self._types else None
 
     def _read_prefix(self, operand: Any, pattern: Any) -> Predicate | None:
-        """Return the range of the texts that begin like a pattern."""
+        """Return the range of the strings that begin with the literal prefix of a pattern."""
         found = self._compare(operand, "IN", [pattern])
         if found is None or self._types[found.column] != "VARCHAR":
             return None
@@ -121,14 +122,14 @@ class _Reader:
         if (column := self._find_column(operand)) is None or not all(map(_is_constant, constants)):
             return None
         kind = self._types[column]
-        if (group := next((each for each in _COMPARABLE if re.fullmatch(each, kind)), None)) is None:
+        if (group := next((pattern for pattern in _COMPARABLE if re.fullmatch(pattern, kind)), None)) is None:
             return None
         values = []
-        kinds = set()
+        constant_types = set()
         for sql in map(self._render, constants):
             converted = f"TRY_CAST({sql} AS {kind})"
-            ((value, own),) = self._cursor.rows(f"SELECT {converted}, typeof({sql})")
-            if value is None or not re.fullmatch(f"{group}|VARCHAR", str(own)):
+            ((value, constant_type),) = self._cursor.rows(f"SELECT {converted}, typeof({sql})")
+            if value is None or not re.fullmatch(f"{group}|VARCHAR", str(constant_type)):
                 return None
             is_infinite = isinstance(value, date) and value.year in (date.min.year, date.max.year)
             if is_infinite or isinstance(value, str) != (kind == "VARCHAR"):  # Python has no such date
@@ -136,9 +137,13 @@ class _Reader:
             if not self._cursor.rows(f"SELECT {converted} = {sql}")[0][0]:
                 return None
             values.append(value)
-            kinds.add(own)
+            constant_types.add(constant_type)
         # A text in a list takes the type of the other values, which may be more precise than the column.
-        return None if "VARCHAR" in kinds and kinds - {"VARCHAR", kind} else Comparison(column, operator, values)
+        return (
+            None
+            if "VARCHAR" in constant_types and constant_types - {"VARCHAR", kind}
+            else Comparison(column, operator, values)
+        )
 
     def _render(self, node: Any) -> str:
         tree: Any = self._cursor.parse("SELECT 1")
@@ -147,7 +152,7 @@ class _Reader:
 
 
 def _join(operator: str, parts: Sequence[Predicate | None]) -> Predicate | None:
-    known = [each for each in parts if each is not None]
+    known = [part for part in parts if part is not None]
     if not known or (operator == "OR" and len(known) < len(parts)):
         return None
     return Junction(operator, known) if len(known) > 1 else known[0]
@@ -155,5 +160,5 @@ def _join(operator: str, parts: Sequence[Predicate | None]) -> Predicate | None:
 
 def _is_constant(node: Any) -> bool:
     if node.get("function_name") in _ARITHMETIC:
-        return all(_is_constant(each["expression"]) for each in node["arguments"])
+        return all(_is_constant(argument["expression"]) for argument in node["arguments"])
     return _is_constant(node["child"]) if node["class"] == "CAST" else bool(node["class"] == "CONSTANT")

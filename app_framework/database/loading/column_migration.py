@@ -65,7 +65,9 @@ class ColumnMigration:
         by_folded = {name.casefold(): column for name, column in self._stored.columns.items()}
         held = {name: by_folded[name.casefold()] for name in types if name.casefold() in by_folded}
         self._added = {name: kind for name, kind in types.items() if name not in held}
-        self._retyped = {name: (each.type, types[name]) for name, each in held.items() if each.type != types[name]}
+        self._retyped = {
+            name: (column.type, types[name]) for name, column in held.items() if column.type != types[name]
+        }
         self._declared = [held[name].name if name in held else name for name in types]
         declares_all = table.source is None and bool(types)
         self._undeclared = [name for name in self._stored.columns if declares_all and name not in self._declared]
@@ -131,22 +133,22 @@ class ColumnMigration:
         """Change the table, and return a description of each change. Call this only if there are no problems."""
         table = self._table.name
         dropped = [name for name in self._undeclared if name in self.lossy]
-        kept = [name for name in self._undeclared if name not in dropped]
-        for name in kept:
+        retained = [name for name in self._undeclared if name not in dropped]
+        for name in retained:
             text = "table %s keeps column %r, although `columns` does not declare it. To drop it, start once with %s"
             _logger.warning(text, table, name, write_option([f"{table}.{name}"]))
         if not (self._added or self._retyped or dropped):
             return []
         if self.lossy or self._is_copied_again:  # converting the columns back would not undo that
             Savepoint(self._cursor).save_copy(self._stored)
-        columns = {name: each for name, each in self._stored.columns.items() if name not in dropped}
+        columns = {name: column for name, column in self._stored.columns.items() if name not in dropped}
         Savepoint(self._cursor).save_columns(TableSchema(table, columns))
         for name, (old, new) in self._retyped.items():
             if is_widening(old, new):
                 Receipts(self._cursor).record(self._name_former_type(name, old), [table], 0)
         order = [*columns, *self._added]
         if self._added and self._table.source is None:
-            order = [*self._declared, *kept]  # as on a new node. Only the view has this order.
+            order = [*self._declared, *retained]  # as on a new node. Only the view has this order.
             if not has_hidden_columns(self._cursor, table):
                 create_history(self._cursor, self._stored)
         for rows in self._list_row_tables():
@@ -205,5 +207,5 @@ def is_widening(old: DataType, new: DataType) -> bool:
 
 
 def _spell(kind: DataType) -> str:
-    """Return a type as `columns` accepts it. Its name in answers is ambiguous."""
+    """Return a type as `columns` accepts it. Its name in results is ambiguous."""
     return kind.sql if kind.members else kind.sql.lower()

@@ -43,10 +43,10 @@ class Rehearsal:
         """Check the model, and leave the stored tables as they were.
 
         Raises:
-            ModelError: it has mistakes, whatever the columns of the copied tables will be.
+            ModelError: it has errors, whatever the columns of the copied tables will be.
         """
-        with suppress(ResultTooLargeError):  # the start reports it with its remedy
-            database = await self._open_database([replace(each, _is_pending=each.is_copy) for each in self._tables])
+        with suppress(ResultTooLargeError):  # the start reports it with its hint
+            database = await self._open_database([replace(table, _is_pending=table.is_copy) for table in self._tables])
             try:
                 for check in self.checks:
                     await asyncio.to_thread(check, database, self._list_uncertain())
@@ -56,10 +56,10 @@ class Rehearsal:
 
     def _list_uncertain(self) -> set[str]:
         references = []
-        for each in self._references:
+        for reference in self._references:
             with suppress(ReferenceSyntaxError):  # opening the database has reported it
-                references.append(Reference.parse(each) if isinstance(each, str) else each)
+                references.append(Reference.parse(reference) if isinstance(reference, str) else reference)
         uncertain = {table.name for table in self._tables if table.is_copy}
-        while more := {each.source for each in references if each.target in uncertain} - uncertain:
+        while more := {reference.source for reference in references if reference.target in uncertain} - uncertain:
             uncertain |= more
         return uncertain

@@ -29,12 +29,12 @@ def check_source(table: Table, declared: Iterable[DataType] | None = None) -> li
     source = table.source
     if source is None:
         return []
-    files = ", ".join(shown_address(each) if is_remote(each) else shown(Path(each)) for each in source.files)
+    files = ", ".join(shown_address(file) if is_remote(file) else shown(Path(file)) for file in source.files)
     return check_settings((*table.path, "source"), source.settings, format_of_files(source.format), files, declared)
 
 
 def check_files(table: Table) -> list[ModelProblem]:
-    """Return the mistake if a file of a table does not exist. Files on other machines are not looked for."""
+    """Return the error if a file of a table does not exist. Files on other machines are not looked for."""
     source = table.source
     if source is None:
         return []
@@ -44,7 +44,7 @@ def check_files(table: Table) -> list[ModelProblem]:
             return []
         return [missing_file(table, source, MissingFileError(place, "there is no table", ()))]
     try:
-        replace(source, files=tuple(each for each in source.files if not is_remote(each))).found()
+        replace(source, files=tuple(file for file in source.files if not is_remote(file))).found()
     except MissingFileError as error:
         return [missing_file(table, source, error)]
     return []
@@ -79,7 +79,7 @@ def check_settings(
         declared: the types of the columns that have a declared one; None if they are not known.
     """
     kind, used = (FORMATS[written].title, FORMATS[written].settings) if written else ("not a file", frozenset())
-    families = None if declared is None or settings.convert_texts else {each.family for each in declared}
+    families = None if declared is None or settings.convert_texts else {data_type.family for data_type in declared}
     problems: list[ModelProblem] = []
     for name in settings.chosen():
         word = name.replace("_", "-")

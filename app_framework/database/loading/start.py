@@ -112,7 +112,7 @@ def start_tables(
         reports,
         has_changes and provisional,
         loader.loaded_rows,
-        {each.name: each.source for each in tables if each.source},
+        {table.name: table.source for table in tables if table.source},
     )
 
 

@@ -35,9 +35,9 @@ class StoredParts:
         self._receipts = receipts
         self._surveyed: dict[str, dict[str, str]] = {}
         stored_receipts = [] if is_new else receipts.of(_SOURCE)
-        records = {each.item: json.loads(each.digest) for each in stored_receipts}
-        self._records = {name: each for name, each in records.items() if each["parts"]}
-        self._logged = {name for name, each in records.items() if each.get("isLogged")}  # in the last run
+        records = {receipt.item: json.loads(receipt.digest) for receipt in stored_receipts}
+        self._records = {name: record for name, record in records.items() if record["parts"]}
+        self._logged = {name for name, record in records.items() if record.get("isLogged")}  # in the last run
 
     def has_moved(self, table: Table) -> bool:
         """Return whether a stored table was placed, has another placement, or is no longer placed."""
@@ -62,7 +62,7 @@ class StoredParts:
     def survey(self, table: Table, rows: str, columns: Collection[str]) -> None:
         """Compute a digest of each column over all rows of the files, for the next `record`. This needs a key."""
         if table.key and {*table.key} <= {*columns}:
-            sums = ", ".join(f"bit_xor(hash(hash({names(table.key)}, {quote(each)})))" for each in columns)
+            sums = ", ".join(f"bit_xor(hash(hash({names(table.key)}, {quote(column)})))" for column in columns)
             (digests,) = self._cursor.rows(f"SELECT {sums} FROM {rows}")  # noqa: S608 - names are quoted
             self._surveyed[table.name] = dict(zip(columns, map(str, digests), strict=True))
 
@@ -98,8 +98,8 @@ class StoredParts:
 def describe_hashing(parts: TableParts, columns: Mapping[str, Column]) -> dict[str, str]:
     """Return the hashed columns, each with its kind of type. The text 007 has another part than the number."""
     return {
-        name: _HASHED_AS.get(each.type.family, each.type.family)
-        for name, each in sorted(columns.items())
+        name: _HASHED_AS.get(column.type.family, column.type.family)
+        for name, column in sorted(columns.items())
         if not parts.by or name in parts.by
     }
 

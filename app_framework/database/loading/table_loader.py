@@ -107,7 +107,7 @@ class TableLoader:
         self._is_new = fresh
         self._keep = keep
         self._savepoint = Savepoint(cursor)
-        self._dropped = 0, ""  # the newest version that cannot be kept, and the reason
+        self._dropped = 0, ""  # the newest version that cannot be retained, and the reason
         self._ledger = Ledger(cursor, clock, NOTHING if fresh else None, postponed)
         self._ledger.prepare()
         if not fresh:  # fixes the number of the next version

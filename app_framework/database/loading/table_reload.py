@@ -54,7 +54,9 @@ class TableReload:
         self._row_tables = list_row_tables(cursor, table.name)
         self._has_hidden = has_hidden_columns(cursor, table.name)
         self._old = {column.name.casefold(): column for column in cursor.columns_of(table.name)}
-        self._table = TableSchema(table.name, {each.name: each for each in cursor.columns_of(_STAGED)}, (*table.key,))
+        self._table = TableSchema(
+            table.name, {column.name: column for column in cursor.columns_of(_STAGED)}, (*table.key,)
+        )
         self._same = _write_same([*map(quote, self._table.columns), _EXISTS])
 
     def changes_nothing(self) -> bool:
@@ -161,8 +163,8 @@ class TableReload:
     def _convert(self, rows: str, *further: str) -> str:
         """Write the query of stored rows with the new columns."""
         columns = [
-            f"TRY_CAST({quote(name) if name.casefold() in self._old else 'NULL'} AS {each.type.sql}) AS {quote(name)}"
-            for name, each in self._table.columns.items()
+            f"TRY_CAST({quote(name) if name.casefold() in self._old else 'NULL'} AS {column.type.sql}) AS {quote(name)}"
+            for name, column in self._table.columns.items()
         ]
         return f"SELECT {', '.join([*columns, *further])} FROM {rows}"
 

@@ -57,20 +57,22 @@ def check_widenings(
     cursor: Cursor, widenings: Iterable[Widening], tables: Mapping[str, TableSchema], references: Sequence[Reference]
 ) -> Iterator[ModelProblem]:
     """Yield a problem for each column after whose widening a key or a reference would find other rows."""
-    for each in widenings:
-        table = each.table
-        is_date = each.old.family == "date"
-        uses = ["the key"] if each.column in table.key and not is_date else []
+    for widening in widenings:
+        table = widening.table
+        is_date = widening.old.family == "date"
+        uses = ["the key"] if widening.column in table.key and not is_date else []
         for reference in references:
             for source, target in zip(reference.source_columns, reference.target_columns, strict=True):
-                is_source = (reference.source, source) == (table.name, each.column)
+                is_source = (reference.source, source) == (table.name, widening.column)
                 if is_date and target == reference.latest:
                     is_changed = is_source and _has_times_of_day(cursor, tables[reference.target], target)
                 else:  # dates that were equal stay equal
-                    is_changed = not is_date and (is_source or (reference.target, target) == (table.name, each.column))
+                    is_changed = not is_date and (
+                        is_source or (reference.target, target) == (table.name, widening.column)
+                    )
                 uses += [f"`{reference}`"] * is_changed
         if uses:
-            yield each.refuse(uses[0])
+            yield widening.refuse(uses[0])
 
 
 def _has_times_of_day(cursor: Cursor, table: TableSchema, column: str) -> bool:

@@ -81,7 +81,7 @@ class WrittenValues:
         Args:
             table: the table.
             column: the column.
-            is_lost: tells whether some stored rows have a value that the start discards.
+            is_lost: returns whether some stored rows have a value that the start discards.
             master: the stored rows of master, unless a source replaces them.
             is_key: whether following branches need the column to hide the rows that they have deleted.
         """
@@ -97,14 +97,14 @@ class WrittenValues:
     def discard(self, values: Mapping[str, str], cause: ModelProblem, hint: str = EXPORT) -> None:
         """Note that a change of the model discards values, which refuses the start unless they are given up."""
         self._found |= values
-        if kept := [text for name, text in values.items() if not self.is_given_up(name)]:
-            text = f"{cause.message}. This start would drop {', and '.join(kept)}. {hint}"
+        if endangered := [text for name, text in values.items() if not self.is_given_up(name)]:
+            text = f"{cause.message}. This start would drop {', and '.join(endangered)}. {hint}"
             self._problems.append(replace(cause, message=text))
 
     def list_problems(self) -> list[ModelProblem]:
         """Return the refusals, each with the option that gives up everything that this start would discard."""
         way = f" To discard them on purpose, start once with {write_option(self._found)}"
-        return [replace(each, message=each.message + way) for each in self._problems]
+        return [replace(problem, message=problem.message + way) for problem in self._problems]
 
     def log_outcome(self) -> None:
         """Log what a start discards, and the names that could let a later one discard values unnoticed."""
@@ -118,8 +118,8 @@ class WrittenValues:
     def _list_branch_rows(self, table: str) -> dict[str, StoredRows]:
         if not self._branches:
             return {}
-        schema = TableSchema(table, {each.name: each for each in self._cursor.columns_of(table)})
-        return {each.name: Overlay(self._cursor, each, {}).list_stored_rows(schema) for each in self._branches}
+        schema = TableSchema(table, {column.name: column for column in self._cursor.columns_of(table)})
+        return {branch.name: Overlay(self._cursor, branch, {}).list_stored_rows(schema) for branch in self._branches}
 
 
 def write_option(names: Iterable[str]) -> str:
@@ -129,4 +129,4 @@ def write_option(names: Iterable[str]) -> str:
     ('--database.discard=plan.amount,plan@offer', '"--database.discard=plan.net amount"')
     """
     option = f"--{SETTING}={','.join(names)}"
-    return option if all(each.isalnum() or each in "-_.,=@" for each in option) else f'"{option}"'
+    return option if all(character.isalnum() or character in "-_.,=@" for character in option) else f'"{option}"'

@@ -1,4 +1,4 @@
-"""The types of columns, levels and measures, with their names in DuckDB and in answers."""
+"""The types of columns, levels and measures, with their names in DuckDB and in results."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class DataType:
     """A column's type.
 
     Args:
-        name: the name in answers: ``int64``, ``string``, ``decimal(15,2)``, ``timestamp[UTC]``, ``double[]``.
+        name: the name in results: ``int64``, ``string``, ``decimal(15,2)``, ``timestamp[UTC]``, ``double[]``.
         sql: the name in DuckDB: ``BIGINT``.
         family: a group of types whose values can be compared with each other.
         width: the number of digits of a decimal.
@@ -109,7 +109,7 @@ class DataType:
 
     @property
     def answered(self) -> DataType:
-        """The type of values in answers, which JSON, Arrow and Python can write."""
+        """The type of values in results, which JSON, Arrow and Python can write."""
         if self.family == "array":
             return self.element.answered.array
         if self.name in ("int128", "uint128"):
@@ -140,8 +140,8 @@ class DataType:
             width = max(self.width - self.scale, other.width - other.scale) + scale
             return _decimal(self.sql, width, scale) if width <= 38 else None
         if self.family == "integer":
-            ends = [end for each in (self, other) for end in each.integer_range]
-            wider = [self, other, *(each for each in _KNOWN.values() if each.family == "integer")]
+            ends = [end for data_type in (self, other) for end in data_type.integer_range]
+            wider = [self, other, *(data_type for data_type in _KNOWN.values() if data_type.family == "integer")]
             return next((e for e in wider if e.integer_range[0] <= min(ends) and max(ends) <= e.integer_range[1]), None)
         return {"float": _KNOWN["DOUBLE"], "timestamp": _KNOWN["TIMESTAMP"]}.get(self.family)
 

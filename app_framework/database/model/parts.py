@@ -97,8 +97,8 @@ class TableParts:
         if is_stream or not self.own:
             own = f"FROM {rows} WHERE {self.write_condition(columns)}"
             return f"(SELECT {listed}, {part} AS {quote(PART)} {own} ORDER BY {quote(PART)})"
-        each = (f"SELECT {listed}, {n}::SMALLINT AS {quote(PART)} FROM {rows} WHERE {part} = {n}" for n in self.own)
-        return f"({' UNION ALL '.join(each)})"
+        selects = (f"SELECT {listed}, {n}::SMALLINT AS {quote(PART)} FROM {rows} WHERE {part} = {n}" for n in self.own)
+        return f"({' UNION ALL '.join(selects)})"
 
     def _select_loaded(self, rows: str, columns: Mapping[str, Column], key: Sequence[str], *, is_stream: bool) -> str:
         """Return the rows of `select_own`, and all whose key occurs twice, so that every node refuses these."""

@@ -56,8 +56,8 @@ class Rejects:
                     break
                 file = file.with_name(f"{quote(table, safe=' ')}-{version}-{number}.ndjson")
             with file.open("xb") as lines:
-                for each in rejected:
-                    line = f"{each.line()}\n".encode("utf-8", "backslashreplace")
+                for row in rejected:
+                    line = f"{row.line()}\n".encode("utf-8", "backslashreplace")
                     room -= len(line)
                     if room < 0:
                         raise RejectsFullError(str(self.folder), self.bytes_max)

@@ -1,4 +1,4 @@
-"""The period for which rows or files are kept, such as ``last 90 days``."""
+"""The period for which rows or files are retained, such as ``last 90 days``."""
 
 from __future__ import annotations
 

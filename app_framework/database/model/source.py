@@ -111,7 +111,7 @@ class Source:
         If a pattern matches a folder such as ``region=EU``, the files below it get a column `region`.
 
         Raises:
-            FileRefusedError: the server with a file does not answer.
+            FileRefusedError: the server with a file does not respond.
             MissingFileError: a file does not exist or a pattern matches none.
         """
         found: list[SourceFile] = []

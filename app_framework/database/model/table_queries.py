@@ -13,7 +13,7 @@ class MigrationDue:
 
 
 class TableQueries(ABC):
-    """The tables with rows of one kind of database. It tells the columns before the tables are created.
+    """The tables with rows of one kind of database. It reports the columns before the tables are created.
 
     Attributes:
         tables: the names of the tables.
@@ -29,7 +29,7 @@ class TableQueries(ABC):
             tables: the tables, with the types that the configuration declares.
 
         Raises:
-            ModelError: a query has mistakes, or a type has to be declared.
+            ModelError: a query has errors, or a type has to be declared.
         """
 
     def get_unsupported_columns(self, table: str) -> Mapping[str, str]:

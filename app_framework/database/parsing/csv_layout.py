@@ -1,7 +1,7 @@
 """The layout of a CSV file: how its values are separated, where its table begins, and the names of its columns.
 
 Separator and header are one choice: the separator with which nearly all lines have the values of the header. Lines that
-differ are mistakes, which the strict reader reports. They never make another separator fit better.
+differ are errors, which the strict reader reports. They never make another separator fit better.
 """
 
 from __future__ import annotations
@@ -240,7 +240,11 @@ class _Table:
         kinds = {kind_of(self.rows[place][0]) for place, sign in signs.items() if not sign}
         if not marked or 2 * len(marked) > len(places):
             return None
-        found = (each for each in marked if "text" not in kinds or each[0].string[each[0].end() :][:1].isspace())
+        found = (
+            candidate
+            for candidate in marked
+            if "text" not in kinds or candidate[0].string[candidate[0].end() :][:1].isspace()
+        )
         return next(((sign[0], line) for sign, line in found), None)
 
     def has_header(self, known: Collection[str]) -> bool | None:

@@ -72,7 +72,7 @@ class FileRecords:
     def may_have_blank_line(self) -> bool:
         """Return whether a line below the header has no value."""
         end = self._form.line_end or "\n"
-        above = sum(not each.cells for each in self.above)
+        above = sum(not record.cells for record in self.above)
         separators = self._layout.delimiter * (len(self._layout.names) - 1)
         return self._count(end + end) > above or self._count(end + separators + end) > 0
 
@@ -94,9 +94,9 @@ class FileRecords:
 
     def _last_records(self, after: int) -> list[CsvRecord]:
         with self._path.open("rb") as opened:
-            mark = opened.read(_BYTE_ORDER_MARK_SIZES.get(self._form.encoding, 0))
+            bom = opened.read(_BYTE_ORDER_MARK_SIZES.get(self._form.encoding, 0))
             opened.seek((self.size - TAIL_BYTES) // 4 * 4)
-            text = (mark + opened.read()).decode(self._form.encoding, "replace")
+            text = (bom + opened.read()).decode(self._form.encoding, "replace")
         return [*_records(StringIO(text, newline=""), self._layout, after + 1)][1:]
 
 

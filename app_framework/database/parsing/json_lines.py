@@ -104,14 +104,14 @@ class _Shape:
     def shapes(self) -> Iterator[_Shape]:
         """Yield this shape and all inside it."""
         yield self
-        for each in (*(self.members or {}).values(), *([self.items] if self.items else [])):
-            yield from each.shapes()
+        for child in (*(self.members or {}).values(), *([self.items] if self.items else [])):
+            yield from child.shapes()
 
     def pattern(self) -> str:
         """Return the regular expression of the values."""
         choices = ["null", *(_SCALARS[kind] for kind in sorted(self.kinds))]
         if self.members is not None:
-            members = [f"(?:{_spellings(key)}) ?: ?{each.pattern()}" for key, each in self.members.items()]
+            members = [f"(?:{_spellings(key)}) ?: ?{member.pattern()}" for key, member in self.members.items()]
             choices.append(rf"\{{ ?{_listed('|'.join(members))}\}}")
         if self.items is not None:
             choices.append(rf"\[ ?{_listed(self.items.pattern())}\]")
@@ -233,7 +233,7 @@ def _places(item: dict[str, object], path: KeyPath, flattener: Flattener | None)
 def _misfits(path: Path, form: TextForm, shape: _Shape) -> str:
     """Return the query for some lines that do not have a shape, or that have numbers with too many digits."""
     fits = f"regexp_full_match(line, {literal(shape.pattern())}) AND line <> 'null'"
-    if any("long" in each.kinds for each in shape.shapes()):
+    if any("long" in nested.kinds for nested in shape.shapes()):
         is_exact = "NOT contains(n, '.') OR coalesce(CAST(TRY_CAST(n AS DOUBLE) AS VARCHAR) = n, false)"
         every = f"list_filter(regexp_extract_all(line, {literal(_LONG_NUMBERS)}, 1), lambda n: NOT ({is_exact})) = []"
         # Most lines are the same when the engine writes them again, which is faster to check.
@@ -251,15 +251,15 @@ def _described(
     flattener: Flattener | None,
     texts: Collection[str],
 ) -> JsonLines:
-    def is_opened(path: KeyPath, each: _Shape) -> bool:
-        return each.members is not None and (not path or (flattener is not None and flattener.opens(path)))
+    def is_opened(path: KeyPath, member: _Shape) -> bool:
+        return member.members is not None and (not path or (flattener is not None and flattener.opens(path)))
 
     found: dict[KeyPath, _Shape] = {}
 
-    def structure(path: KeyPath, each: _Shape) -> list[tuple[str, str]]:
-        each.check(is_column=False)
+    def structure(path: KeyPath, parent: _Shape) -> list[tuple[str, str]]:
+        parent.check(is_column=False)
         members = []
-        for key, member in (each.members or {}).items():
+        for key, member in (parent.members or {}).items():
             if is_opened((*path, key), member):
                 inner = ", ".join(f"{quote(name)} {kind}" for name, kind in structure((*path, key), member))
                 members.append((key, f"STRUCT({inner})"))
@@ -274,7 +274,8 @@ def _described(
     columns = {flattener.name(place) if flattener else place[0]: place for place in places if place in found}
     kinds = {name: _kinds(found[place]) for name, place in columns.items()}
     has_digits = any(
-        each & {"fraction", "nested"} and column_name(name).casefold() in texts for name, each in kinds.items()
+        found_kinds & {"fraction", "nested"} and column_name(name).casefold() in texts
+        for name, found_kinds in kinds.items()
     )
     if has_digits or len({name.casefold() for name in columns}) < len(found):
         raise _IrregularError
@@ -295,7 +296,7 @@ def _kinds(shape: _Shape) -> frozenset[str]:
     if shape.members is not None or shape.items is not None:
         return frozenset({"nested"})
     kinds = {"big": ["number"], "fraction": ["number", "fraction"], "long": ["number", "fraction"]}
-    return frozenset(kind for each in shape.kinds for kind in kinds.get(each, [each]))
+    return frozenset(kind for own_kind in shape.kinds for kind in kinds.get(own_kind, [own_kind]))
 
 
 def _type(shape: _Shape) -> str:

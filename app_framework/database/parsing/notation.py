@@ -201,8 +201,8 @@ def _amounts(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notat
         before = f"(?:{name}{spaces})?"
         after = f"(?:{spaces}{name})?"
     pattern = "|".join(
-        each.replace("#", number)
-        for each in (
+        form.replace("#", number)
+        for form in (
             f"{_MINUS}{before}#",
             f"{before}{_MINUS}#",
             f"{before}#{_SPACE}-",
@@ -234,7 +234,7 @@ def dates(form: str) -> Notation:
         FileRefusedError: the format has a directive that no date needs.
     """
     directives = re.findall("%.?", form)
-    if unknown := next((each for each in directives if each not in _DIGITS), None):
+    if unknown := next((directive for directive in directives if directive not in _DIGITS), None):
         raise FileRefusedError(f"`date-format` has {unknown!r}; possible are {', '.join(_DIGITS)}")
     pattern = re.sub("%.|[^%]+", lambda found: _DIGITS.get(found[0]) or re.escape(found[0]), form)
     timed = "%H" in directives or "%I" in directives

@@ -115,7 +115,7 @@ def write_sheet(
         lines = _write(target, _rows(found, merges, columns, rows, file), last)
 
     def lines_of(numbers: Iterable[int]) -> frozenset[int]:
-        return frozenset(lines[each - rows.start] for each in numbers if 0 <= each - rows.start < len(lines))
+        return frozenset(lines[number - rows.start] for number in numbers if 0 <= number - rows.start < len(lines))
 
     below = {row: filled - before + 1 for row, before in merged.items()}
     return Sheet(last, below, rows.start, lines, lines_of(details.sums), lines_of(details.totals))
@@ -233,7 +233,7 @@ def _names(book: CalamineWorkbook) -> list[str]:
     """Return the sheets with cells, without those that are charts."""
     from python_calamine import SheetTypeEnum
 
-    return [each.name for each in book.sheets_metadata if each.typ == SheetTypeEnum.WorkSheet]
+    return [sheet.name for sheet in book.sheets_metadata if sheet.typ == SheetTypeEnum.WorkSheet]
 
 
 def _tables(book: CalamineWorkbook) -> list[CalamineSheet]:

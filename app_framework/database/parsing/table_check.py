@@ -87,7 +87,7 @@ class _Check:
             advice = "Set `skip-totals: true` to leave totals out, or `skip-totals: false` to keep them"
             raise self._problem(inner[0].line, reason, advice)
         if self._settings.skip_totals:
-            self._left_out.update(each.line for each in totals.certain)
+            self._left_out.update(total.line for total in totals.certain)
         elif last and self._settings.skip_totals is None and self._settings.skip_last_rows != 0:
             footer = last[0].line
         if footer and not self._settings.skip_footers:
@@ -99,11 +99,11 @@ class _Check:
 
     def _rows(self, rows: Iterable[CsvRecord], footer: int) -> Iterator[CsvRecord]:
         """Yield the rows of the table."""
-        for each in filled_rows(rows, len(self._layout.names)):
-            if footer and each.line >= footer:
+        for row in filled_rows(rows, len(self._layout.names)):
+            if footer and row.line >= footer:
                 return
-            if each.line not in self._left_out:
-                yield each
+            if row.line not in self._left_out:
+                yield row
 
     def _check_above(self) -> None:
         """Check that the lines above the table are titles, unless a setting leaves them out."""
@@ -112,7 +112,9 @@ class _Check:
         rows = table_above(above[: layout.titles]) if self._settings.skip_rows is None else []
         if not rows:
             return
-        below = sum(1 for each in (*above, *self._records.all()) if each.line > rows[-1].line and width(each.cells))
+        below = sum(
+            1 for record in (*above, *self._records.all()) if record.line > rows[-1].line and width(record.cells)
+        )
         upper = f"`skip-rows: {above.index(rows[0])}` and {_leaving_out(below + layout.last_rows)}"
         advice = f"Set {upper} for this table, or `skip-rows: {layout.titles}` for the one below it"
         problem = self._problem(rows[0].line, f"`{_shown(rows[0])}` may begin another table", advice)
@@ -135,12 +137,12 @@ class _Check:
         """Return the first of the last lines that have fewer cells than the lines above them, or 0."""
         records = self._records
         count = width(self._layout.names)
-        if all(len(each.cells) >= count for each in records.sample[-2:]) or self._settings.fill_short_rows:
+        if all(len(record.cells) >= count for record in records.sample[-2:]) or self._settings.fill_short_rows:
             return 0
         line = 0
-        for each in records.all():
-            if width(each.cells):
-                line = 0 if len(each.cells) >= count else line or each.line
+        for record in records.all():
+            if width(record.cells):
+                line = 0 if len(record.cells) >= count else line or record.line
         return line if line != records.sample[0].line else 0
 
     def _check_beside(self, footer: int) -> None:
@@ -165,7 +167,7 @@ class _Check:
 
     def _check_headers(self, headers: Sequence[CsvRecord]) -> None:
         if self._settings.skip_repeated_headers:
-            self._left_out.update(each.line for each in headers)
+            self._left_out.update(header.line for header in headers)
         elif headers and self._settings.skip_repeated_headers is None:
             advice = "Set `skip-repeated-headers: true` if the rows below it continue the table, or "
             advice += f"{_leaving_out(self._count_from(headers[0].line))} if they are another one"
@@ -179,7 +181,7 @@ class _Check:
             return FoundTotals()
         if isinstance(chosen, tuple):
             rows = self._rows(records.all(), footer)
-            self._left_out.update([each.line for each in rows if any(cell.strip() in chosen for cell in each.cells)])
+            self._left_out.update([row.line for row in rows if any(cell.strip() in chosen for cell in row.cells)])
         sample = [*self._rows(records.sample, footer)]
         if not records.is_whole and (footer or self._left_out):  # the lines at the end of the sample are unknown
             rows = self._rows(records.all(), footer)
@@ -195,31 +197,31 @@ class _Check:
                 totals = FoundTotals()
         if sheet is None or not sheet.totals:
             return totals
-        declared = {each.line: each for each in self._rows(records.all(), footer) if each.line in sheet.totals}
-        certain = declared | {each.line: each for each in totals.certain}
-        doubtful = [each for each in totals.doubtful if each[0].line not in certain]
+        declared = {row.line: row for row in self._rows(records.all(), footer) if row.line in sheet.totals}
+        certain = declared | {total.line: total for total in totals.certain}
+        doubtful = [doubt for doubt in totals.doubtful if doubt[0].line not in certain]
         return FoundTotals(sorted(certain.values()), doubtful)
 
     def _split(self, totals: Sequence[CsvRecord], footer: int) -> tuple[Sequence[CsvRecord], Sequence[CsvRecord]]:
         """Return the totals between the rows of the table, and those that have only notes below them."""
         if not totals:
             return [], []
-        lines = {each.line for each in totals}
+        lines = {total.line for total in totals}
         last = 0
-        for each in self._rows(self._records.all(), footer):
-            if each.line not in lines and (each.line < totals[0].line or width(each.cells) > 1):
-                last = each.line
-        inner = [*takewhile(lambda each: each.line < last, totals)]
+        for row in self._rows(self._records.all(), footer):
+            if row.line not in lines and (row.line < totals[0].line or width(row.cells) > 1):
+                last = row.line
+        inner = [*takewhile(lambda total: total.line < last, totals)]
         return inner, totals[len(inner) :]
 
     def _count_from(self, line: int) -> int:
         """Return the number of rows from a line to the end of the file."""
         return self._layout.last_rows + sum(
-            1 for each in self._records.all() if each.line >= line and width(each.cells)
+            1 for record in self._records.all() if record.line >= line and width(record.cells)
         )
 
     def _footer(self, line: int) -> FileRefusedError:
-        record = next(each for each in self._records.all() if each.line == line)
+        record = next(other for other in self._records.all() if other.line == line)
         keeping = "`skip-totals: false`" if self._layout.last_rows else "`skip-last-rows: 0`"
         advice = f"Set {_leaving_out(self._count_from(line))}, or {keeping}"
         return self._problem(line, f"`{_shown(record)}` may be a row of the table, or a footer", advice)
@@ -230,7 +232,7 @@ class _Check:
             is_last = count == self._layout.last_rows + 1
             if is_last and self._settings.skip_last_rows == 0:
                 continue
-            others = (each.cells for each in self._records.all() if each.line != record.line)
+            others = (other.cells for other in self._records.all() if other.line != record.line)
             labels = [cell.strip() for cell in record.cells if kind_of(cell) == "text"]
             repeated = {cell.strip() for cells in others for cell in cells if cell.strip() in labels}
             own = [label for label in labels if label not in repeated][:1]

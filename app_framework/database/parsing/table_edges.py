@@ -66,11 +66,13 @@ class TableEdges:
             return 0
         last = [self._tail[place] for place in range(-min(len(self._tail), 4), 0)]
         begins = [place for place, (_, is_after_blank) in enumerate(last) if is_after_blank]
-        start = next((place for place in begins if all(_filled(each.cells) == 1 for each, _ in last[place:-1])), None)
+        start = next(
+            (place for place in begins if all(_filled(record.cells) == 1 for record, _ in last[place:-1])), None
+        )
         cells = last[-1][0].cells
         if start is None or _filled(cells) < 2:
             return 0
-        above = [each.cells for each, _ in [*self._tail][: start - len(last)][-20:]]
+        above = [record.cells for record, _ in [*self._tail][: start - len(last)][-20:]]
         kinds = [{kind_of(row[place]) for row in above if place < len(row)} - {""} for place in range(len(cells))]
         has_values = [bool(found) and found <= _VALUES for found in kinds]
         is_named = any(has and kind_of(cell) == "text" for has, cell in zip(has_values, cells, strict=True))
@@ -83,15 +85,15 @@ class TableEdges:
         rows = [record for record, _ in self._tail]
         begins = [place for place, (_, is_after_blank) in enumerate(self._tail) if is_after_blank]
         for start in dict.fromkeys(begins[:1] + begins[-2:]):
-            is_narrow = all(width(each.cells) < len(self._names) for each in rows[start:])
-            has_values = any(kind_of(cell) in _VALUES for each in rows[:start][-20:] for cell in each.cells)
+            is_narrow = all(width(row.cells) < len(self._names) for row in rows[start:])
+            has_values = any(kind_of(cell) in _VALUES for row in rows[:start][-20:] for cell in row.cells)
             is_text = has_texts_only(rows[start].cells) if start == begins[0] else is_note(rows[start].cells)
             if is_narrow and has_values and is_text:
                 return rows[start].line
-        notes = [*takewhile(lambda each: is_note(each.cells), reversed(rows))]
+        notes = [*takewhile(lambda row: is_note(row.cells), reversed(rows))]
         table = rows[: len(rows) - len(notes)]
         if notes and len(self._names) > 2 and len(table) > 1 and len(notes) == self._singles:
-            is_long = max(len(each.cells[0]) for each in notes) > max(len(each.cells[0]) for each in table)
+            is_long = max(len(note.cells[0]) for note in notes) > max(len(record.cells[0]) for record in table)
             return notes[-1].line if is_long else 0
         return 0
 
@@ -103,10 +105,10 @@ def is_note(cells: Sequence[str]) -> bool:
 
 def table_above(titles: Sequence[CsvRecord]) -> Sequence[CsvRecord]:
     """Return the rows of a table among the rows above a header: names, and several rows with numbers or dates."""
-    for _, block in groupby(titles, lambda each: _filled(each.cells) > 1):
+    for _, block in groupby(titles, lambda title: _filled(title.cells) > 1):
         head, *rows = block
         least = 2 if _filled(head.cells) > 2 else 3
-        columns = zip(*(each.cells for each in rows), strict=False)
+        columns = zip(*(row.cells for row in rows), strict=False)
         has_values = any({*map(kind_of, cells)} in ({"number"}, {"date"}) for cells in columns)
         if len(rows) >= least and _filled(head.cells) > 1 and has_texts_only(head.cells) and has_values:
             return [head, *rows]
@@ -123,8 +125,8 @@ def cells_beside(names: Sequence[str], rows: Sequence[CsvRecord]) -> tuple[range
     if all(names) or not any(names) or len(rows) < 2:
         return None
     filled: list[list[int]] = [[] for _ in names]
-    for number, each in enumerate(rows):
-        for numbers, cell in zip(filled, each.cells, strict=False):
+    for number, row in enumerate(rows):
+        for numbers, cell in zip(filled, row.cells, strict=False):
             if cell.strip():
                 numbers.append(number)
     used = groupby(range(len(names)), lambda place: bool(names[place] or filled[place]))

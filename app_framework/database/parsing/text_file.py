@@ -89,19 +89,19 @@ def joined(files: Sequence[TextFile], folder: Path) -> list[TextFile]:
     folder.mkdir()
     found: list[TextFile] = []
     places: dict[tuple[object, ...], Path] = {}
-    for each in files:
-        content = each.path.read_bytes() if each.path.stat().st_size <= SMALL_BYTES else b""
+    for file in files:
+        content = file.path.read_bytes() if file.path.stat().st_size <= SMALL_BYTES else b""
         # A value that does not end would continue in the next file.
-        is_whole = not each.quote or content.count(each.quote.encode()) % 2 == 0
-        if not content or not is_whole or any("\n" in name for name in each.names):
-            found.append(each)
+        is_whole = not file.quote or content.count(file.quote.encode()) % 2 == 0
+        if not content or not is_whole or any("\n" in name for name in file.names):
+            found.append(file)
             continue
-        end = each.line_end.encode()
-        form = (replace(each, file="", path=Path()), *each.folder.items())
+        end = file.line_end.encode()
+        form = (replace(file, file="", path=Path()), *file.folder.items())
         if form not in places:
             places[form] = folder / f"{len(places)}.csv"
-            found.append(replace(each, path=places[form]))
-        elif each.has_header:
+            found.append(replace(file, path=places[form]))
+        elif file.has_header:
             content = content.partition(end)[2]
         with places[form].open("ab") as together:
             together.write(content.removeprefix(BOM_UTF8).removesuffix(end) + end)
@@ -126,9 +126,9 @@ def all_rows(
         with_blank: whether lines without any value are rows.
     """
     alike: dict[tuple[object, ...], list[TextFile]] = {}
-    for each in files:
-        form = replace(each, file="", path=Path())
-        alike.setdefault((form, *each.folder.items()), []).append(each)
+    for file in files:
+        form = replace(file, file="", path=Path())
+        alike.setdefault((form, *file.folder.items()), []).append(file)
     queries = []
     for first, *others in alike.values():
         own = {name.casefold(): name for name in first.columns}

@@ -103,7 +103,7 @@ class TotalFinder:
         numbers: dict[int, str] = {}
         self._texts: list[int] = []
         self._names: list[int] = []  # the columns whose cells are usually not empty, and are no amounts
-        for place, cells in enumerate(zip(*(each.cells for each in sample[:KINDS_ROWS]), strict=True)):
+        for place, cells in enumerate(zip(*(record.cells for record in sample[:KINDS_ROWS]), strict=True)):
             kinds = Counter(map(kind_of, cells))
             is_number = kinds["number"] > 0 and 2 * kinds["number"] >= len(cells) - kinds[""]
             if is_number:
@@ -113,7 +113,11 @@ class TotalFinder:
                 self._texts.append(place)
             if (not is_number or place == 0) and 2 * kinds[""] < len(cells):
                 self._names.append(place)
-        chosen = [each for each in numbers.items() if not _is_key(sample, each[0], is_alone=len(numbers) == 1)]
+        chosen = [
+            number_column
+            for number_column in numbers.items()
+            if not _is_key(sample, number_column[0], is_alone=len(numbers) == 1)
+        ]
         del chosen[NUMBERS_MAX // 2 : -NUMBERS_MAX // 2]
         self._numbers = chosen
 
@@ -125,8 +129,8 @@ class TotalFinder:
         """Return whether the first row or one of the last rows of the sample is large enough to be a total."""
         for place, decimal in self._numbers:
             for ends, others in ((self._sample[:1], self._sample[1:]), (self._sample[-5:], self._sample[:-5])):
-                most = 1.01 * max((abs(_number(each.cells[place], decimal) or 0) for each in ends), default=0)
-                if most and _stays_within((_number(each.cells[place], decimal) or 0 for each in others), most):
+                most = 1.01 * max((abs(_number(end.cells[place], decimal) or 0) for end in ends), default=0)
+                if most and _stays_within((_number(record.cells[place], decimal) or 0 for record in others), most):
                     return True
         return False
 
@@ -144,14 +148,14 @@ class TotalFinder:
         if not certain and (outline := _outline(scan)):
             return FoundTotals(tuple(sorted(outline)))
         doubtful = (*self._unlabelled(scan), *self._unequal(scan, certain))
-        return FoundTotals(tuple(each.record for each in scan.suspects if each in certain), doubtful)
+        return FoundTotals(tuple(suspect.record for suspect in scan.suspects if suspect in certain), doubtful)
 
     def _labels(self) -> set[Label]:
-        texts = {each.cells[place] for each in self._sample for place in self._texts}
+        texts = {record.cells[place] for record in self._sample for place in self._texts}
         return {self._label(text) for text in texts if not text[-1:].isdigit() or " " in text} - {""}
 
     def _has_signs(self) -> bool:
-        has_gap = any(each.cells[place] in _EMPTY for place in self._names for each in self._sample)
+        has_gap = any(record.cells[place] in _EMPTY for place in self._names for record in self._sample)
         return has_gap or bool(self._labels()) or self.has_large_end()
 
     def _scan(self, rows: Iterable[CsvRecord], formulas: Collection[int]) -> _Scan:
@@ -159,8 +163,8 @@ class TotalFinder:
         for record in self._rows_to_look_at(rows, formulas, scan):
             cells = record.cells
             numbers = [_number(cells[place], decimal) for place, decimal in self._numbers]
-            amounts = [each or 0.0 for each in numbers]
-            values = (1.0, *amounts, *[float(each is not None) for each in numbers])
+            amounts = [number or 0.0 for number in numbers]
+            values = (1.0, *amounts, *[float(number is not None) for number in numbers])
             sign: Label | Literal["formula", "gap"] = ""
             if places := tuple(place for place in self._texts if self._label(cells[place])):
                 sign = min((self._label(cells[place]) for place in places), key=("total", "word", "statistic").index)
@@ -168,7 +172,7 @@ class TotalFinder:
                 sign = "gap"
             if record.line in formulas:
                 sign = "formula"
-            if not any(each is not None for each in numbers):
+            if not any(number is not None for number in numbers):
                 continue
             if sign and len(scan.suspects) < SUSPECTS_MAX:
                 scan.suspects.append(_Suspect(record, sign, places, values, scan.total))
@@ -178,7 +182,9 @@ class TotalFinder:
                 scan.rows.append((record, values))
             scan.ends[1:] = [(record, values)]
             scan.largest = [*map(max, scan.largest, amounts)]
-        scan.suspects = [replace(each, is_end=True) if each.before == scan.total else each for each in scan.suspects]
+        scan.suspects = [
+            replace(suspect, is_end=True) if suspect.before == scan.total else suspect for suspect in scan.suspects
+        ]
         return scan
 
     def _rows_to_look_at(
@@ -188,16 +194,16 @@ class TotalFinder:
         rest = iter(rows)
         yield from islice(rest, OUTLINE_ROWS_MAX)
         while batch := [*islice(rest, BATCH_ROWS)]:
-            columns = [*zip(*(each.cells for each in batch[:-1]), strict=True)]
+            columns = [*zip(*(record.cells for record in batch[:-1]), strict=True)]
             texts = {text for place in self._texts for text in columns[place]} if columns else set()
-            has_sign = not columns or any(each.line in formulas for each in batch)
+            has_sign = not columns or any(record.line in formulas for record in batch)
             has_sign = has_sign or any(self._label(text) for text in texts if not text.isdecimal())
             if has_sign or any(not _EMPTY.isdisjoint(columns[place]) for place in self._names):
                 yield from batch
                 continue
             numbers = [_numbers(columns[place], decimal) for place, decimal in self._numbers]
             scan.total = tuple(map(add, scan.total, (len(batch) - 1, *map(sum, numbers), *map(len, numbers))))
-            scan.largest = [max(most, *each, 0.0) for most, each in zip(scan.largest, numbers, strict=True)]
+            scan.largest = [max(most, *column, 0.0) for most, column in zip(scan.largest, numbers, strict=True)]
             yield batch[-1]
 
     def _unlabelled(self, scan: _Scan) -> Iterator[tuple[CsvRecord, str]]:
@@ -216,13 +222,13 @@ class TotalFinder:
 
     def _unequal(self, scan: _Scan, certain: Collection[_Suspect]) -> Iterator[tuple[CsvRecord, str]]:
         """Yield the rows that are called totals and are as large as totals, although other rows do not add up to it."""
-        labels = Counter(each.labels for each in scan.suspects if each not in certain)
-        for each in scan.suspects:
-            is_called = each.sign in ("total", "formula") or (each.sign == "word" and len(certain) > 1)
-            is_placed = each.is_end or not each.before[0] or certain
-            is_large = any(value > most > 0 for value, most in zip(each.values[1:], scan.largest, strict=False))
-            if each not in certain and is_called and is_placed and is_large and labels[each.labels] == 1:
-                yield each.record, "looks like a total, but the other rows do not add up to it"
+        labels = Counter(suspect.labels for suspect in scan.suspects if suspect not in certain)
+        for suspect in scan.suspects:
+            is_called = suspect.sign in ("total", "formula") or (suspect.sign == "word" and len(certain) > 1)
+            is_placed = suspect.is_end or not suspect.before[0] or certain
+            is_large = any(value > most > 0 for value, most in zip(suspect.values[1:], scan.largest, strict=False))
+            if suspect not in certain and is_called and is_placed and is_large and labels[suspect.labels] == 1:
+                yield suspect.record, "looks like a total, but the other rows do not add up to it"
 
 
 def _is_key(sample: Sequence[CsvRecord], place: int, *, is_alone: bool) -> bool:
@@ -233,7 +239,7 @@ def _is_key(sample: Sequence[CsvRecord], place: int, *, is_alone: bool) -> bool:
         place: the place of the column.
         is_alone: whether no other column has numbers.
     """
-    cells = [cell.removesuffix(".0") for each in sample if (cell := each.cells[place].strip()) not in _EMPTY]
+    cells = [cell.removesuffix(".0") for record in sample if (cell := record.cells[place].strip()) not in _EMPTY]
     if len(cells) < KEYS_MIN or not all(cell.isdecimal() and len(cell) < 20 for cell in cells):
         return False
     numbers = [*map(int, cells)]
@@ -249,44 +255,47 @@ def _is_key(sample: Sequence[CsvRecord], place: int, *, is_alone: bool) -> bool:
 def _confirmed(scan: _Scan) -> set[_Suspect]:
     """Return the suspects that add up."""
     suspects = scan.suspects
-    repeats = Counter(each.labels for each in suspects)
+    repeats = Counter(suspect.labels for suspect in suspects)
     alike: dict[object, list[_Suspect]] = {}
-    for each in suspects:
-        is_named = repeats[each.labels] > 1 or each.sign == "total"
-        key = () if each.sign == "gap" else each.labels if is_named else each.places
-        alike.setdefault((each.sign, key), []).append(each)
+    for suspect in suspects:
+        is_named = repeats[suspect.labels] > 1 or suspect.sign == "total"
+        key = () if suspect.sign == "gap" else suspect.labels if is_named else suspect.places
+        alike.setdefault((suspect.sign, key), []).append(suspect)
     # A row at an end of the table that has the sum of all others needs no similar rows.
     ends = (*suspects[:ENDS_MAX], *suspects[-ENDS_MAX:])
-    possible = {each for each in ends if _is_grand_total(each, scan, is_unique=repeats[each.labels] == 1)}
+    possible = {end for end in ends if _is_grand_total(end, scan, is_unique=repeats[end.labels] == 1)}
     # In a table with many missing values, few of them are in subtotals.
     gaps = alike.get(("gap", ()), [])
     is_sparse = len(gaps) > GAPS_TRIED and not _adding_up(replace(scan, suspects=gaps[:GAPS_TRIED]), set(gaps))
     first = _adding_up(scan, possible | (set(suspects) - set(gaps if is_sparse else ())))
     for group in alike.values():
-        if sum(each in first for each in group) >= SHARE_MIN * len(group):
+        if sum(suspect in first for suspect in group) >= SHARE_MIN * len(group):
             possible.update(group)
     found = first if possible >= first.keys() else _adding_up(scan, possible)
-    clear = [each for each, is_clear in found.items() if is_clear and not _only_resembles_a_row(each, scan)]
+    clear = [suspect for suspect, is_clear in found.items() if is_clear and not _only_resembles_a_row(suspect, scan)]
     # One empty cell in the middle of a table is a missing value.
-    has_totals = len(clear) > 1 or any(each.sign != "gap" or each.is_end for each in clear)
+    has_totals = len(clear) > 1 or any(suspect.sign != "gap" or suspect.is_end for suspect in clear)
     certain = set(found) if has_totals else set[_Suspect]()
     # Statistical tables have all rows for "both sexes" before those for each sex.
     by_label: dict[object, list[_Suspect]] = {}
-    for each in suspects:
-        if each.sign in ("total", "word") and repeats[each.labels] > 1:
-            by_label.setdefault(each.labels, []).append(each)
+    for suspect in suspects:
+        if suspect.sign in ("total", "word") and repeats[suspect.labels] > 1:
+            by_label.setdefault(suspect.labels, []).append(suspect)
     for group in by_label.values():
-        together = tuple(map(sum, zip(*(each.values for each in group), strict=True)))
+        together = tuple(map(sum, zip(*(suspect.values for suspect in group), strict=True)))
         if scan.total[0] > len(group) and _adds_up(replace(group[0], values=together, is_end=False), scan.total):
             certain.update(group)
-    if any(each.is_end for each in certain):
-        certain.update(each for each in suspects if each.is_end and each.sign in ("statistic", "formula"))
+    if any(suspect.is_end for suspect in certain):
+        certain.update(suspect for suspect in suspects if suspect.is_end and suspect.sign in ("statistic", "formula"))
     return certain
 
 
 def _outline(scan: _Scan) -> list[CsvRecord]:
     """Return the totals of a pivot table in compact form, in which only the grand total has a label."""
-    grand = next((each for each in scan.suspects if each.sign == "total" and (each.is_end or not each.before[0])), None)
+    grand = next(
+        (suspect for suspect in scan.suspects if suspect.sign == "total" and (suspect.is_end or not suspect.before[0])),
+        None,
+    )
     if grand is None or len(scan.rows) < scan.total[0]:
         return []
     for at in range(1, 1 + len(scan.total) // 2):
@@ -320,15 +329,19 @@ def _is_grand_total(suspect: _Suspect, scan: _Scan, *, is_unique: bool) -> bool:
         return False
     if suspect.sign != "gap":
         return _adds_up(suspect, scan.total) or is_unique
-    others = [each.values for each in scan.suspects if each is not suspect]
+    others = [other.values for other in scan.suspects if other is not suspect]
     everything = tuple(map(sum, zip(scan.total, *others, strict=True)))
     return _adds_up(suspect, scan.total) or _adds_up(suspect, everything)
 
 
 def _adding_up(scan: _Scan, possible: Collection[_Suspect]) -> dict[_Suspect, bool]:
     """Return the suspects that have the sum of rows next to them, each with whether these are several rows."""
-    below = dict(_below_their_rows([(each, each.before) for each in scan.suspects], possible))
-    rest = [(each, tuple(map(sub, scan.total, each.before))) for each in scan.suspects[::-1] if each not in below]
+    below = dict(_below_their_rows([(suspect, suspect.before) for suspect in scan.suspects], possible))
+    rest = [
+        (suspect, tuple(map(sub, scan.total, suspect.before)))
+        for suspect in scan.suspects[::-1]
+        if suspect not in below
+    ]
     return below | dict(_below_their_rows(rest, possible))
 
 

@@ -111,27 +111,27 @@ def _open_document_details(archive: zipfile.ZipFile, sheet: str, cells: CellRang
         is_read = False
         row = 0
         column = 0
-        for event, each in ET.iterparse(content, ("start", "end")):  # noqa: S314
-            kind = each.tag.removeprefix(_TABLES)
+        for event, element in ET.iterparse(content, ("start", "end")):  # noqa: S314
+            kind = element.tag.removeprefix(_TABLES)
             is_start = event == "start"
             if kind == "table":
-                is_read = is_start and each.get(_TABLES + "name") == sheet
+                is_read = is_start and element.get(_TABLES + "name") == sheet
             elif is_read and kind == "table-row" and is_start:
                 column = 0
             elif is_read and kind == "table-row":
-                row += int(each.get(_TABLES + "number-rows-repeated", 1))
+                row += int(element.get(_TABLES + "number-rows-repeated", 1))
             elif is_read and kind in ("table-cell", "covered-table-cell") and not is_start:
-                down, right = (int(each.get(f"{_TABLES}number-{way}-spanned", 1)) for way in ("rows", "columns"))
+                down, right = (int(element.get(f"{_TABLES}number-{way}-spanned", 1)) for way in ("rows", "columns"))
                 if down > 1 or right > 1:
                     details.merged.append(((row, column), (row + down - 1, column + right - 1)))
-                if (formula := each.get(_TABLES + "formula")) and row in cells.rows and column in cells.columns:
-                    if not any(name.endswith("}value-type") for name in each.attrib):
+                if (formula := element.get(_TABLES + "formula")) and row in cells.rows and column in cells.columns:
+                    if not any(name.endswith("}value-type") for name in element.attrib):
                         details.without_result = details.without_result or f"{column_letters(column)}{row + 1}"
                     if _adds_up_column(formula, column_letters(column)):
                         details.sums.add(row)
-                column += int(each.get(_TABLES + "number-columns-repeated", 1))
+                column += int(element.get(_TABLES + "number-columns-repeated", 1))
             if not is_start and kind in ("table-row", "table"):
-                each.clear()
+                element.clear()
     return details
 
 
@@ -140,7 +140,7 @@ def _excel_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> Sh
     name = _part(archive, workbook, sheet)
     details = SheetDetails(totals=set(_total_rows(archive, name, cells)))
     # Some programs store 0 for every formula, and a flag that all results must be computed.
-    is_computed = not any(each.get("fullCalcOnLoad") in ("1", "true") for each in workbook.iter())
+    is_computed = not any(element.get("fullCalcOnLoad") in ("1", "true") for element in workbook.iter())
     zero = ""
     with archive.open(name) as part:
         for found in _formulas(part):
@@ -197,9 +197,9 @@ def _part(archive: zipfile.ZipFile, workbook: ET.Element, sheet: str) -> str:
     """Return the name of the part with a sheet."""
     links = ET.fromstring(archive.read("xl/_rels/workbook.xml.rels"))  # noqa: S314
     targets = {link.get("Id"): link.get("Target", "") for link in links}
-    for each in workbook.iter():
-        if each.tag.endswith("}sheet") and each.get("name") == sheet:
-            target = next(targets[value] for name, value in each.items() if name.endswith("}id"))
+    for element in workbook.iter():
+        if element.tag.endswith("}sheet") and element.get("name") == sheet:
+            target = next(targets[value] for name, value in element.items() if name.endswith("}id"))
             return str(PurePosixPath("/xl", target)).lstrip("/")
     raise KeyError(sheet)
 

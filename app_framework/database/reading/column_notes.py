@@ -48,7 +48,9 @@ def note_on_texts(
         more_words: returns texts without digits among all rows, at most one more than `WORDS_MAX`.
     """
     kinds = {text: looks_like(text) for text in seen}
-    kind = next((each for each in ("number", "date") if 2 * [*kinds.values()].count(each) > len(seen)), "")
+    kind = next(
+        (candidate for candidate in ("number", "date") if 2 * [*kinds.values()].count(candidate) > len(seen)), ""
+    )
     values = sorted(text for text in seen if kinds[text] == kind)
     if kind == "date":
         values = [text for text in values if _is_date(text)]
@@ -64,14 +66,14 @@ def note_on_texts(
     if not others:
         if are_codes or converts(values, is_lenient) or all(map(str.isdecimal, values)):
             return ColumnNote()
-        powers = [each for each in values if _POWER.fullmatch(each)]
+        powers = [value for value in values if _POWER.fullmatch(value)]
         if 0 < len(powers) < len(values) and converts({*values} - {*powers}, is_lenient):
-            cure = f"Set {setting('columns', {name: 'double'})} if it is a number"
-            return ColumnNote(f"text because {powers[0]!r} may be a code", f"{cure}, or {keeping}")
-        short = next((each for each in n.SHORT_DATES if all(map(each.is_date, values))), None)
+            hint = f"Set {setting('columns', {name: 'double'})} if it is a number"
+            return ColumnNote(f"text because {powers[0]!r} may be a code", f"{hint}, or {keeping}")
+        short = next((notation for notation in n.SHORT_DATES if all(map(notation.is_date, values))), None)
         advice = f"Set `{short.setting}` if they are" if short else "Write all of them in the same way"
         return ColumnNote(_although(values, kind), f"{advice}, or {keeping}")
-    text = f"text because of {' and '.join(repr(each[:40]) for each in others[:3])}; the others are {kind}s"
+    text = f"text because of {' and '.join(repr(value[:40]) for value in others[:3])}; the others are {kind}s"
     if are_codes:
         return ColumnNote(text)
     words = [*dict.fromkeys([*others, *more_words()])]
@@ -103,7 +105,7 @@ def _is_date(text: str) -> bool:
     day = re.sub(r"[ T][0-9]{1,2}:.*", "", text)
     if re.fullmatch(r"[0-9]{1,2}\.[0-9]{1,2}\.[0-9]{1,2}", day):  # as a version has fewer digits
         return len(day) == 8 and n.CLEAR_SHORT_DATES[0].is_date(day)
-    return bool(re.search("[A-Za-z]{3}", day)) or any(each.is_date(day) for each in (*n.DATES, *n.SHORT_DATES))
+    return bool(re.search("[A-Za-z]{3}", day)) or any(notation.is_date(day) for notation in (*n.DATES, *n.SHORT_DATES))
 
 
 def doubt_about_century(years: Collection[int]) -> ColumnNote | None:

@@ -193,11 +193,11 @@ class ColumnTypes:
         """Search all rows for texts that contradict the possible notations, in one query."""
         texts = [column.text for column in doubtful]
         blank = " AND ".join(f"nullif({text}, '') IS NULL" for text in texts)
-        asked = [f"any_value(CASE WHEN {blank} THEN true END)"]
-        asked += (sql for checks in doubtful.values() for sql in checks.values())
-        has_blank, *answers = self._reader.rows(f"SELECT {', '.join(asked)} FROM ({self._rows})")[0]
+        aggregates = [f"any_value(CASE WHEN {blank} THEN true END)"]
+        aggregates += (sql for checks in doubtful.values() for sql in checks.values())
+        has_blank, *results = self._reader.rows(f"SELECT {', '.join(aggregates)} FROM ({self._rows})")[0]
         for column, checks in doubtful.items():
-            column.learn({name: answers.pop(0) for name in checks})
+            column.learn({name: results.pop(0) for name in checks})
         is_same = texts == [column.text for column in doubtful]  # otherwise, more values may be missing
         self.may_be_blank = not is_same or (self.may_be_blank and has_blank is not None)
 
@@ -208,19 +208,20 @@ class ColumnTypes:
             if column in doubtful:
                 alike.setdefault(tuple(column.checks(_VALUE).items()), []).append(place)
         for checks, places in alike.items():
-            asked = ", ".join(sql for _, sql in checks)
+            aggregates = ", ".join(sql for _, sql in checks)
             chosen = f"FROM {_VALUES} WHERE place IN ({', '.join(map(str, places))})"
-            answers = {
-                place: found for place, *found in self._reader.rows(f"SELECT place, {asked} {chosen} GROUP BY place")
+            results = {
+                place: found
+                for place, *found in self._reader.rows(f"SELECT place, {aggregates} {chosen} GROUP BY place")
             }
             for place in places:
-                columns[place].learn(dict(zip(dict(checks), answers.get(place, [None] * len(checks)), strict=True)))
+                columns[place].learn(dict(zip(dict(checks), results.get(place, [None] * len(checks)), strict=True)))
 
     def _decimal(self, columns: Iterable[_Column]) -> str:
         """Return the decimal sign: the configured one, or the only one in unambiguous columns, or an empty text."""
-        shown = [each for each in columns if each.is_number and each.shows_decimal]
+        shown = [column for column in columns if column.is_number and column.shows_decimal]
         self._has_lists = any(map(self._is_list, shown))
-        written = [each for each in shown if self._choice.is_written(each.name) or not self._choice.is_lenient]
+        written = [column for column in shown if self._choice.is_written(column.name) or not self._choice.is_lenient]
         signs = {column.possible[0].decimal for column in written if not self._is_list(column)}
         return self._settings.decimal or (signs.pop() if len(signs) == 1 else "")
 
@@ -248,7 +249,7 @@ class ColumnTypes:
             return ColumnReading(column.name, _TYPES[possible[0].kind], possible[0])
         if len(possible) > 1 and column.is_number:
             sign = decimal or ("." if self._has_decimal_point(column) else "")
-            possible = [each for each in possible if sign in ("", each.decimal)]
+            possible = [candidate for candidate in possible if sign in ("", candidate.decimal)]
         if len(possible) > 1:
             raise self._ambiguous(column, possible)
         notation = possible[0] if possible else None
@@ -310,9 +311,9 @@ class ColumnTypes:
             is_list = self._is_list(column)
             if not is_list and len({*map(len, column.seen)}) == 1:
                 return text
-            cure = setting("decimal", ",") if is_list else setting("thousands", notation.thousands)
+            hint = setting("decimal", ",") if is_list else setting("thousands", notation.thousands)
             note = f"text because {example!r} may be a code or a list"
-            return replace(text, note=ColumnNote(note, f"Set {cure} if it is a number, or {keeping}"))
+            return replace(text, note=ColumnNote(note, f"Set {hint} if it is a number, or {keeping}"))
         if not column.is_long:
             if not column.has(",") and notation in _POINTS:
                 notation = replace(notation, read=numbers(".", strict=True).read)  # replacing nothing takes time, too
@@ -338,7 +339,7 @@ class ColumnTypes:
 
     def _ambiguous(self, column: _Column, possible: Sequence[Notation]) -> FileRefusedError:
         examples = sorted(column.seen)[:2]
-        if not any(each.matches(text) for each in column.possible for text in column.seen):
+        if not any(notation.matches(text) for notation in column.possible for text in column.seen):
             kind = column.type.name if column.type is not None else "value"
             return FileRefusedError(
                 f"{examples[0]!r} is not written like a {kind} that can be recognised",
@@ -348,8 +349,10 @@ class ColumnTypes:
         if column.is_number:
             examples = sorted(column.seen, key=lambda text: ("." not in text and "," not in text, text))[:2]
         # With this setting, the format of a day holds for all columns, with or without a time.
-        days = [setting("date-format", each.day) for each in possible if each.day and self._choice.is_lenient]
-        settings = " or ".join((days or [f"`{each.setting}`" for each in possible])[:3])
+        days = [
+            setting("date-format", notation.day) for notation in possible if notation.day and self._choice.is_lenient
+        ]
+        settings = " or ".join((days or [f"`{notation.setting}`" for notation in possible])[:3])
         return FileRefusedError(
             f"{' and '.join(map(repr, examples))} can be read in more than one way",
             column=column.name,
@@ -428,7 +431,7 @@ class _Column:
 
     def has(self, sign: str) -> bool:
         """Return whether a text in a possible notation has a sign."""
-        return any(sign in text and any(each.matches(text) for each in self.possible) for text in self.seen)
+        return any(sign in text and any(notation.matches(text) for notation in self.possible) for text in self.seen)
 
     def add(self, texts: Iterable[str]) -> None:
         """Add texts of the column, and leave out the notations that do not fit them."""
@@ -441,19 +444,19 @@ class _Column:
         self.seen |= plain
         if self.type is None:
             for text in plain:
-                self.possible = [each for each in self.possible if each.matches(text)]
+                self.possible = [notation for notation in self.possible if notation.matches(text)]
             if not self.possible and all(looks_like(text) == "number" for text in self.seen):
                 amounts = self._choice.amounts(self.name, None, self.seen)
-                self.possible = [each for each in amounts if all(map(each.matches, self.seen))]
+                self.possible = [notation for notation in amounts if all(map(notation.matches, self.seen))]
             return
-        # A text that fits no notation is a mistake in the file, and says nothing about the others.
-        count = {each: sum(map(each.matches, self.seen)) for each in self._notations}
+        # A text that fits no notation is an error in the file, and says nothing about the others.
+        count = {notation: sum(map(notation.matches, self.seen)) for notation in self._notations}
         if max(count.values(), default=0) < len(self.seen):
             amounts = self._choice.amounts(self.name, self.type, self.seen)
-            more = {each: sum(map(each.matches, self.seen)) for each in amounts}
+            more = {notation: sum(map(notation.matches, self.seen)) for notation in amounts}
             count |= more if max(more.values(), default=0) > max(count.values(), default=0) else {}
         most = max(count.values(), default=0)
-        self.possible = [each for each in count if count[each] == most]
+        self.possible = [notation for notation in count if count[notation] == most]
         if most:
             self.possible = self._choice.narrowed(self.possible)
         if self._prefers_first and self.is_number:
@@ -474,8 +477,10 @@ class _Column:
             reading = ColumnReading(name or self.name, self.type, self.possible[0], is_declared=True, nulls=self.nulls)
             conditions = {"misfit": replace(reading, has_spaces=self.has_spaces).misfit}
         else:
-            fits = [each.fits(text) for each in self._deciding()]
-            if self.type is not None and not any(each.matches(seen) for each in self.possible for seen in self.seen):
+            fits = [notation.fits(text) for notation in self._deciding()]
+            if self.type is not None and not any(
+                notation.matches(seen) for notation in self.possible for seen in self.seen
+            ):
                 # No text is readable so far. One that is decides more than a check of each notation.
                 return {"readable": f"any_value(CASE WHEN {' OR '.join(fits)} THEN {text} END)"}
             readable = "" if self.type is None else f"({' OR '.join(fits)}) AND "
@@ -497,7 +502,7 @@ class _Column:
         found = {key: str(text) for key, text in results.items() if text is not None}
         before = self.possible
         known = (self.has_spaces, self.nulls)
-        refuted = [each for place, each in enumerate(self._deciding()) if str(place) in found]
+        refuted = [notation for place, notation in enumerate(self._deciding()) if str(place) in found]
         self.is_long = found.pop("long", None) is not None
         self.add(found.values())
         if "readable" in found or known != (self.has_spaces, self.nulls):
@@ -512,14 +517,14 @@ class _Column:
                 self.has_spaces = True
                 self.nulls = self._possible_nulls
         elif self.type is None:
-            self.possible = [each for each in self.possible if each not in refuted]
+            self.possible = [notation for notation in self.possible if notation not in refuted]
             self._settled = not refuted and "any" not in results
         elif len(refuted) == len(before) or not (refuted or self.has(".") or self.has(",") or not self.is_number):
             # Values in several notations, or whole numbers, which are the same in each.
             self.possible = before[:1]
         elif "any" not in results:
-            self._notations = [each for each in self._notations if each not in refuted]
-            self.possible = [each for each in before if each not in refuted]
+            self._notations = [notation for notation in self._notations if notation not in refuted]
+            self.possible = [notation for notation in before if notation not in refuted]
             self._settled = not refuted
 
     def _deciding(self) -> list[Notation]:

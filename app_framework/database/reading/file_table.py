@@ -124,7 +124,7 @@ class FileTable:
     @property
     def warnings(self) -> list[str]:
         """The doubts about rows and columns, each with its advice."""
-        rows = [str(each) for file in self.files for each in file.warnings][:WARNINGS_MAX]
+        rows = [str(warning) for file in self.files for warning in file.warnings][:WARNINGS_MAX]
         notes = ((column.name, column.note) for column in self.columns if column.note.advice)
         return [*rows, *(f"column {name!r} is {note.text}. {note.advice}" for name, note in notes)]
 
@@ -320,8 +320,8 @@ def _table(cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, 
     except DatabaseError:
         # The engine cannot read a row. The strict reader can, or explains the problem.
         files = [
-            each if _is_readable(cursor, each, settings) else rewritten(each, next(folders), reading.bad)
-            for each in files
+            file if _is_readable(cursor, file, settings) else rewritten(file, next(folders), reading.bad)
+            for file in files
         ]
         return FileTable(cursor, files, settings, declared, numbered=numbered)
 

@@ -60,8 +60,8 @@ class NotationChoice:
     def narrowed(self, possible: Iterable[Notation]) -> list[Notation]:
         """Return the first of the notations that give the same dates, and only the configured one if it is possible."""
         found: dict[object, Notation] = {}
-        for each in possible:
-            found.setdefault(each if each.day is None else each.day, each)
+        for notation in possible:
+            found.setdefault(notation if notation.day is None else notation.day, notation)
         chosen = n.dates(self.settings.date_format).day if self.settings.date_format else None
         return [found[chosen]] if self.is_lenient and chosen in found else [*found.values()]
 
@@ -100,7 +100,11 @@ class NotationChoice:
         """Return the configured notation and the unambiguous ones of ISO, or the usual ones."""
         chosen = n.dates(self.settings.date_format) if self.settings.date_format else None
         if not self.is_lenient:
-            iso = (each for each in (n.ISO_DATE, n.ISO_TIMESTAMP) if not (chosen and chosen.matches(each.example)))
+            iso = (
+                notation
+                for notation in (n.ISO_DATE, n.ISO_TIMESTAMP)
+                if not (chosen and chosen.matches(notation.example))
+            )
             return [chosen, *iso] if chosen else [*usual]
         # Other columns may have other notations, and the same days with a time.
         own = [chosen, n.dates(chosen.day), n.moments(chosen.day)] if chosen and chosen.day else [chosen]

@@ -119,11 +119,11 @@ def _with_all_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
     """Yield queries whose decimals keep their digits when the engine puts the rows together."""
     columns = [{column.name.casefold(): column for column in cursor.describe(query)} for query in queries]
     types: dict[str, list[DataType]] = {}
-    for name, column in (item for each in columns for item in each.items()):
+    for name, column in (item for file_columns in columns for item in file_columns.items()):
         types.setdefault(name, []).append(column.type)
     exact = {name: iter(exact_types(found)) for name, found in types.items()}
-    for query, each in zip(queries, columns, strict=True):
-        casts = [(column.name, next(exact[name])) for name, column in each.items()]
+    for query, file_columns in zip(queries, columns, strict=True):
+        casts = [(column.name, next(exact[name])) for name, column in file_columns.items()]
         replaced = ", ".join(f"CAST({quote(name)} AS {kind}) AS {quote(name)}" for name, kind in casts if kind)
         yield f"SELECT * REPLACE ({replaced}) FROM ({query})" if replaced else query
 

@@ -183,12 +183,12 @@ class Overlay:
         number_rows(self._cursor, table, present_rows(table), sought)
         lost = Condition(f"{quote(TO)} > {base} AND ({condition.sql})", condition.parameters)
         number_rows(self._cursor, table, removed_rows(table), lost)
-        kept = self._select_remaining_rows(table, present)
+        remaining = self._select_remaining_rows(table, present)
         bound = tuple(condition.parameters)
         where = f"AS {quote(table.name)} WHERE {condition.sql}"
         hide = f"INSERT INTO {self._left_out(table)} BY NAME"
         columns = self._list_left_out_columns(table)
-        left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {kept} {where}", bound)
+        left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {remaining} {where}", bound)
         if self.branch.follows and table.key:  # master may have these keys by now, or get them later
             own = _match(self._added(table), "ANTI", self._left_out(table), table.key)
             self._cursor.execute(f"{hide} SELECT * FROM {own} {where}", bound)
@@ -343,7 +343,7 @@ def _write_gaps(ids: frozenset[int]) -> list[str]:
 
 def _match(rows: str, join: Literal["SEMI", "ANTI"], hidden: str, columns: Sequence[str]) -> str:
     """Return the rows that equal a hidden row in some columns, or the others, as SQL."""
-    same = " AND ".join(f"left_out.{quote(each)} = base.{quote(each)}" for each in columns)
+    same = " AND ".join(f"left_out.{quote(column)} = base.{quote(column)}" for column in columns)
     return f"(FROM {rows} AS base {join} JOIN {hidden} AS left_out ON {same})"
 
 

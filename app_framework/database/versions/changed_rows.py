@@ -78,7 +78,7 @@ class ChangedRows:
             return rows
         # The text tells apart values that only compare as equal, such as a month and 30 days.
         compared = f"{names(columns)}, CAST(row({names(columns)}) AS VARCHAR) AS {quote(ID)}"
-        added, removed = (f"SELECT {compared} FROM {each}" for each in rows)
+        added, removed = (f"SELECT {compared} FROM {relation}" for relation in rows)
         return f"({added} EXCEPT ALL {removed})", f"({removed} EXCEPT ALL {added})"
 
     def write_earlier(self, table: str, added_after: int | None = None) -> str:
@@ -126,7 +126,7 @@ class ChangedRows:
 
     def _unite(self, table: str, *sources: str) -> str:
         columns = names(self.database.tables[table].columns)
-        return f"({' UNION ALL '.join(f'SELECT {columns} FROM {each}' for each in sources)})"
+        return f"({' UNION ALL '.join(f'SELECT {columns} FROM {source}' for source in sources)})"
 
     def _has_history(self, table: str) -> bool:
         if branch := self._branch:

@@ -202,10 +202,10 @@ def remove_rows(
     source = f"FROM {present_rows(table)} AS {quote(table.name)} WHERE {condition}"
     # A row that the same commit added is not in any version.
     earlier = f"{source} AND {quote(FROM)} IS DISTINCT FROM {version}"
-    kept = cursor.count(
+    retained = cursor.count(
         f"INSERT INTO {removed_rows(table)} BY NAME SELECT *, {version} AS {quote(TO)} {earlier}", parameters
     )
-    return cursor.count(f"DELETE {source}", parameters) if kept or inserted else 0
+    return cursor.count(f"DELETE {source}", parameters) if retained or inserted else 0
 
 
 def remove_rowids(
@@ -278,7 +278,7 @@ def view_at(cursor: Cursor, tables: Mapping[str, TableSchema], version: int) -> 
 
 
 def changes_since(cursor: Cursor, tables: Mapping[str, TableSchema], version: int, newest: int) -> DataView:
-    """Return, for each table with a history, the rows added or removed after a version that is kept."""
+    """Return, for each table with a history, the rows added or removed after a version that is retained."""
     changed = [tables[name] for name in tables_with_history(cursor) if name in tables]
     return DataView(
         newest,

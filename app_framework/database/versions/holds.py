@@ -1,4 +1,4 @@
-"""Holds keep removed rows beyond the kept versions, for readers that correct a result instead of reading all rows.
+"""Holds keep removed rows beyond the retained versions, for readers that correct a result instead of reading all rows.
 
 A hold is like a replication slot of PostgreSQL, and is likewise given up when it costs too much.
 """
@@ -59,7 +59,7 @@ class Holds:
         return hold.keeps_since_s is not None and self._clock.monotonic_s() - hold.keeps_since_s > HELD_MAX_S / 2
 
     def advance_horizon(self, table: str, oldest: int) -> int:
-        """Return the version up to which the writer may delete removed rows. `oldest` is the oldest kept version."""
+        """Return the version up to which the writer may delete removed rows. `oldest` is the oldest retained one."""
         changes = self._changes(table)
         now_s = self._clock.monotonic_s()
         horizon = oldest

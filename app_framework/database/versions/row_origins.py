@@ -1,4 +1,4 @@
-"""The origin of the rows in master: a source that still has them, or commits that nothing could repeat.
+"""The origin of the rows in master: a source that still has them, or commits that nothing could replay.
 
 A table is *written* if it differs from its last load or copy. A *mirror* is kept equal to a query, an engine,
 documents or a keyed table. It is never written, not even while a first copy is incomplete. The records are receipts,
@@ -37,14 +37,14 @@ class RowOrigins:
         """Return the tables that commits have changed since their last load or copy."""
         if not (candidates := tables_with_history(self._cursor)):
             return candidates
-        loads = {each.item: each for each in self._receipts.of(_LOAD)}
+        loads = {receipt.item: receipt for receipt in self._receipts.of(_LOAD)}
         copied = {table: version for table, (_, version) in self._receipts.list_positions().items()}
         candidates -= self.list_mirrors().keys()
         return frozenset(name for name in candidates if self._is_written(name, loads.get(name), copied.get(name)))
 
     def list_mirrors(self) -> dict[str, str]:
         """Return the recorded mirrors, each with its kind of source."""
-        return {each.item: each.digest for each in self._receipts.of(_MIRROR)}
+        return {receipt.item: receipt.digest for receipt in self._receipts.of(_MIRROR)}
 
     def is_derived(self, sourceless: Collection[str], logged: Iterable[str]) -> bool:
         """Return whether sources and logs could give master all its rows again.
@@ -78,7 +78,7 @@ class RowOrigins:
 
     def record_earlier_loads(self, tables: Iterable[str]) -> None:
         """Record the first loads of earlier releases while no commit has touched their tables."""
-        known = tables_with_history(self._cursor) | {each.item for each in self._receipts.of(_LOAD)}
+        known = tables_with_history(self._cursor) | {receipt.item for receipt in self._receipts.of(_LOAD)}
         for table in sorted({*tables} - known):
             if count := self.count_rows(table):
                 self.record_load(table, 0, count)

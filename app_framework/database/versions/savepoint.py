@@ -1,7 +1,7 @@
-"""The state of a file before a start, which is kept until the application has started.
+"""The state of a file before a start, which is retained until the application has started.
 
 Cubes and components can be checked only on committed tables, so a start cannot simply be one open transaction. Instead,
-it sets aside what it replaces. If it is refused or killed, the next start begins by putting that back.
+it saves what it replaces. If it is refused or killed, the next start begins by putting that back.
 """
 
 # ruff: noqa: S608 - names are quoted, values are bound
@@ -83,7 +83,7 @@ class Savepoint:
         return saved
 
     def save_copy(self, table: TableSchema) -> None:
-        """Set the rows and records of a table aside, and leave a copy that may lose values."""
+        """Save the rows and records of a table, and leave a copy that may lose values."""
         if table.name not in tables_with_history(self._cursor):
             create_history(self._cursor, table)
         self.save_records(table.name)
@@ -96,14 +96,14 @@ class Savepoint:
         self._add("columns", table.name, {name: column.type.sql for name, column in table.columns.items()})
 
     def save_versions(self) -> None:
-        """Record the kept versions before they are changed for the first time."""
+        """Record the retained versions before they are changed for the first time."""
         if any(kind == "versions" for kind, _, _ in self._read()):
             return
         rows = self._cursor.rows(f"SELECT version, CAST(committed_at AS VARCHAR) FROM {META}.versions")
         self._add("versions", "", rows)
 
     def note_copy(self, tables: Collection[str]) -> None:
-        """Prepare for a commit that a source could repeat. It is undone with the tables that the start has replaced."""
+        """Prepare for a commit that a source could replay. It is undone with the tables that the start has replaced."""
         replaced = {table for kind, table, _ in self._read() if kind in ("new", "rows")}
         self.note_commit({*tables} - replaced)  # the records of the others must go on matching their rows
 
@@ -190,7 +190,7 @@ class Savepoint:
             self._cursor.append(f"{META}.versions", ["version", "committed_at"], saved)
 
     def _discard(self, kind: str, table: str, detail: Any) -> None:
-        records = [_name_records(each, table) for each in _RECORDS if kind == "records"]
+        records = [_name_records(record_table, table) for record_table in _RECORDS if kind == "records"]
         table_names = detail["saved"].values() if kind == "rows" else records
         for name in table_names:
             self._cursor.execute(f"DROP TABLE {name}")

@@ -52,7 +52,7 @@ class Snapshots:
         opened: the newest version when the database was opened.
         changes: the changes of master's tables since the database was opened. The changes of a commit are added before
             its rows can be read.
-        holds: the readers that need removed rows for longer than their versions are kept.
+        holds: the readers that need removed rows for longer than their versions are retained.
         prepare_ledger: creates a ledger that was postponed. Call it before a transaction that uses the ledger.
     """
 
@@ -76,7 +76,7 @@ class Snapshots:
         self._ended = 0
         self._wanted: list[int] = []  # the first version of each block of `keeping`
         self._opened = retained[-1]
-        self._hidden_keys = {name: HiddenKeys(each, is_new=False) for name, each in branches.items()}
+        self._hidden_keys = {name: HiddenKeys(branch, is_new=False) for name, branch in branches.items()}
         self._branch_views = RecentValues[tuple[Branch, int], DataView](BRANCH_VIEWS_MAX)
 
     @property
@@ -99,7 +99,7 @@ class Snapshots:
             branch: the branch to read. Versions from before its last own change are gone.
 
         Raises:
-            VersionGoneError: the version is not kept.
+            VersionGoneError: the version is not retained.
             NoSuchBranchError: there is no such branch.
         """
         begun = self._begun
@@ -122,7 +122,7 @@ class Snapshots:
             since: the version.
 
         Raises:
-            VersionGoneError: the version is not kept, so the rows removed since then are unknown.
+            VersionGoneError: the version is not retained, so the rows removed since then are unknown.
         """
         self.prepare_ledger()
         with cursor.snapshot():
@@ -147,7 +147,7 @@ class Snapshots:
 
     @contextmanager
     def pinned(self, cursor: Cursor) -> Iterator[tuple[int, ...]]:
-        """Read the newest version inside the block, in a transaction that is committed. Yield the kept versions."""
+        """Read the newest version inside the block, in a transaction that is committed. Yield the retained versions."""
         self.prepare_ledger()
         with cursor.transaction():
             yield Ledger(cursor, self._clock).retained()
@@ -170,7 +170,7 @@ class Snapshots:
             self.branches = branches
             known = self._hidden_keys
             self._hidden_keys = {
-                name: known.get(name) or HiddenKeys(each, is_new=True) for name, each in branches.items()
+                name: known.get(name) or HiddenKeys(branch, is_new=True) for name, branch in branches.items()
             }
         except BaseException:
             self.changes = before
@@ -192,7 +192,7 @@ class Snapshots:
         """Return the tables of a version. This must be the first statement of a transaction.
 
         Raises:
-            VersionGoneError: the version is not kept.
+            VersionGoneError: the version is not retained.
             NoSuchBranchError: there is no such branch.
         """
         if branch != MASTER:

@@ -48,7 +48,7 @@ class Branch:
 
     def _list_states(self, retained: tuple[int, ...]) -> dict[int, Branch]:
         """Return the states that can be read while master keeps some versions, by version, newest last."""
-        return {each.version: each for each in map(self._rebase, retained)}
+        return {state.version: state for state in map(self._rebase, retained)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ class Ledger:
     def branches(self) -> dict[str, Branch]:
         """Return the branches by name."""
         if self.entries is not None:
-            return {name: each._rebase(self.version()) for name, each in self.entries.branches.items()}
+            return {name: branch._rebase(self.version()) for name, branch in self.entries.branches.items()}
         rows = self._cursor.rows(f"SELECT name, base, version FROM {META}.branches ORDER BY rowid")
         found = {str(name): Branch(str(name), whole(base), whole(version)) for name, base, version in rows}
         if rows := self._cursor.rows(f"SELECT name, version FROM {META}.following ORDER BY rowid"):
@@ -195,7 +195,9 @@ class Ledger:
         """Stop keeping the versions up to one that is not the newest."""
         self._write(f"DELETE FROM {META}.versions WHERE version <= ?", [last])
         if self.entries is not None:
-            self.entries = replace(self.entries, retained=tuple(each for each in self.entries.retained if each > last))
+            self.entries = replace(
+                self.entries, retained=tuple(version for version in self.entries.retained if version > last)
+            )
 
     def advance_branch(self) -> int:
         """Return the version for a commit to a branch. The number is not used for other data."""
@@ -231,7 +233,7 @@ class Ledger:
         self._write(f"DELETE FROM {META}.sources WHERE table_name = {literal(table)}")
 
     def confirm_loads(self) -> None:
-        """Remove the marks that a failed start of an earlier release has left on its loads."""
+        """Remove the markers that a failed start of an earlier release has left on its loads."""
         confirmed = rf"regexp_replace(fingerprint, '{UNCONFIRMED}', '\1:')"
         self._write(
             f"UPDATE {META}.sources SET fingerprint = {confirmed} WHERE regexp_matches(fingerprint, '{UNCONFIRMED}')"
