@@ -76,7 +76,9 @@ async def infer_with_declarations(
     declared = [*database.references]
 
     def find_roles(reader: Reader, table: Table, known: Declarations) -> TableRoles:
-        referring = (name for each in declared if each.source == table.name for name in each.source_columns)
+        referring = (
+            name for reference in declared if reference.source == table.name for name in reference.source_columns
+        )
         roles = TableRoles.of(reader, profile_table(reader, database.tables[table.name]))
         roles = roles.with_percentages(find_percentages(table, roles.profile))
         zoned = (name for name, column in roles.profile.columns.items() if column.type.family == "zoned")
@@ -86,14 +88,18 @@ async def infer_with_declarations(
         return roles.with_levels({*table.key, *referring, *known.levels}).with_categories(known.orders)
 
     def infer(reader: Reader) -> InferredApplication:
-        known = {each.name: given.get(each.name) or read_file_declarations(each) for each in tables}
+        known = {table.name: given.get(table.name) or read_file_declarations(table) for table in tables}
         roles = [find_roles(reader, table, known[table.name]) for table in tables]
-        references = find_references(reader, roles, declared, {each.name: each.key for each in tables})
+        references = find_references(reader, roles, declared, {table.name: table.key for table in tables})
         study = TableStudy(tables, roles, known)
         return build_application(reader, database, study, references, base_table(roles, references).profile.name)
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
-    if found := [each.reference for each in application.references if each.reference not in declared]:
+    if found := [
+        found_reference.reference
+        for found_reference in application.references
+        if found_reference.reference not in declared
+    ]:
         await database.add_references(found).wait()
     return application
 
@@ -105,36 +111,36 @@ def build_application(
     tables = study.tables
     roles = study.roles
     known = study.declarations
-    base = next(each for each in roles if each.profile.name == main_table)
-    profiles = {each.profile.name: each.profile for each in roles}
+    base = next(table_roles for table_roles in roles if table_roles.profile.name == main_table)
+    profiles = {table_roles.profile.name: table_roles.profile for table_roles in roles}
     referred = referred_tables(base, roles, references)
     times = dict(_describe_times([ReferredTable(base, (), ()), *referred]))
-    zone = next((each for each in times.values() if each != SPREADSHEET_DATE), "UTC")
+    zone = next((time_zone for time_zone in times.values() if time_zone != SPREADSHEET_DATE), "UTC")
     base = _drop_zone(base, zone)
     referred = [replace(e, table=_drop_zone(e.table, zone)) for e in referred]
     cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
     add_trees(reader, cube, referred)
     add_columns(cube, base, referred, known)
     cube = guess_main_date(cube, base, referred)
-    used = {cube.name, *(each.table.profile.name for each in referred)}
+    used = {cube.name, *(referred_table.table.profile.name for referred_table in referred)}
     for name in sorted(reach_tables(references, cube.name) - used):
         cube.omitted[f"{name}.*"] = f"beyond {REFERRED_TABLES_MAX} tables or {PATH_LENGTH_MAX} joins in a row"
     for name in sorted(used):
-        cube.omitted.update({f"{name}.{each}": "unsupported type" for each in database.tables[name]._unsupported})
-    warnings = [remark for each in known.values() for remark in each.remarks]
-    source = next(each.source for each in tables if each.name == cube.name)
+        cube.omitted.update({f"{name}.{column}": "unsupported type" for column in database.tables[name]._unsupported})
+    warnings = [remark for declarations in known.values() for remark in declarations.remarks]
+    source = next(table.source for table in tables if table.name == cube.name)
     if source and "skip_totals" not in FORMATS[format_of_files(source.format)].settings:
         warnings += describe_totals(reader, base.profile)
-    rejected = list_rejected(reader, roles, references, {each.name: each.key for each in tables}, cube.name)
+    rejected = list_rejected(reader, roles, references, {table.name: table.key for table in tables}, cube.name)
     return InferredApplication(tables, profiles, references, cube, times, warnings, rejected, _study=study)
 
 
 def _describe_times(tables: Sequence[ReferredTable]) -> Iterator[tuple[str, str]]:
     """Yield the columns with a time zone or with the dates of spreadsheets, each with that fact."""
-    for each in tables:
-        for name, role in each.table.roles.items():
-            if name in each.table.zones or role.reason == SPREADSHEET_DATE:
-                yield ".".join((*each.path, name)), each.table.zones.get(name, role.reason)
+    for table in tables:
+        for name, role in table.table.roles.items():
+            if name in table.table.zones or role.reason == SPREADSHEET_DATE:
+                yield ".".join((*table.path, name)), table.table.zones.get(name, role.reason)
 
 
 def _drop_zone(table: TableRoles, zone: str) -> TableRoles:

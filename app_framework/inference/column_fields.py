@@ -1,4 +1,4 @@
-"""A level for every column of an inferred cube, and aliases with which its fields answer to the columns' own names."""
+"""A level for every column of an inferred cube, and aliases that let queries use the columns' own names."""
 
 from __future__ import annotations
 
@@ -36,20 +36,29 @@ class _ColumnAdder:
         self._cube = cube
         self._taken = {*cube.measures, *(level.name for level in cube.definition.levels), *cube._aliases}
         self._names = FieldNames(tables[0].table.roles, self._taken)
-        self._uses = Counter(name for each in tables for name in each.table.roles if name not in each.keys)
-        hierarchies = [(name, one) for name, each in cube.dimensions.items() for one in list_hierarchies(each).values()]
+        self._uses = Counter(name for table in tables for name in table.table.roles if name not in table.keys)
+        hierarchies = [
+            (name, one) for name, dimension in cube.dimensions.items() for one in list_hierarchies(dimension).values()
+        ]
         # The inferred fields, by the expression that they read.
-        self._dates = {each["date"]: (name, [*each["levels"].values()]) for name, each in hierarchies if "date" in each}
+        self._dates = {
+            hierarchy["date"]: (name, [*hierarchy["levels"].values()])
+            for name, hierarchy in hierarchies
+            if "date" in hierarchy
+        }
         levels = (
-            one for _, each in hierarchies if not each.keys() & {"date", "tree"} for one in each["levels"].items()
+            one
+            for _, hierarchy in hierarchies
+            if not hierarchy.keys() & {"date", "tree"}
+            for one in hierarchy["levels"].items()
         )
         self._levels = {body.get("column"): (name, body) for name, body in levels}
         self._measures = {body.get("sum", body.get("avg")): name for name, body in reversed(cube.measures.items())}
         # The dimension for each heading. That of a referenced table exists already if the table has texts.
         self._dimensions = {
-            caption(each.title): caption(each.title)
-            for each in tables
-            if cube.reasons.get(("dimensions", caption(each.title))) == f"from {each.table.profile.name}"
+            caption(table.title): caption(table.title)
+            for table in tables
+            if cube.reasons.get(("dimensions", caption(table.title))) == f"from {table.table.profile.name}"
         }
 
     def add(self, table: ReferredTable, role: ColumnRole, order: Sequence[object]) -> None:
@@ -66,15 +75,15 @@ class _ColumnAdder:
             self._cube.omitted[full_name] = f"{role.reason} cannot be grouped"
         if role.role is Use.DATE or role.reason == SPREADSHEET_DATE:
             self._add_parts(table, role)
-        if full_name.startswith("#"):  # no measure of an answer can have such a name
-            fields = [each for each in fields if each not in self._cube.measures]
+        if full_name.startswith("#"):  # no measure of a result can have such a name
+            fields = [field for field in fields if field not in self._cube.measures]
         aliases = [full_name]
         if table.path:
             aliases += [] if table.is_one_of_several else [f"{table.path[-1]}.{column.name}"]
             aliases += [column.name] if self._uses[column.name] == (column.name not in table.keys) else []
-            aliases = [each for each in aliases if each not in self._taken]
+            aliases = [alias for alias in aliases if alias not in self._taken]
         for alias in aliases:
-            if alias != RESERVED and alias.strip() and (others := [each for each in fields if each != alias]):
+            if alias != RESERVED and alias.strip() and (others := [field for field in fields if field != alias]):
                 self._cube._aliases.setdefault(alias, others)
                 self._names.reserve(alias)
 

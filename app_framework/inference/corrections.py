@@ -61,12 +61,12 @@ def correct_cube(inferred: InferredCube, fields: Mapping[Path, FieldSettings]) -
             body = _aggregate(cube, path[-1], str(before[path].aggregation), wanted)  # noqa: PLW2901
             cube.reasons[path] = REASON
         if not wanted.visible or not before[path].visible:
-            for each in list_hierarchies(body).values():
-                each["visible"] = wanted.visible
-    if not any(each.visible for path, each in fields.items() if path[0] == "measures"):
+            for hierarchy in list_hierarchies(body).values():
+                hierarchy["visible"] = wanted.visible
+    if not any(field.visible for path, field in fields.items() if path[0] == "measures"):
         raise CorrectionError("At least one measure must stay visible.")
     # Pages begin with the first date, which should not be a hidden one.
-    hidden = {path for path, each in fields.items() if not each.visible}
+    hidden = {path for path, field in fields.items() if not field.visible}
     dimensions = dict(sorted(cube.dimensions.items(), key=lambda item: ("dimensions", item[0]) in hidden))
     return lead_with_amount(replace(cube, dimensions=dimensions))
 
@@ -83,13 +83,13 @@ def _walk_fields(cube: InferredCube) -> Iterator[tuple[Path, dict[str, Any]]]:
     aliased = {name for names in cube._aliases.values() for name in names}
     for name, dimension in cube.dimensions.items():
         hierarchies = list_hierarchies(dimension).values()
-        if any("date" in each or "tree" in each for each in hierarchies):
+        if any("date" in hierarchy or "tree" in hierarchy for hierarchy in hierarchies):
             yield ("dimensions", name), dimension
         else:
             yield from (
                 (("dimensions", name, key), body)
-                for each in hierarchies
-                for key, body in each["levels"].items()
+                for hierarchy in hierarchies
+                for key, body in hierarchy["levels"].items()
                 if body.get("visible", True) or key not in aliased  # other fields stand for the column of such a level
             )
 
@@ -107,7 +107,7 @@ def _check(path: Path, before: FieldSettings, fields: Mapping[Path, FieldSetting
         raise CorrectionError(f"The closing balance {wanted.caption!r} needs a date as its `level`.")
     if wanted.aggregation != "closing" and (wanted.level, wanted.per) != (None, None):
         raise CorrectionError("Only a closing balance has `level` and `per`.")
-    others = {each.caption.casefold() for place, each in fields.items() if place != path and each.visible}
+    others = {field.caption.casefold() for place, field in fields.items() if place != path and field.visible}
     if wanted.visible and wanted.caption != before.caption and wanted.caption.casefold() in others:
         raise CorrectionError(f"The name {wanted.caption!r} is already in use.")
 
@@ -127,7 +127,9 @@ def _aggregate(cube: InferredCube, name: str, before: str, wanted: FieldSettings
     pattern = cube.measures[name].get("format", "")
     body: dict[str, Any] = {str(wanted.aggregation): column}
     if wanted.aggregation == "closing":
-        taken = {each.casefold() for each in (*cube.measures, *(level.name for level in cube.definition.levels))}
+        taken = {
+            field_name.casefold() for field_name in (*cube.measures, *(level.name for level in cube.definition.levels))
+        }
         summed = f"{name}_sum"
         while summed.casefold() in taken:
             summed += "_"

@@ -66,9 +66,13 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
     names = [name for name in names if name not in lakes]
     paths = {file if is_remote(file) else Path(file).resolve(): file for name in names for file in _files(name)}
     formats = {file: _format(file) for file in paths.values()}
-    files = [each for file, written in formats.items() for each in _describe(file, written, choices, len(formats) > 1)]
-    known = [*formats, *lakes, *(each.label for each in files)]
-    if unused := next((each for each in choices if not any(map(each.concerns, known))), None):
+    files = [
+        data_file
+        for file, written in formats.items()
+        for data_file in _describe(file, written, choices, len(formats) > 1)
+    ]
+    known = [*formats, *lakes, *(file.label for file in files)]
+    if unused := next((candidate for candidate in choices if not any(map(candidate.concerns, known))), None):
         raise FileRefusedError(f"a setting is for {unused.files!r}, which is not among the files")
     groups = group_files(files)
     if (count := len(groups) + len(lakes)) > TABLES_MAX:
@@ -77,7 +81,7 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
     short = [Path(file).name for file in formats]
     for group in groups:
         name = _unique(_name_sheets(group[0].sheets) or _table_name([file.name for file in group]), opened.first_files)
-        opened.tables.append(_table(name, group, choices, [each for each in groups if each is not group]))
+        opened.tables.append(_table(name, group, choices, [other for other in groups if other is not group]))
         first = group[0]
         opened.first_files[name] = Path(first.label).name if short.count(Path(first.name).name) == 1 else first.label
     for place, kind in lakes.items():
@@ -110,7 +114,7 @@ def _find_lakes(name: str) -> Iterator[tuple[str, LakeFormat]]:
     if may_be_table and (kind := Folder.at(name).find_format()):
         yield name, kind
     elif is_folder:
-        for inner in sorted(str(each) for each in _entries(Path(name)) if each.is_dir()):
+        for inner in sorted(str(entry) for entry in _entries(Path(name)) if entry.is_dir()):
             if kind := Folder.at(inner).find_format():
                 yield inner, kind
 
@@ -166,19 +170,19 @@ def _files(name: str) -> Iterator[str]:
 
 
 def _files_in(folder: Path) -> list[str]:
-    return sorted(str(each) for each in _entries(folder) if each.is_file() and format_of(each.name))
+    return sorted(str(entry) for entry in _entries(folder) if entry.is_file() and format_of(entry.name))
 
 
 def _folders_in(folder: Path) -> list[Path]:
     """Return the folders in a folder that have files that can be read, apart from lake tables."""
-    inner = (each for each in _entries(folder) if each.is_dir() and _files_in(each))
-    return sorted(each for each in inner if not Folder(each).find_format())
+    inner = (entry for entry in _entries(folder) if entry.is_dir() and _files_in(entry))
+    return sorted(subfolder for subfolder in inner if not Folder(subfolder).find_format())
 
 
 def _entries(folder: Path) -> list[Path]:
     """Return the entries of a folder without hidden ones and the lock files of office programs."""
     try:
-        return [each for each in folder.iterdir() if not each.name.startswith((LOCK, "."))]
+        return [entry for entry in folder.iterdir() if not entry.name.startswith((LOCK, "."))]
     except PermissionError:
         return []
 
@@ -187,7 +191,9 @@ def _closed_folders(names: Sequence[str]) -> Iterator[str]:
     """Yield a remark for each named folder whose own folders have files that are not opened."""
     for folder in (Path(name) for name in names if not is_remote(name)):
         if folder.is_dir() and _files_in(folder):
-            inner = [str(each) for each in _folders_in(folder) if str(each) not in map(str, map(Path, names))]
+            inner = [
+                str(subfolder) for subfolder in _folders_in(folder) if str(subfolder) not in map(str, map(Path, names))
+            ]
             if inner:
                 yield f"the files in {', '.join(inner[:5])} are not opened. Name such folders, too, to include them"
 
@@ -227,7 +233,7 @@ def _pattern(file: str) -> str:
 
 
 def _unique(name: str, taken: Iterable[str]) -> str:
-    names = {each.casefold() for each in taken}
+    names = {taken_name.casefold() for taken_name in taken}
     chosen = name
     number = 1
     while chosen.casefold() in names:

@@ -41,13 +41,13 @@ def read_declarations(table: pyarrow.Table) -> Declarations:
         kind = values.type
         if pyarrow.types.is_dictionary(kind):
             chunks = values.chunks if kind.ordered else ()
-            order = [*dict.fromkeys(each for chunk in chunks for each in chunk.dictionary.drop_null().to_pylist())]
+            order = [*dict.fromkeys(value for chunk in chunks for value in chunk.dictionary.drop_null().to_pylist())]
             orders[name] = ()
             kind = kind.value_type
             if order != sorted(order) and len(order) > ORDERED_MAX:
                 remarks.append(f"{name!r} is sorted by value, because it has more than {ORDERED_MAX:,} categories")
             elif order != sorted(order):
-                orders[name] = [each if isinstance(each, int | float) else str(each) for each in order]
+                orders[name] = [value if isinstance(value, int | float) else str(value) for value in order]
         if pyarrow.types.is_timestamp(kind) and kind.tz:
             zones[name] = kind.tz if is_time_zone(kind.tz) else "UTC"
     return Declarations((), orders, zones, remarks)
@@ -56,7 +56,9 @@ def read_declarations(table: pyarrow.Table) -> Declarations:
 def find_percentages(table: Table, profile: TableProfile) -> list[str]:
     """Return the columns of numbers that the first file of a table writes with a percent sign."""
     source = table.source
-    small = [name for name, each in profile.columns.items() if each.kind == "decimal" and abs(each.quantiles[1]) < 2]
+    small = [
+        name for name, column in profile.columns.items() if column.kind == "decimal" and abs(column.quantiles[1]) < 2
+    ]
     # Only likely columns are worth opening the file again.
     if not small or source is None or format_of_files(source.format) == "parquet" or any(map(is_remote, source.files)):
         return []
@@ -73,8 +75,10 @@ def read_file_declarations(table: Table) -> Declarations:
 
     try:
         with pyarrow.parquet.ParquetFile(next(iter(source.found())).path) as file:
-            declaring = (each for each in file.schema_arrow if each.name not in table.columns)
-            names = [each.name for each in declaring if getattr(each.type, "ordered", getattr(each.type, "tz", None))]
+            declaring = (column for column in file.schema_arrow if column.name not in table.columns)
+            names = [
+                column.name for column in declaring if getattr(column.type, "ordered", getattr(column.type, "tz", None))
+            ]
             first = next(file.iter_batches(1, columns=names), None) if names else None
     except (pyarrow.ArrowException, OSError):  # the engine has read a file that Arrow cannot, so Arrow did not write it
         return Declarations()

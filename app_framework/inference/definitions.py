@@ -60,9 +60,9 @@ def _release_aliases(cube: InferredCube, name: str, *, is_level: bool) -> None:
     is_measure = not is_level
     for alias, names in cube._aliases.items():
         if alias == name:  # a query defines an alias of a measure, so no level can have its name either
-            names[:] = [each for each in names if is_measure and each not in cube.measures]
+            names[:] = [field_name for field_name in names if is_measure and field_name not in cube.measures]
         elif alias.casefold() == name.casefold():
-            names[:] = [each for each in names if each not in cube.measures]
+            names[:] = [field_name for field_name in names if field_name not in cube.measures]
         elif name in names and (name in cube.measures) != is_measure:
             names.remove(name)
 
@@ -130,8 +130,8 @@ def _expand_levels(chain: tuple[str, ...], defined: Mapping[str, str], inferred:
 
 def _drop_empty_dimensions(cube: InferredCube) -> None:
     for name, dimension in [*cube.dimensions.items()]:
-        kept = {key: each for key, each in list_hierarchies(dimension).items() if each["levels"]}
-        if not kept:
+        remaining = {key: hierarchy for key, hierarchy in list_hierarchies(dimension).items() if hierarchy["levels"]}
+        if not remaining:
             del cube.dimensions[name]
         elif "hierarchies" in dimension:
-            dimension["hierarchies"] = kept
+            dimension["hierarchies"] = remaining

@@ -12,7 +12,7 @@ NAME_CHARS_MAX = 60
 
 
 class FieldNames:
-    """Chooses names. The name of a column is kept for that column.
+    """Chooses names. The name of a column is reserved for that column.
 
     Attributes:
         moved: the numbered names that earlier releases gave to columns, each with the name that the field has now.
@@ -40,7 +40,7 @@ class FieldNames:
         """Return a free name like a text. It gets a suffix if it is that of another column than `owner`."""
         plain = re.sub(r"\W+", "_", text).strip("_")[:NAME_CHARS_MAX] or "column"
         names = chain([plain], (f"{plain}_{number}" for number in count(2)))
-        name = next(each for each in names if each.casefold() not in self._taken)
+        name = next(candidate for candidate in names if candidate.casefold() not in self._taken)
         self._taken.add(name.casefold())
         if plain == owner and plain.casefold() in self._reserved:
             self._reserved.remove(plain.casefold())
@@ -56,4 +56,8 @@ class FieldNames:
 def choose_heading(text: str, taken: Iterable[str]) -> str:
     """Return a name for a dimension or a hierarchy that no other has."""
     folded = {*map(str.casefold, taken)}
-    return next(each for each in chain([text], (f"{text} {n}" for n in count(2))) if each.casefold() not in folded)
+    return next(
+        candidate
+        for candidate in chain([text], (f"{text} {n}" for n in count(2)))
+        if candidate.casefold() not in folded
+    )

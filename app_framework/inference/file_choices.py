@@ -31,7 +31,7 @@ def choice_for(files: Sequence[str], choices: Iterable[FileChoice]) -> FileChoic
     """Return all choices for the files of one table. Those that name a file take precedence, then later ones."""
     settings = RECOGNISED
     columns = dict[str, str]()
-    for choice in sorted(choices, key=lambda each: bool(each.files)):
+    for choice in sorted(choices, key=lambda choice: bool(choice.files)):
         if any(map(choice.concerns, files)):
             settings = choice.settings.over(settings)
             columns = columns | dict(choice.columns)

@@ -52,8 +52,8 @@ def group_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
         same.setdefault((file.format, file.head.columns, file.sheets) if file.head else file.series, []).append(file)
     groups: list[list[DataFile]] = []
     # Files with unknown columns come last, so that they join a table and do not connect two.
-    for group in sorted(same.values(), key=lambda each: each[0].head is None):
-        partner = next((each for each in groups if _belong_together(each, group)), None)
+    for group in sorted(same.values(), key=lambda members: members[0].head is None):
+        partner = next((other for other in groups if _belong_together(other, group)), None)
         if partner is None:
             groups.append(group)
         else:

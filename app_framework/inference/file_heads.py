@@ -64,7 +64,7 @@ def read_sheet_heads(file: str, settings: FileSettings) -> dict[str, FileHead | 
             sheets = table_sheets(Path(file), Path(folder) / "workbook.zip", file)
     except FileRefusedError:
         return {}
-    return {each: read_head(file, "xlsx", replace(settings, sheet=each)) for each in sheets if len(sheets) > 1}
+    return {sheet: read_head(file, "xlsx", replace(settings, sheet=sheet)) for sheet in sheets if len(sheets) > 1}
 
 
 def _of_parquet(path: Path) -> FileHead:
@@ -73,14 +73,16 @@ def _of_parquet(path: Path) -> FileHead:
     with closing(Engine(MEMORY)) as engine, closing(engine.cursor()) as cursor:
         rows = f"FROM read_parquet({literal_path(path)}, hive_partitioning = false)"
         first = cursor.rows(f"SELECT CAST(COLUMNS(*) AS VARCHAR) {rows} LIMIT {FIRST_ROWS}")
-        return FileHead(frozenset(_folded(each.name) for each in cursor.describe(rows)), repr(first) if first else "")
+        return FileHead(
+            frozenset(_folded(column.name) for column in cursor.describe(rows)), repr(first) if first else ""
+        )
 
 
 def _of_objects(path: Path, written: FileFormat, settings: FileSettings) -> FileHead | None:
     with closing(resolve_name(FORMATS[written].objects)(path, settings, "", ())) as objects:
-        first = [each for each in islice(objects, OBJECTS) if isinstance(each, Mapping)]
-    columns = frozenset(map(_folded, {name for each in first for name in each}))
-    percentages = _find_percentages(cell for each in first for cell in each.items())
+        first = [record for record in islice(objects, OBJECTS) if isinstance(record, Mapping)]
+    columns = frozenset(map(_folded, {name for record in first for name in record}))
+    percentages = _find_percentages(cell for record in first for cell in record.items())
     return FileHead(columns, repr(first[:FIRST_ROWS]), percentages) if columns else None
 
 
@@ -90,8 +92,10 @@ def _of_rows(source: SourceFile, written: FileFormat, settings: FileSettings, fo
         layout = csv_layout(cells.path, form, own)
         names = [name for name in layout.names if name] or [f"column{place}" for place in range(len(layout.names))]
         rows = filled_rows(FileRecords(cells.path, form, layout).sample, len(layout.names))
-        first = [each.cells for each in islice(rows, OBJECTS)]
-        percentages = _find_percentages(cell for each in first for cell in zip(layout.names, each, strict=False))
+        first = [row.cells for row in islice(rows, OBJECTS)]
+        percentages = _find_percentages(
+            cell for row_cells in first for cell in zip(layout.names, row_cells, strict=False)
+        )
         return FileHead(frozenset(map(_folded, names)), repr(first[:FIRST_ROWS]) if first else "", percentages)
     return None
 

@@ -44,14 +44,14 @@ def _levels_above(reader: Reader, table: TableProfile, levels: Sequence[ColumnRo
     above: dict[str, list[ColumnRole]] = {}
     for fine in levels:
         column = fine.column
-        coarse = [each for each in groups if 2 * each.column.distinct <= column.distinct]
+        coarse = [group for group in groups if 2 * group.column.distinct <= column.distinct]
         if column.distinct * ROWS_PER_MEMBER_MIN > table.rows:
             continue
         some = sample(table.name, table.rows)
         for source in dict.fromkeys((some, quote(table.name))):
             if coarse:
-                kept = _determined(reader, source, column, (each.column for each in coarse))
-                coarse = [each for each in coarse if each.column.name in kept]
+                determined = _determined(reader, source, column, (group.column for group in coarse))
+                coarse = [group for group in coarse if group.column.name in determined]
         above[column.name] = coarse
     return above
 

@@ -16,12 +16,12 @@ def guess_main_date(cube: InferredCube, base: TableRoles, referred: Sequence[Ref
 
     There are fewer drivers than races, so race results run along the days of the races and not along birthdays.
     """
-    if _list_dates(base) or any(each.part == "year" for each in base.having(Use.PART)):
+    if _list_dates(base) or any(part_role.part == "year" for part_role in base.having(Use.PART)):
         return cube
-    dated = [(each, role) for each in referred for role in _list_dates(each.table)]
+    dated = [(referred_table, role) for referred_table in referred for role in _list_dates(referred_table.table)]
     if not dated:
         return cube
-    nearest, role = min(dated, key=lambda each: abs(each[0].table.profile.rows - base.profile.rows))
+    nearest, role = min(dated, key=lambda pair: abs(pair[0].table.profile.rows - base.profile.rows))
     name = _find_calendars(cube)[nearest.table.write_date(role, nearest.expression(role.column))]
     reason = f"the main date: of the tables with dates, {nearest.table.profile.name} is nearest in rows"
     led = _lead_with(cube, name, reason)
@@ -39,7 +39,7 @@ def choose_main_date(cube: InferredCube, level: str) -> InferredCube:
     reason = "the main date, chosen in the Studio"
     for dimension in cube.definition.dimensions:
         for hierarchy in dimension.hierarchies:
-            for found in (each for each in hierarchy.levels if each.name == level):
+            for found in (candidate for candidate in hierarchy.levels if candidate.name == level):
                 if calendar := _find_calendars(cube).get(found.text):
                     return _lead_with(cube, calendar, reason)
                 body = cube.dimensions[dimension.name]
@@ -53,14 +53,16 @@ def choose_main_date(cube: InferredCube, level: str) -> InferredCube:
 
 def _list_dates(table: TableRoles) -> list[ColumnRole]:
     """Return the dates of a table that have more than one day."""
-    dates = (each for each in table.roles.values() if each.role is Use.DATE or each.reason == SPREADSHEET_DATE)
-    return [each for each in dates if str(each.column.low)[:10] != str(each.column.high)[:10]]
+    dates = (role for role in table.roles.values() if role.role is Use.DATE or role.reason == SPREADSHEET_DATE)
+    return [date for date in dates if str(date.column.low)[:10] != str(date.column.high)[:10]]
 
 
 def _find_calendars(cube: InferredCube) -> dict[str, str]:
     """Return the dimension with the parts of each date, by the expression of the date."""
-    hierarchies = ((name, each) for name, body in cube.dimensions.items() for each in list_hierarchies(body).values())
-    return {each["date"]: name for name, each in hierarchies if "date" in each}
+    hierarchies = (
+        (name, hierarchy) for name, body in cube.dimensions.items() for hierarchy in list_hierarchies(body).values()
+    )
+    return {hierarchy["date"]: name for name, hierarchy in hierarchies if "date" in hierarchy}
 
 
 def _lead_with(cube: InferredCube, name: str, reason: str) -> InferredCube:

@@ -88,27 +88,39 @@ class TableRoles:
     def with_levels(self, columns: Collection[str]) -> TableRoles:
         """Return the table with some columns as levels, also if they look like amounts or numbers of rows."""
         chosen = {
-            each.column.name: ColumnRole(
-                each.column, Use.ID if each.column.distinct <= ID_MEMBERS_MAX else Use.LEVEL, "a key or an index"
+            column_role.column.name: ColumnRole(
+                column_role.column,
+                Use.ID if column_role.column.distinct <= ID_MEMBERS_MAX else Use.LEVEL,
+                "a key or an index",
             )
-            for each in self.having(Use.OMITTED, Use.SUM, Use.MEAN, Use.ID)
-            if each.column.name in columns and each.column.kind != "other" and each.reason != SPREADSHEET_DATE
+            for column_role in self.having(Use.OMITTED, Use.SUM, Use.MEAN, Use.ID)
+            if column_role.column.name in columns
+            and column_role.column.kind != "other"
+            and column_role.reason != SPREADSHEET_DATE
         }
-        dates = [replace(each, role=Use.ID) for each in self.having(Use.DATE) if each.column.name in columns]
+        dates = [
+            replace(column_role, role=Use.ID)
+            for column_role in self.having(Use.DATE)
+            if column_role.column.name in columns
+        ]
         return replace(self, roles={**self.roles, **chosen}, whole_dates=dates)
 
     def with_categories(self, columns: Collection[str]) -> TableRoles:
         """Return the table with levels for the numbers that are declared as categories."""
         chosen = {
-            each.column.name: ColumnRole(each.column, Use.LEVEL, "categories", is_averaged=each.role is Use.MEAN)
-            for each in self.having(Use.SUM, Use.MEAN)
-            if each.column.name in columns
+            column_role.column.name: ColumnRole(
+                column_role.column, Use.LEVEL, "categories", is_averaged=column_role.role is Use.MEAN
+            )
+            for column_role in self.having(Use.SUM, Use.MEAN)
+            if column_role.column.name in columns
         }
         return replace(self, roles={**self.roles, **chosen})
 
     def with_percentages(self, columns: Collection[str]) -> TableRoles:
         """Return the table with averages for the numbers that are written as percentages."""
-        numbers = (each.column for each in self.having(Use.SUM, Use.MEAN) if each.column.name in columns)
+        numbers = (
+            column_role.column for column_role in self.having(Use.SUM, Use.MEAN) if column_role.column.name in columns
+        )
         return replace(self, roles={**self.roles, **{e.name: ColumnRole(e, Use.MEAN, PERCENTAGES) for e in numbers}})
 
     def write_date(self, role: ColumnRole, text: str) -> str:
@@ -125,7 +137,7 @@ class TableRoles:
 
     def having(self, *roles: Use) -> list[ColumnRole]:
         """Return the columns with some roles, in the order of the table."""
-        return [each for each in self.roles.values() if each.role in roles]
+        return [column_role for column_role in self.roles.values() if column_role.role in roles]
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,10 +184,11 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
     periods = list(builder.periods()) or list(builder.referred_dates(referred))[:1]
     dimensions = [*periods, *map(builder.levels, hierarchies), *map(builder.referred, referred)]
     dimensions += (
-        replace(builder.levels((each,)), caption=f"{_caption(each.column)} values") for each in base.whole_dates
+        replace(builder.levels((column_role,)), caption=f"{_caption(column_role.column)} values")
+        for column_role in base.whole_dates
     )
     opening = _opening(dimensions)
-    dimensions.sort(key=lambda each: (each is not opening, _ORDER.index(each.role)))
+    dimensions.sort(key=lambda dimension: (dimension is not opening, _ORDER.index(dimension.role)))
     cube = builder.cube
     for dimension in dimensions:
         if dimension.document:
@@ -183,9 +196,9 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
             cube.dimensions[name] = dimension.document
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
     builder.add_measures()
-    for each in base.having(Use.OMITTED):
-        if each.column.type.family == "array" and each.column.type.element.family == "float":
-            builder.add_vector(each.column)
+    for column_role in base.having(Use.OMITTED):
+        if column_role.column.type.family == "array" and column_role.column.type.element.family == "float":
+            builder.add_vector(column_role.column)
     cube._aliases.update({former: [name] for former, name in builder.names.moved.items()})
     return lead_with_amount(cube)
 
@@ -199,7 +212,7 @@ def lead_with_amount(cube: InferredCube) -> InferredCube:
 
 
 def _levels(base: TableRoles) -> list[ColumnRole]:
-    ids = [each for each in base.having(Use.ID) if each.column.distinct <= ID_MEMBERS_MAX]
+    ids = [column_role for column_role in base.having(Use.ID) if column_role.column.distinct <= ID_MEMBERS_MAX]
     return [*base.having(Use.LEVEL, Use.FLAG), *ids]
 
 
@@ -237,11 +250,19 @@ class _Span:
 
 def _opening(dimensions: Sequence[_Dimension]) -> _Dimension | None:
     """Return the dimension of the first view: periods, then texts that can be opened, then any short list."""
-    periods = [each for each in dimensions if each.role is Use.DATE and each.members in PERIODS_OPENED]
+    periods = [
+        dimension for dimension in dimensions if dimension.role is Use.DATE and dimension.members in PERIODS_OPENED
+    ]
     if periods:
         return periods[0]
-    groups = [each for each in dimensions if 2 <= each.members <= GROUPS_OPENED_MAX and each.role is not Use.ID]
-    groups.sort(key=lambda each: (each.role is Use.FLAG, not each.is_text, not each.is_deep, each.members not in FEW))
+    groups = [
+        dimension
+        for dimension in dimensions
+        if 2 <= dimension.members <= GROUPS_OPENED_MAX and dimension.role is not Use.ID
+    ]
+    groups.sort(
+        key=lambda group: (group.role is Use.FLAG, not group.is_text, not group.is_deep, group.members not in FEW)
+    )
     return next(iter(groups or dimensions), None)
 
 
@@ -259,33 +280,39 @@ class _Builder:
     def periods(self) -> Iterator[_Dimension]:
         """Yield the calendar of columns such as year and month, and one for each date."""
         parts = sorted(
-            (each for each in self._base.having(Use.PART) if each.part in _PARTS),
-            key=lambda each: _PARTS.index(each.part),
+            (column_role for column_role in self._base.having(Use.PART) if column_role.part in _PARTS),
+            key=lambda column_role: _PARTS.index(column_role.part),
         )
-        calendar = {each.part: each for each in reversed(parts)}  # the first column of each part
+        calendar = {part.part: part for part in reversed(parts)}  # the first column of each part
         if calendar:
-            levels = [each for each in parts if calendar[each.part] is each]
-            names = [self.names.name_column(each.column.name) for each in levels]
-            document = {name: _level(each.column) for name, each in zip(names, levels, strict=True)}
-            reasons: dict[Path, str] = {("levels", name): each.reason for name, each in zip(names, levels, strict=True)}
-            members = next((each.column.distinct for each in levels if each.column.distinct > 1), 1)
+            levels = [part for part in parts if calendar[part.part] is part]
+            names = [self.names.name_column(level.column.name) for level in levels]
+            document = {name: _level(level.column) for name, level in zip(names, levels, strict=True)}
+            reasons: dict[Path, str] = {
+                ("levels", name): level.reason for name, level in zip(names, levels, strict=True)
+            }
+            members = next((level.column.distinct for level in levels if level.column.distinct > 1), 1)
             yield _Dimension("Calendar", {"levels": document}, reasons, Use.DATE, members, is_deep=len(levels) > 1)
-        for each in self._base.having(Use.PART, Use.DATE):
-            if each.role is Use.DATE:
-                yield self._date(each.column, self._base.write_date(each, column_text(each.column.name)))
-            elif calendar.get(each.part) is not each:
-                yield self._other_part(each)
-        for each in self._base.having(Use.ID):
-            if each.reason == SPREADSHEET_DATE:
-                low, high = (str(date(1899, 12, 30) + timedelta(int(days))) for days in each.column.range)
-                text = self._base.write_date(each, column_text(each.column.name))
-                yield self._date(replace(each.column, low=low, high=high), text)
+        for column_role in self._base.having(Use.PART, Use.DATE):
+            if column_role.role is Use.DATE:
+                yield self._date(
+                    column_role.column, self._base.write_date(column_role, column_text(column_role.column.name))
+                )
+            elif calendar.get(column_role.part) is not column_role:
+                yield self._other_part(column_role)
+        for column_role in self._base.having(Use.ID):
+            if column_role.reason == SPREADSHEET_DATE:
+                low, high = (str(date(1899, 12, 30) + timedelta(int(days))) for days in column_role.column.range)
+                text = self._base.write_date(column_role, column_text(column_role.column.name))
+                yield self._date(replace(column_role.column, low=low, high=high), text)
 
     def referred_dates(self, referred: Sequence[ReferredTable]) -> Iterator[_Dimension]:
         """Yield the dates of other tables, the nearest first, such as the date of the order for its lines."""
         for table in referred:
-            for each in table.table.having(Use.DATE):
-                yield self._date(each.column, table.table.write_date(each, table.expression(each.column)))
+            for column_role in table.table.having(Use.DATE):
+                yield self._date(
+                    column_role.column, table.table.write_date(column_role, table.expression(column_role.column))
+                )
 
     def _date(self, column: ColumnProfile, text: str) -> _Dimension:
         """Return the dimension of a date with the expression `text`, only as fine as its values."""
@@ -297,7 +324,7 @@ class _Builder:
             parts = ["hour", "minute"]
         levels = {self._name(f"{column.name}_{part}"): part for part in parts}
         document: dict[str, object] = {"date": text, "levels": levels}
-        members = next((each for each in (span.years, span.months, span.days) if each > 1), 24)
+        members = next((count for count in (span.years, span.months, span.days) if count > 1), 24)
         if span.years == 2 and "month" in parts:  # two rows show little
             level = {"expression": f"date_trunc('month', {_operand(text)})", "caption": "Month", "format": "%Y-%m"}
             months = {"levels": {self._name(f"{column.name}_months"): level}}
@@ -323,11 +350,13 @@ class _Builder:
 
     def levels(self, hierarchy: Hierarchy) -> _Dimension:
         """Return the dimension with one hierarchy."""
-        first, *others = [each.column for each in hierarchy]
+        first, *others = [column_role.column for column_role in hierarchy]
         reason = hierarchy[0].reason
         if others:
             reason = f"each {_shown(hierarchy[-1].column.name)} has one {_shown(hierarchy[-2].column.name)}"
-        levels = {self.names.name_column(each.column.name): _level(each.column) for each in hierarchy}
+        levels = {
+            self.names.name_column(column_role.column.name): _level(column_role.column) for column_role in hierarchy
+        }
         is_text = first.kind == "text"
         role = hierarchy[0].role
         members = first.distinct
@@ -338,9 +367,9 @@ class _Builder:
     def referred(self, referred: ReferredTable) -> _Dimension:
         """Return the dimension with the names and groups of another table."""
         texts = [
-            each.column
-            for each in referred.table.having(Use.ID, Use.LEVEL)
-            if each.column.kind == "text" and each.column.name not in referred.keys
+            column_role.column
+            for column_role in referred.table.having(Use.ID, Use.LEVEL)
+            if column_role.column.kind == "text" and column_role.column.name not in referred.keys
         ]
         name = referred.title
         hierarchies: dict[str, object] = {}
@@ -355,35 +384,39 @@ class _Builder:
 
     def add_measures(self) -> None:
         """Add the number of rows, then an amount and a mean, then all others."""
-        is_taken = any(_caption(each.column).casefold() == "rows" for each in self._base.roles.values())
+        is_taken = any(_caption(column_role.column).casefold() == "rows" for column_role in self._base.roles.values())
         rows = {"count": "*", "caption": "Number of rows" if is_taken else "Rows", "format": "#,##0"}
         self._measure(self._rows, rows, "the rows")
-        sums = sorted(self._base.having(Use.SUM), key=lambda each: not has_word(each.column.words, AMOUNTS))
-        means = sorted(self._base.having(Use.MEAN), key=lambda each: 2 * each.column.filled < each.column.rows)
+        sums = sorted(
+            self._base.having(Use.SUM), key=lambda column_role: not has_word(column_role.column.words, AMOUNTS)
+        )
+        means = sorted(
+            self._base.having(Use.MEAN), key=lambda column_role: 2 * column_role.column.filled < column_role.column.rows
+        )
         first = [*sums[:1], *means[:2]]
-        for each in [*first, *(role for role in self._base.having(Use.SUM, Use.MEAN) if role not in first)]:
-            column = each.column
-            text = _caption(each.column)
-            if each.role is Use.SUM:
-                document = {"sum": column_text(column.name), "caption": text, "format": _format(each)}
-                self._measure(self.names.name_column(column.name), document, each.reason)
+        for column_role in [*first, *(role for role in self._base.having(Use.SUM, Use.MEAN) if role not in first)]:
+            column = column_role.column
+            text = _caption(column_role.column)
+            if column_role.role is Use.SUM:
+                document = {"sum": column_text(column.name), "caption": text, "format": _format(column_role)}
+                self._measure(self.names.name_column(column.name), document, column_role.reason)
             else:
                 document = {
                     "avg": column_text(column.name),
                     "caption": f"Average {'of ' * _is_average(column)}{_inside(column)}",
-                    "format": _format(each),
+                    "format": _format(column_role),
                 }
-                self._measure(self._name(f"avg_{column.name}"), document, each.reason)
-        for each in self._base.having(Use.ID):
-            column = each.column
+                self._measure(self._name(f"avg_{column.name}"), document, column_role.reason)
+        for column_role in self._base.having(Use.ID):
+            column = column_role.column
             if not column.is_unique:
                 text = f"Distinct count of {_inside(column)}"
                 document = {"count_distinct": column_text(column.name), "caption": text, "format": "#,##0"}
-                self._measure(self._name(f"distinct_{column.name}"), document, each.reason)
-        for each in self._base.roles.values():
-            if each.is_averaged:
-                hidden = {"avg": column_text(each.column.name), "caption": f"Average {_inside(each.column)}"}
-                self._measure(self._name(f"avg_{each.column.name}"), {**hidden, "visible": False}, each.reason)
+                self._measure(self._name(f"distinct_{column.name}"), document, column_role.reason)
+        for role in self._base.roles.values():
+            if role.is_averaged:
+                hidden = {"avg": column_text(role.column.name), "caption": f"Average {_inside(role.column)}"}
+                self._measure(self._name(f"avg_{role.column.name}"), {**hidden, "visible": False}, role.reason)
 
     def add_vector(self, column: ColumnProfile) -> None:
         """Add the sum of a column of vectors. It is hidden, because people look at its statistics."""

@@ -41,7 +41,7 @@ class NumberRanges:
         >>> NumberRanges("age", True, bounds=[Decimal(18), Decimal(65)]).write_level("age")["order"]
         ['< 18', '18 – 64', '≥ 65']
         """  # noqa: RUF002 - ranges have a dash
-        scale = max(-int(each.normalize().as_tuple().exponent) for each in (*self.bounds, self.width or Decimal(1)))
+        scale = max(-int(bound.normalize().as_tuple().exponent) for bound in (*self.bounds, self.width or Decimal(1)))
         step = int(self.is_whole and scale <= 0)  # whole numbers end with the last one in the range
         if self.width is None:
             names = [f"< {self.bounds[0]}"]
@@ -66,14 +66,14 @@ def add_own_fields(cube: InferredCube, own: Mapping[str, OwnDefinition]) -> tupl
     """
     cube = define_fields(cube, _list_definitions(own))
     names = {name: name for name in own}
-    leading = [name for name, each in own.items() if isinstance(each, PageFormula)]
+    leading = [name for name, definition in own.items() if isinstance(definition, PageFormula)]
     measures = {name: cube.measures[name] for name in leading} | cube.measures
     dimensions = dict(cube.dimensions)
     reasons = cube.reasons | {("measures", name): REASON for name in leading}
     # Links and views may define ranges under the caption, so the level needs another name.
-    taken = {name.casefold() for name in (*measures, *own, *(each.name for each in cube.definition.levels))}
-    for caption, each in own.items():
-        if not isinstance(each, NumberRanges):
+    taken = {name.casefold() for name in (*measures, *own, *(existing.name for existing in cube.definition.levels))}
+    for caption, definition in own.items():
+        if not isinstance(definition, NumberRanges):
             continue
         name = re.sub(r"\W+", "_", caption.lower()).strip("_") or "ranges"
         dimension = caption
@@ -82,7 +82,7 @@ def add_own_fields(cube: InferredCube, own: Mapping[str, OwnDefinition]) -> tupl
         while dimension.casefold() in map(str.casefold, dimensions):
             dimension += " ranges"
         taken.add(name.casefold())
-        level = {"caption": caption, **each.write_level(_find_column(cube, each.of, caption))}
+        level = {"caption": caption, **definition.write_level(_find_column(cube, definition.of, caption))}
         dimensions[dimension] = {"levels": {name: level}}
         reasons["dimensions", dimension] = REASON
         names[caption] = name
@@ -105,15 +105,22 @@ def list_owners(own: Mapping[str, OwnDefinition]) -> dict[str, str]:
 
 def _list_definitions(own: Mapping[str, OwnDefinition]) -> Definitions:
     return {
-        name: each.body if isinstance(each, PageFormula) else each
-        for name, each in own.items()
-        if not isinstance(each, NumberRanges)
+        name: definition.body if isinstance(definition, PageFormula) else definition
+        for name, definition in own.items()
+        if not isinstance(definition, NumberRanges)
     }
 
 
 def _list_levels(cube: InferredCube) -> dict[str, Any]:
-    hierarchies = (each for one in cube.dimensions.values() for each in one.get("hierarchies", {"": one}).values())
-    return {name: level for each in hierarchies if "tree" not in each for name, level in each["levels"].items()}
+    hierarchies = (
+        hierarchy for one in cube.dimensions.values() for hierarchy in one.get("hierarchies", {"": one}).values()
+    )
+    return {
+        name: level
+        for hierarchy in hierarchies
+        if "tree" not in hierarchy
+        for name, level in hierarchy["levels"].items()
+    }
 
 
 def _find_column(cube: InferredCube, name: str, ranges: str) -> str:

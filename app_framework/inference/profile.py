@@ -20,13 +20,13 @@ Kind = Literal["integer", "decimal", "text", "flag", "date", "time", "other"]
 Grain = Literal["year", "month", "day", "hour"]
 
 SAMPLE_ROWS = 20_000
-"""The number of rows for everything that needs no exact answer."""
+"""The number of rows for everything that needs no exact result."""
 COUNTED_ROWS_MAX = 50_000
 """The most rows whose different values are counted exactly. Beyond it, they are estimated."""
 COLUMNS_AT_ONCE = 25
 """The most columns in one query. Its memory grows faster than their number."""
 NUMBERS_MIN = 0.8
-"""The share of numbers from which another text in a column may be a mistake."""
+"""The share of numbers from which another text in a column may be an error."""
 DATE_FORMATS = ("%Y-%m-%d", "%b %d %Y", "%d.%m.%Y", "%Y/%m/%d", "%m/%d/%Y", "%d/%m/%Y", "%d %b %Y", "%Y-%m")
 """The formats of dates that are stored as text. The first one that fits all values is used."""
 
@@ -118,14 +118,14 @@ def profile_table(reader: Reader, schema: TableSchema) -> TableProfile:
     if rows and plain:
         for first in range(0, len(plain), COLUMNS_AT_ONCE):
             counted = _with_counts(reader, schema.name, plain[first : first + COLUMNS_AT_ONCE])
-            columns |= {each.name: each for each in _with_details(reader, schema.name, counted)}
+            columns |= {column.name: column for column in _with_details(reader, schema.name, counted)}
     return TableProfile(schema.name, rows, columns)
 
 
 def _without_prefix(names: Sequence[str]) -> Mapping[str, str]:
     """Return each name without its first word if all share it, such as `l_` in `l_quantity` and `l_tax`."""
     words = [split_name(name) for name in names]
-    prefix = words[0][0] if len(words) > 2 and all(len(each) > 1 and each[0] == words[0][0] for each in words) else ""
+    prefix = words[0][0] if len(words) > 2 and all(len(word) > 1 and word[0] == words[0][0] for word in words) else ""
     if not prefix:
         return {name: name for name in names}
     first = re.compile(rf"[\W_]*{re.escape(prefix)}[\W_]*", re.IGNORECASE)
@@ -135,13 +135,13 @@ def _without_prefix(names: Sequence[str]) -> Mapping[str, str]:
 def _with_counts(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -> list[ColumnProfile]:
     """Return the columns with the number of their values and different values, and with the outermost ones."""
     rows = columns[0].rows
-    asked: list[str] = []
+    aggregates: list[str] = []
     for column in columns:
         name = quote(column.name)
         kind = "DOUBLE" if column.is_number else "VARCHAR"
         distinct = f"count(DISTINCT {name})" if rows <= COUNTED_ROWS_MAX else f"approx_count_distinct({name})"
-        asked += [f"count({name})", distinct, f"CAST(min({name}) AS {kind})", f"CAST(max({name}) AS {kind})"]
-    found = reader.rows(f"SELECT {', '.join(asked)} FROM {quote(table)}")[0]
+        aggregates += [f"count({name})", distinct, f"CAST(min({name}) AS {kind})", f"CAST(max({name}) AS {kind})"]
+    found = reader.rows(f"SELECT {', '.join(aggregates)} FROM {quote(table)}")[0]
     counted = []
     for place, column in enumerate(columns):
         filled, different, low, high = found[4 * place : 4 * place + 4]
@@ -163,21 +163,21 @@ def _bound(value: object) -> float | str | None:
 
 def _with_details(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -> Iterator[ColumnProfile]:
     """Yield the columns with what a sample shows of their values."""
-    asked = {column.name: _details(column) for column in columns if column.filled}
-    queries = [sql for details in asked.values() for sql in details]
+    aggregates = {column.name: _details(column) for column in columns if column.filled}
+    queries = [sql for details in aggregates.values() for sql in details]
     found = iter(reader.rows(f"SELECT {', '.join(queries) or 'NULL'} FROM {sample(table, columns[0].rows)}")[0])
     for column in columns:
-        answers = [next(found) for _ in asked.get(column.name, ())]
-        if not answers:
+        results = [next(found) for _ in aggregates.get(column.name, ())]
+        if not results:
             yield column
         elif column.is_number:
-            yield _number_date(reader, table, _number(column, answers))
+            yield _number_date(reader, table, _number(column, results))
         elif column.kind == "date":
             grains: tuple[Grain, ...] = ("year", "month", "day")
-            yield replace(column, grain=next((g for g, fits in zip(grains, answers, strict=True) if fits), "hour"))
+            yield replace(column, grain=next((g for g, fits in zip(grains, results, strict=True) if fits), "hour"))
         else:
-            length, spaces, numbers = (float(str(answer)) for answer in answers[:3])
-            odd = str(answers[3]) if NUMBERS_MIN < numbers < 1 else ""
+            length, spaces, numbers = (float(str(result)) for result in results[:3])
+            odd = str(results[3]) if NUMBERS_MIN < numbers < 1 else ""
             yield _text_date(reader, table, replace(column, length=length, spaces=spaces, odd_text=odd))
 
 
@@ -250,8 +250,8 @@ def _as_date(reader: Reader, table: str, column: ColumnProfile, text: str, forma
     if not formats:
         return column
     dates = [f"CAST(try_strptime({text}, {literal(form)}) AS DATE)" for form in formats]
-    asked = (f"count({date}), CAST(min({date}) AS VARCHAR), CAST(max({date}) AS VARCHAR)" for date in dates)
-    found = reader.rows(f"SELECT {', '.join(asked)} FROM {quote(table)}")[0]
+    aggregates = (f"count({date}), CAST(min({date}) AS VARCHAR), CAST(max({date}) AS VARCHAR)" for date in dates)
+    found = reader.rows(f"SELECT {', '.join(aggregates)} FROM {quote(table)}")[0]
     fitting = [place for place in range(len(formats)) if found[3 * place] == column.filled]
     if len(fitting) != 1:
         return column  # 01/02/2024 may be in January or in February

@@ -87,7 +87,7 @@ def find_references(
     reader: Reader, tables: Sequence[TableRoles], declared: Sequence[Reference], keys: Mapping[str, Sequence[str]]
 ) -> list[FoundReference]:
     """Return the declared references, and those that are found between other pairs of tables. They form no circle."""
-    given = [FoundReference(each, None) for each in declared]
+    given = [FoundReference(reference, None) for reference in declared]
     pairs = {
         (source.profile.name, target.profile.name): (source, target)
         for source in sorted(tables, key=lambda table: -table.profile.rows)
@@ -95,18 +95,18 @@ def find_references(
         if target.profile.name not in reach_tables(given, source.profile.name)
     }
     nouns = _name_rows([table.profile.name for table in tables])
-    candidates = [each for pair in pairs.values() for each in _list_candidates(*pair, nouns, keys)]
+    candidates = [candidate for pair in pairs.values() for candidate in _list_candidates(*pair, nouns, keys)]
     found: list[FoundReference] = []
-    for each in sorted(candidates, key=lambda each: each.evidence):
-        is_plausible = not (each.obstacle or each.doubt or _find_rival(each, [*given, *found]))
-        if is_plausible and (share := _share(reader, each)) >= each.found_min:
-            found.append(_reference(each.source, (each.column,), each.target, (each.key,), share))
+    for candidate in sorted(candidates, key=lambda candidate: candidate.evidence):
+        is_plausible = not (candidate.obstacle or candidate.doubt or _find_rival(candidate, [*given, *found]))
+        if is_plausible and (share := _share(reader, candidate)) >= candidate.found_min:
+            found.append(_reference(candidate.source, (candidate.column,), candidate.target, (candidate.key,), share))
     for (start, goal), (source, target) in pairs.items():
         is_possible = source.profile.rows > target.profile.rows and not any(map(_is_key, _keys(target)))
         if is_possible and start not in reach_tables([*given, *found], goal):
-            found += (each for each in _together(reader, source, target) if (each.found or 0) >= FOUND_MIN)
+            found += (link for link in _together(reader, source, target) if (link.found or 0) >= FOUND_MIN)
     order = [*pairs]
-    found.sort(key=lambda each: order.index((each.reference.source, each.reference.target)))
+    found.sort(key=lambda link: order.index((link.reference.source, link.reference.target)))
     return [*given, *_named(found)]
 
 
@@ -127,15 +127,17 @@ def list_rejected(
             continue
         candidates = [*_list_candidates(*pair, nouns, keys), *_list_candidates(*pair[::-1], nouns, keys)]
         if {one, other} <= in_cube:  # equal names and texts are common, and nobody misses a table
-            candidates = [each for each in candidates if each.evidence is _Evidence.TABLE_NAME]
-        candidates.sort(key=lambda each: (each.evidence, bool(each.obstacle), not _is_id(each.key)))
-        found = next(filter(None, (_reject(reader, each, references, len(tables)) for each in candidates)), None)
+            candidates = [candidate for candidate in candidates if candidate.evidence is _Evidence.TABLE_NAME]
+        candidates.sort(key=lambda candidate: (candidate.evidence, bool(candidate.obstacle), not _is_id(candidate.key)))
+        found = next(
+            filter(None, (_reject(reader, candidate, references, len(tables)) for candidate in candidates)), None
+        )
         if (found is None or not found.can_be_declared) and other not in in_cube:
-            for each in _together(reader, *pair):
-                if (each.found or 0) < FOUND_MIN:
-                    found = RejectedReference(each.reference, _describe_share(each.found or 0), True)
+            for link in _together(reader, *pair):
+                if (link.found or 0) < FOUND_MIN:
+                    found = RejectedReference(link.reference, _describe_share(link.found or 0), True)
         rejected += [found] if found else []
-    return sorted(rejected, key=lambda each: each.reference.source not in in_cube)
+    return sorted(rejected, key=lambda link: link.reference.source not in in_cube)
 
 
 def _reject(
@@ -172,36 +174,40 @@ def referred_tables(
 ) -> list[ReferredTable]:
     """Return the tables that the base refers to, the nearest first. One that it refers to itself is no detour."""
     by_name = {table.profile.name: table for table in tables}
-    direct = {each.reference.target for each in references if each.reference.source == base.profile.name}
+    direct = {link.reference.target for link in references if link.reference.source == base.profile.name}
     found: list[ReferredTable] = []
     waiting: list[tuple[str, tuple[str, ...]]] = [(base.profile.name, ())]
     while waiting and len(found) < REFERRED_TABLES_MAX:
         name, path = waiting.pop(0)
-        for reference in (each.reference for each in references if each.reference.source == name):
+        for reference in (link.reference for link in references if link.reference.source == name):
             if len(path) < PATH_LENGTH_MAX and (not path or reference.target not in direct):
                 way = (*path, reference.name)
                 found.append(ReferredTable(by_name[reference.target], way, reference.target_columns))
                 waiting.append((reference.target, way))
-    ways = Counter(each.path[-1] for each in found)
+    ways = Counter(referred_table.path[-1] for referred_table in found)
     del found[REFERRED_TABLES_MAX:]
     captions = sum(map(_count_captions, found), _count_captions(ReferredTable(base, (), ())))
     return [
-        replace(each, is_one_of_several=ways[each.path[-1]] > 1, taken=captions - _count_captions(each))
-        for each in found
+        replace(
+            referred_table,
+            is_one_of_several=ways[referred_table.path[-1]] > 1,
+            taken=captions - _count_captions(referred_table),
+        )
+        for referred_table in found
     ]
 
 
 def _count_captions(table: ReferredTable) -> Counter[str]:
     """Return the captions of a table's columns in lower case. Its key is hidden."""
     columns = table.table.profile.columns.values()
-    return Counter(caption(each.label).casefold() for each in columns if each.name not in table.keys)
+    return Counter(caption(column.label).casefold() for column in columns if column.name not in table.keys)
 
 
 def reach_tables(references: Iterable[FoundReference], start: str) -> set[str]:
     """Return a table and all tables to which references lead from it."""
-    known = [each.reference for each in references]
+    known = [link.reference for link in references]
     reached = {start}
-    while new := {each.target for each in known if each.source in reached} - reached:
+    while new := {reference.target for reference in known if reference.source in reached} - reached:
         reached |= new
     return reached
 
@@ -216,7 +222,9 @@ def _name_rows(tables: Sequence[str]) -> dict[str, set[str]]:
     nouns = {}
     for name in tables:
         spellings = {"".join(word for word in split_name(name) if word not in left) for left in (set(), shared)}
-        nouns[name] = {one for each in spellings for one in (each, singular(each), each.removesuffix("es"))} - {""}
+        nouns[name] = {
+            one for spelling in spellings for one in (spelling, singular(spelling), spelling.removesuffix("es"))
+        } - {""}
     return nouns
 
 
@@ -274,9 +282,9 @@ def _find_doubt(candidate: _Candidate, nouns: set[str], tables: int) -> str:
         return "dates are equal in many tables that have nothing else in common"
     if evidence is not _Evidence.TABLE_NAME and _is_own_id(column, candidate.source, nouns):
         return f"{column.name} looks like the id of {start} itself"
-    for table, each in ((candidate.source, column), (candidate.target, key)):
-        if (role := table.roles[each.name]).role in _NO_KEYS:
-            return f"{table.profile.name}.{each.name} does not look like a key ({role.reason})"
+    for table, end in ((candidate.source, column), (candidate.target, key)):
+        if (role := table.roles[end.name]).role in _NO_KEYS:
+            return f"{table.profile.name}.{end.name} does not look like a key ({role.reason})"
     unused = key.rows - column.rows
     if column.is_unique and unused > 0 and (evidence is _Evidence.TEXTS or not _are_few(unused, key.rows)):
         return f"{start} has rows for at most {column.rows:,} of the {key.rows:,} rows of {goal}"
@@ -316,7 +324,7 @@ def _is_own_id(column: ColumnProfile, table: TableRoles, nouns: set[str]) -> boo
 def _names_table(column: ColumnProfile, key: ColumnProfile, nouns: set[str]) -> bool:
     """Return whether a column is named after a table, alone or with its key: `customer`, `customer_id`."""
     own = "".join(key.words)
-    if _spell(column) & {each for noun in nouns for each in (noun, noun + own, own + noun)}:
+    if _spell(column) & {spelling for noun in nouns for spelling in (noun, noun + own, own + noun)}:
         return True
     return any(name.removeprefix(noun) in CODES - {name} for name in _spell(column) & _spell(key) for noun in nouns)
 
@@ -327,26 +335,26 @@ def _find_rival(candidate: _Candidate, found: Sequence[FoundReference]) -> str:
     goal = candidate.target.profile.name
     column = (candidate.column.name,)
     key = (candidate.key.name,)
-    for each in (one.reference for one in found):
-        is_same_pair = (each.source, each.target) == (start, goal)
-        if is_same_pair and (each.target_columns != key or candidate.column.words == ("id",)):
-            return f"the tables are joined by {each}"
-        if (each.source, each.source_columns) == (start, column):
+    for reference in (one.reference for one in found):
+        is_same_pair = (reference.source, reference.target) == (start, goal)
+        if is_same_pair and (reference.target_columns != key or candidate.column.words == ("id",)):
+            return f"the tables are joined by {reference}"
+        if (reference.source, reference.source_columns) == (start, column):
             # A second table that begins with the same key describes the same things, such as the budgets of shops.
             is_first = candidate.key.name == next(iter(candidate.target.roles))
             if not is_first or candidate.evidence is _Evidence.TEXTS:
-                return f"{candidate.column.name} refers to {each.target} already"
+                return f"{candidate.column.name} refers to {reference.target} already"
     return f"{goal} leads to {start}" if start in reach_tables(found, goal) else ""
 
 
 def _list_columns(table: TableRoles) -> list[ColumnProfile]:
     """Return the columns with plain values whose names a reference can write, which excludes quotation marks."""
-    return [each for each in table.profile.columns.values() if each.kind != "other" and '"' not in each.name]
+    return [column for column in table.profile.columns.values() if column.kind != "other" and '"' not in column.name]
 
 
 def _keys(table: TableRoles) -> list[ColumnProfile]:
     """Return the columns that may be on a side of a guessed reference."""
-    return [each for each in _list_columns(table) if table.roles[each.name].role not in _NO_KEYS]
+    return [column for column in _list_columns(table) if table.roles[column.name].role not in _NO_KEYS]
 
 
 def _share(reader: Reader, candidate: _Candidate) -> float:
@@ -407,12 +415,12 @@ def _reference(
 
 def _named(references: Sequence[FoundReference]) -> list[FoundReference]:
     """Return the references with names of their own where several lead from one table to the same other one."""
-    ends = Counter((each.reference.source, each.reference.target) for each in references)
+    ends = Counter((link.reference.source, link.reference.target) for link in references)
     return [
-        replace(each, reference=replace(each.reference, name=_role_name(each.reference)))
-        if ends[each.reference.source, each.reference.target] > 1
-        else each
-        for each in references
+        replace(link, reference=replace(link.reference, name=_role_name(link.reference)))
+        if ends[link.reference.source, link.reference.target] > 1
+        else link
+        for link in references
     ]
 
 

@@ -195,10 +195,12 @@ def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Colu
 
 def _prices(reader: Reader, table: TableProfile, roles: Iterable[ColumnRole]) -> Iterable[ColumnRole]:
     """Yield the roles of prices beside a quantity: a price that grows with it is that of the whole line."""
-    numbers = [each for each in roles if each.role in (Use.SUM, Use.MEAN)]
-    counts = [each.column for each in numbers if each.role is Use.SUM and has_word(each.column.words, w.QUANTITIES)]
-    prices = [each.column for each in numbers if has_word(each.column.words, w.PRICES)]
-    prices = [each for each in prices if not w.is_statistic(each.label)]
+    numbers = [column_role for column_role in roles if column_role.role in (Use.SUM, Use.MEAN)]
+    counts = [
+        number.column for number in numbers if number.role is Use.SUM and has_word(number.column.words, w.QUANTITIES)
+    ]
+    prices = [number.column for number in numbers if has_word(number.column.words, w.PRICES)]
+    prices = [price for price in prices if not w.is_statistic(price.label)]
     if not counts or table.rows < 200:
         return
     count = quote(counts[0].name)

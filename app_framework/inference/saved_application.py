@@ -91,7 +91,7 @@ def application_text(application: InferredApplication, folder: Path) -> str:
     """Return the configuration, with the paths of the files relative to a folder."""
     cube = application.cube
     tables = {table.name: declaration(table, folder) for table in application.tables}
-    references = {str(each.reference): each.reason for each in application.references}
+    references = {str(link.reference): link.reason for link in application.references}
     document: dict[str, object] = {
         "app": {"name": cube.name},
         "database": {"tables": tables} | ({"references": list(references)} if references else {}),

@@ -21,20 +21,20 @@ def change_references(
     Raises:
         CorrectionError: a text is no reference, or there is no such reference to remove.
     """
-    if unknown := {*removed} - {str(each.reference) for each in references}:
+    if unknown := {*removed} - {str(link.reference) for link in references}:
         raise CorrectionError(f"The model has no join `{min(unknown)}`.")
-    kept = [each for each in references if str(each.reference) not in removed]
+    remaining = [link for link in references if str(link.reference) not in removed]
     for text in added:
         try:
             new = Reference.parse(text)
         except ReferenceSyntaxError as error:
             raise CorrectionError(str(error)) from None
-        if any(replace(each.reference, name=new.name) == new for each in kept):
+        if any(replace(link.reference, name=new.name) == new for link in remaining):
             continue  # another window has added it
-        while any((each.reference.source, each.reference.name) == (new.source, new.name) for each in kept):
+        while any((link.reference.source, link.reference.name) == (new.source, new.name) for link in remaining):
             new = replace(new, name="_".join((*new.source_columns, new.name)).replace(" ", "_"))
-        kept.append(FoundReference(new, None))
-    return kept
+        remaining.append(FoundReference(new, None))
+    return remaining
 
 
 async def declare_references(database: Database, references: Sequence[FoundReference]) -> None:
@@ -44,9 +44,9 @@ async def declare_references(database: Database, references: Sequence[FoundRefer
         ModelError: the rows do not allow one of them; nothing was changed.
     """
     core = core_of(database)
-    wanted = [each.reference for each in references]
-    dropped = [each for each in database.references if each not in wanted]
-    added = [each for each in wanted if each not in database.references]
+    wanted = [link.reference for link in references]
+    dropped = [reference for reference in database.references if reference not in wanted]
+    added = [reference for reference in wanted if reference not in database.references]
     if added or dropped:
         await core.submit_commit_job(lambda cursor: core.add_references(cursor, added, dropped)).wait()
 
@@ -70,7 +70,7 @@ async def restructure(
         is_new = present in reach_tables(references, best) - reach_tables(application.references, best)
         main_table = best if is_new else present
     if main_table not in application.profiles:
-        near = "".join(f" Did you mean {each!r}?" for each in near_matches(main_table, application.profiles)[:1])
+        near = "".join(f" Did you mean {match!r}?" for match in near_matches(main_table, application.profiles)[:1])
         raise CorrectionError(f"There is no table {main_table!r}.{near}")
     built = await database.submit_job(
         lambda reader: build_application(reader, database, study, references, main_table), INFERENCE_S_MAX

@@ -30,10 +30,12 @@ def describe_totals(reader: Reader, table: TableProfile) -> Iterator[str]:
 
 
 def _find_totals(reader: Reader, table: TableProfile) -> list[CsvRecord]:
-    columns = [each for each in table.columns.values() if each.kind != "other"]
-    if table.rows < 3 or not any(each.is_number for each in columns):
+    columns = [column for column in table.columns.values() if column.kind != "other"]
+    if table.rows < 3 or not any(column.is_number for column in columns):
         return []
-    cells = ", ".join(f"coalesce(left(CAST({quote(each.name)} AS VARCHAR), {CELL_CHARS_MAX}), '')" for each in columns)
+    cells = ", ".join(
+        f"coalesce(left(CAST({quote(column.name)} AS VARCHAR), {CELL_CHARS_MAX}), '')" for column in columns
+    )
 
     def read(first: int, count: int) -> list[CsvRecord]:
         rows = reader.rows(f"SELECT {cells} FROM (FROM {quote(table.name)} LIMIT {count} OFFSET {first})")
@@ -44,8 +46,8 @@ def _find_totals(reader: Reader, table: TableProfile) -> list[CsvRecord]:
     totals = finder.find(ends)
     if len(ends) < table.rows:
         if table.rows * len(columns) > CELLS_MAX:
-            labelled = (each for each in (*ends[:1], *ends[-1:]) if "total" in map(label_of, each.cells))
-            return sorted({each.line: each for each in (*totals.certain, *labelled)}.values())
+            labelled = (record for record in (*ends[:1], *ends[-1:]) if "total" in map(label_of, record.cells))
+            return sorted({record.line: record for record in (*totals.certain, *labelled)}.values())
         if not (totals.certain or finder.has_label() or finder.has_large_end()):
             return []
         totals = finder.find(read(0, table.rows))

@@ -39,20 +39,20 @@ def _find_trees(reader: Reader, referred: ReferredTable) -> Iterator[tuple[dict[
     key = profile.columns[referred.keys[0]]
     if len(referred.keys) > 1 or key.type.family not in KEY_FAMILIES or profile.rows > NODES_MAX:
         return
-    others = [each for each in profile.columns.values() if each is not key and each.filled]
-    for column in sorted(others, key=lambda each: not has_word(each.words, PARENTS)):
+    others = [other for other in profile.columns.values() if other is not key and other.filled]
+    for column in sorted(others, key=lambda other: not has_word(other.words, PARENTS)):
         is_named = has_word(column.words, PARENTS)
         parent = write_parent(_write(column), column.type, key.type)
         if parent is None or not (is_named or column.kind == key.kind == "text"):
             continue
-        # Roots have no parent, or all the same mark, such as 0.
+        # Roots have no parent, or all the same marker, such as 0.
         keys = f"SELECT {_write(key)} FROM {quote(profile.name)} AS {quote(NODE)}"
         is_found = f"coalesce({parent} IN ({keys}), false)"
-        counts = (f"count(DISTINCT {_write(column)}) FILTER ({each})" for each in (is_found, "true"))
+        counts = (f"count(DISTINCT {_write(column)}) FILTER ({condition})" for condition in (is_found, "true"))
         found, values = reader.rows(f"SELECT {', '.join(counts)} FROM {quote(profile.name)} AS {quote(NODE)}")[0]
         if not found or int(str(found)) < (FOUND_MIN if is_named else TEXTS_FOUND_MIN) * (int(str(values)) - 1):
             continue
-        label = _choose_label([each for each in others if each is not column])
+        label = _choose_label([other for other in others if other is not column])
         flat = FlatTree(DEPTH_MAX, (), _write(key), parent, _write(label) if label else "")
         if reader.rows(flat.make_constraint(profile.name, "").sql):  # such as spouses, who form circles
             continue
@@ -65,8 +65,8 @@ def _find_trees(reader: Reader, referred: ReferredTable) -> Iterator[tuple[dict[
 
 def _choose_label(columns: Iterable[ColumnProfile]) -> ColumnProfile | None:
     """Return the column with the names of the nodes: a text that differs for most of them."""
-    texts = [each for each in columns if each.kind == "text" and 2 * each.distinct > each.rows]
-    return max(texts, key=lambda each: (has_word(each.words, NAMES), each.distinct), default=None)
+    texts = [column for column in columns if column.kind == "text" and 2 * column.distinct > column.rows]
+    return max(texts, key=lambda text: (has_word(text.words, NAMES), text.distinct), default=None)
 
 
 def _choose_name(cube: InferredCube, table: ReferredTable) -> str:
@@ -74,7 +74,9 @@ def _choose_name(cube: InferredCube, table: ReferredTable) -> str:
     taken = [name.casefold() for name in (*cube.measures, *(level.name for level in cube.definition.levels))]
     name = first = caption(re.sub(r"\W+", "_", f"{table.title}_tree"))
     number = 1
-    while name in cube.dimensions or any(each.startswith(f"{'_'.join(name.casefold().split())}_") for each in taken):
+    while name in cube.dimensions or any(
+        taken_name.startswith(f"{'_'.join(name.casefold().split())}_") for taken_name in taken
+    ):
         number += 1
         name = f"{first} {number}"
     return name
