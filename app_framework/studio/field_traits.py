@@ -80,11 +80,11 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         members[key].append(level)
     described = []
     for key, candidates in ways.items():
-        finest = min(candidates, key=lambda each: (UNITS.index(each.unit), len(each.levels)))
+        finest = min(candidates, key=lambda candidate: (UNITS.index(candidate.unit), len(candidate.levels)))
         last = finest.levels[-1]
         names = tuple(name for name in reversed(last.names) if len(model.find_levels(name)) == 1)
-        levels = (each.levels[-1] for each in (finest, *candidates) if each.unit == "day")
-        days = next((each.full_name for each in levels if _has_whole_days(each)), "")
+        levels = (candidate.levels[-1] for candidate in (finest, *candidates) if candidate.unit == "day")
+        days = next((level.full_name for level in levels if _has_whole_days(level)), "")
         described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest), days))
         for level in members[key]:
             traits[level.full_name]["date"] = last.full_name
@@ -133,7 +133,7 @@ def _number_names(level: str, part: str) -> str:
 
 
 def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
-    """Return for each measure the keys from which the page tells whether it adds up, and whether it has ranges."""
+    """Return for each measure the keys from which the page determines whether it adds up, and whether it has ranges."""
     found: dict[str, dict[str, object]] = {}
     if model.definition:
         for measure in model.definition.measures:

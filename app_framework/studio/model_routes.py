@@ -43,7 +43,9 @@ class OpenedModels:
             HTTPException: the cube is a declared one.
         """
         if cube not in self._models:
-            application = next((each for each in self._context.all(INFERRED) if each.cube.name == cube), None)
+            application = next(
+                (inferred for inferred in self._context.all(INFERRED) if inferred.cube.name == cube), None
+            )
             if application is None:
                 raise HTTPException(404, f"Cube {cube!r} is not that of opened files.")
             from app_framework.studio.opened_model import OpenedModel
@@ -54,7 +56,7 @@ class OpenedModels:
     def describe_own(self, cube: str) -> dict[str, dict[str, object]]:
         """Return the fields that the user has added to the model of a cube."""
         known = (*self._models.values(), *self._context.all(OPENED))  # a notebook has its model from the start
-        return next((each.describe_own() for each in known if each.application.cube.name == cube), {})
+        return next((model.describe_own() for model in known if model.application.cube.name == cube), {})
 
 
 def add_model_routes(

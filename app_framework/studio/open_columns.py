@@ -50,11 +50,11 @@ def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:
         per = _find_row_levels(model, column[0], levels)
         aggregations = _find_aggregations(model, fields, per)
         path = (*column[0], column[1])
-        plain = [name for name, each in fields.items() if each.is_plain]
+        plain = [name for name, field in fields.items() if field.is_plain]
         parts = [
             name
-            for name, each in fields.items()
-            if len(each.columns) == 1 and (name in aggregations or name not in model.measures)
+            for name, field in fields.items()
+            if len(field.columns) == 1 and (name in aggregations or name not in model.measures)
         ]
         with suppress(UnresolvedNameError):  # a rule hides it
             yield {
@@ -88,19 +88,27 @@ def _find_row_levels(model: CubeModel, path: Path, levels: Mapping[ColumnKey, st
 def _find_aggregations(model: CubeModel, names: Container[str], per: Sequence[str]) -> dict[str, str]:
     """Return the kind of each of some measures that only aggregates a column, with each row of its table once."""
     defined_measures = model.definition.measures if model.definition else ()
-    written = {each.name: each for each in defined_measures}
+    written = {measure.name: measure for measure in defined_measures}
 
     def read_kind(name: str) -> str:
-        each = written.get(name)
+        measure = written.get(name)
         is_aggregate = isinstance(model.measures.get(name), AggregateMeasure)
-        return each.kind if each and is_aggregate and is_column_name(each.argument) and not each.options else ""
+        return (
+            measure.kind
+            if measure and is_aggregate and is_column_name(measure.argument) and not measure.options
+            else ""
+        )
 
     kinds = {}
-    for name, each in written.items():
+    for name, measure in written.items():
         if name not in names:
             continue
-        if each.kind == "per" and read_kind(each.argument) == "max" and each.options["per"] in (per, tuple(per)):
-            kinds[name] = str(each.options["aggregate"])
+        if (
+            measure.kind == "per"
+            and read_kind(measure.argument) == "max"
+            and measure.options["per"] in (per, tuple(per))
+        ):
+            kinds[name] = str(measure.options["aggregate"])
         elif kind := read_kind(name):
             kinds[name] = f"repeated {kind}" if per and kind in ("sum", "avg") else kind
     return kinds

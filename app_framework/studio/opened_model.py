@@ -69,27 +69,35 @@ class OpenedModel:
         application = self.application
         definition = self.application.cube.definition
         names: dict[FieldPath, list[str]] = {
-            ("dimensions", dimension.name): [level.name for each in dimension.hierarchies for level in each.levels]
+            ("dimensions", dimension.name): [
+                level.name for hierarchy in dimension.hierarchies for level in hierarchy.levels
+            ]
             for dimension in definition.dimensions
         }
         parts = list_owners(self._model.own).keys() - self._model.own.keys()
-        rejected = {each.reference: each for each in application._rejected}
-        rejected |= {each: RejectedReference(each, "you have removed it", True) for each in self._model.removed}
+        rejected = {rejection.reference: rejection for rejection in application._rejected}
+        rejected |= {
+            reference: RejectedReference(reference, "you have removed it", True) for reference in self._model.removed
+        }
         return {
             "main_table": definition.base,
             "tables": [
-                {"name": name, "rows": each.rows, "columns": [*each.columns]}
-                for name, each in application.profiles.items()
+                {"name": name, "rows": profile.rows, "columns": [*profile.columns]}
+                for name, profile in application.profiles.items()
             ],
-            "joins": [{"join": str(each.reference), "reason": each.reason} for each in application.references],
+            "joins": [{"join": str(link.reference), "reason": link.reason} for link in application.references],
             "rejected": [
-                {"join": str(each.reference), "reason": each.reason, "can_be_accepted": each.can_be_declared}
-                for each in rejected.values()
+                {
+                    "join": str(rejection.reference),
+                    "reason": rejection.reason,
+                    "can_be_accepted": rejection.can_be_declared,
+                }
+                for rejection in rejected.values()
             ],
             "own": self.describe_own(),
             "fields": [
-                {"path": path, "names": names.get(path, path[-1:]), **asdict(each)}
-                for path, each in self._built.fields.items()
+                {"path": path, "names": names.get(path, path[-1:]), **asdict(settings)}
+                for path, settings in self._built.fields.items()
                 if path[-1] not in parts
             ],
         }
@@ -98,7 +106,7 @@ class OpenedModel:
         """Return the user's fields: the name of each in queries, and its definition if a page can edit that."""
         own = self._model.own
         names = self._built.own
-        return {name: {"field": names[name], "body": describe_field(each)} for name, each in own.items()}
+        return {name: {"field": names[name], "body": describe_field(definition)} for name, definition in own.items()}
 
     async def correct(self, corrections: Corrections, manager: Manager) -> None:
         """Apply all corrections to the running cube, or none of them.
@@ -129,7 +137,7 @@ class OpenedModel:
         """Add or replace measures and levels, all or none of them. The corrections of other fields stay.
 
         Raises:
-            CorrectionError: one has a mistake, or would break another field.
+            CorrectionError: one has an error, or would break another field.
         """
         async with self._changing:
             model = _with_own(self._model, given)
@@ -147,8 +155,8 @@ class OpenedModel:
         """
         cube = self.application.cube
         described = manager.describe(cube.name)
-        own = {name: each.to_definition(described) for name, each in linked.items()}
-        formulas = {name: each.body for name, each in own.items() if isinstance(each, PageFormula)}
+        own = {name: linked_field.to_definition(described) for name, linked_field in linked.items()}
+        formulas = {name: definition.body for name, definition in own.items() if isinstance(definition, PageFormula)}
         query = {"measures": [*formulas], "define": formulas}
         if formulas and (problems := manager.cube(cube.name).check(manager.read(cube.name, query))):
             raise QueryError.of(problems)
@@ -170,25 +178,32 @@ class OpenedModel:
     def _correct_fields(self, model: _Model, corrections: Corrections, manager: Manager) -> _Model:
         """Return a model with other settings of fields, other fields of the user, or another main date."""
         cube = self.application.cube
-        for each in corrections.fields:
-            if tuple(each.path) not in self._built.fields:
-                raise CorrectionError(f"The cube has no field {'.'.join(each.path)!r}.")
-            model = _with_settings(model, each)
+        for correction in corrections.fields:
+            if tuple(correction.path) not in self._built.fields:
+                raise CorrectionError(f"The cube has no field {'.'.join(correction.path)!r}.")
+            model = _with_settings(model, correction)
         if corrections.main_date is not None:
-            if not any(corrections.main_date in each.names for each in find_traits(manager, cube.name).dates):
+            if not any(corrections.main_date in calendar.names for calendar in find_traits(manager, cube.name).dates):
                 raise CorrectionError(f"The cube has no date {corrections.main_date!r}.")
             model = replace(model, main_date=corrections.main_date.rpartition(".")[2])
         described = manager.describe(cube.name)
-        own = {name: each.to_definition(described) if each else None for name, each in corrections.own.items()}
+        own = {
+            name: definition.to_definition(described) if definition else None
+            for name, definition in corrections.own.items()
+        }
         return _with_own(model, own)
 
     def _check_linked_fields(self, cube: InferredCube, linked: Mapping[str, OwnField], running: Cube) -> None:
         """Refuse a cube in which a formula or ranges of a link would stop working."""
         for name, own in linked.items():
-            before, after = (each.measures.get(own.ranges or "", {}) for each in (self.application.cube, cube))
+            before, after = (version.measures.get(own.ranges or "", {}) for version in (self.application.cube, cube))
             if "closing" in after and "closing" not in before:
                 raise CorrectionError(f"A closing balance has no ranges. Delete {name!r} first.")
-        formulas = {name: {"formula": each.formula} for name, each in linked.items() if each.formula is not None}
+        formulas = {
+            name: {"formula": linked_field.formula}
+            for name, linked_field in linked.items()
+            if linked_field.formula is not None
+        }
         if not formulas:
             return
         with closing(Cube.of(cube.definition, running.database)) as corrected:
@@ -209,8 +224,8 @@ async def _correct_structure(model: _Model, corrections: Corrections, running: C
     references = change_references(before.references, corrections.join, corrections.unjoin)
     await declare_references(running.database, references)
     inferred = await restructure(running.database, before, references, main_table)
-    known = [*model.removed, *(each.reference for each in before.references)]
-    removed = tuple(each for each in known if all(each != kept.reference for kept in references))
+    known = [*model.removed, *(link.reference for link in before.references)]
+    removed = tuple(reference for reference in known if all(reference != link.reference for link in references))
     is_gone = all(level.name != model.main_date for level in inferred.cube.definition.levels)
     main_date = "" if is_gone and corrections.main_date is None else model.main_date
     return replace(model, inferred=inferred, main_table=main_table, main_date=main_date, removed=removed)
@@ -221,8 +236,8 @@ def _build(model: _Model) -> _Built:
     if model.main_date:
         cube = choose_main_date(cube, model.main_date)
     fields = {
-        path: replace(each, **model.settings.get(_identify(model, path), {}))
-        for path, each in list_fields(cube).items()
+        path: replace(field_settings, **model.settings.get(_identify(model, path), {}))
+        for path, field_settings in list_fields(cube).items()
     }
     return _Built(correct_cube(cube, fields), fields, own)
 
@@ -241,15 +256,18 @@ def _with_settings(model: _Model, correction: Correction) -> _Model:
 
 def _with_own(model: _Model, given: Mapping[str, OwnDefinition | None]) -> _Model:
     """Return a model with further fields of the user, and without those that are None. Both lose their settings."""
-    own = {name: each for name, each in {**model.own, **given}.items() if each is not None}
-    if sum(not isinstance(each, Mapping) for each in own.values()) > FIELDS_MAX:
+    own = {name: definition for name, definition in {**model.own, **given}.items() if definition is not None}
+    if sum(not isinstance(definition, Mapping) for definition in own.values()) > FIELDS_MAX:
         raise CorrectionError(f"Pages can add at most {FIELDS_MAX} fields to a model. Delete some first.")
-    return replace(model, own=own, settings={key: each for key, each in model.settings.items() if key[-1] not in given})
+    return replace(
+        model, own=own, settings={key: settings for key, settings in model.settings.items() if key[-1] not in given}
+    )
 
 
 def _find_owners(error: ModelError, model: _Model) -> list[tuple[str, str]]:
     """Return each problem with the field of the user that has it, or with an empty name."""
     owners = list_owners(model.own)
     return [
-        (next((owners[key] for key in each.path[::-1] if key in owners), ""), each.sentence) for each in error.problems
+        (next((owners[key] for key in problem.path[::-1] if key in owners), ""), problem.sentence)
+        for problem in error.problems
     ]

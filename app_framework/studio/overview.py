@@ -56,14 +56,18 @@ def _choose_levels(dimensions: Sequence[Fields]) -> list[str]:
     """Return the first level of each dimension, then the second one, and so on. Identifiers only fill an empty page."""
 
     def list_levels(dimension: Fields) -> Iterator[Fields]:
-        hierarchies = (each["levels"] for each in dimension["hierarchies"] if each["visible"] and not each["slicing"])
+        hierarchies = (
+            hierarchy["levels"]
+            for hierarchy in dimension["hierarchies"]
+            if hierarchy["visible"] and not hierarchy["slicing"]
+        )
         for level in filter(None, chain.from_iterable(zip_longest(*hierarchies))):
             is_time = any(key in level for key in ("date", "span", "part")) or level["type"].startswith("time")
             if level["visible"] and not is_time and not level.get("measured"):
                 yield level
 
     def has_dates(dimension: Fields) -> bool:
-        return any("date" in level for each in dimension["hierarchies"] for level in each["levels"])
+        return any("date" in level for hierarchy in dimension["hierarchies"] for level in hierarchy["levels"])
 
     ordered = sorted(dimensions, key=has_dates)  # the trends show time already
     levels = [*filter(None, chain.from_iterable(zip_longest(*map(list_levels, ordered))))]
@@ -78,7 +82,8 @@ async def find_spans(manager: Manager, fields: Fields, access: AccessCheck) -> d
         return {}
     traits = find_traits(manager, name)
     readers = [
-        CalendarReader(manager.cube(name), traits, each["name"], fields["limits"], access) for each in fields["dates"]
+        CalendarReader(manager.cube(name), traits, calendar["name"], fields["limits"], access)
+        for calendar in fields["dates"]
     ]
     found = await asyncio.gather(*(reader.read_coverage() for reader in readers))
-    return {each["name"]: span.describe() for each, span in zip(fields["dates"], found, strict=True) if span}
+    return {calendar["name"]: span.describe() for calendar, span in zip(fields["dates"], found, strict=True) if span}

@@ -1,4 +1,4 @@
-"""The pages `/studio/cubes`: a pivot table of each cube, which a script draws from answers of the query API."""
+"""The pages `/studio/cubes`: a pivot table of each cube, which a script draws from results of the query API."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ MEMBERS_FIRST_MAX = 200
 """The most members of the level that groups the rows in the first layout."""
 
 LAYOUTS_MAX = 1_000
-"""The number of first layouts that are kept, one for each model that some user sees."""
+"""The number of first layouts that are cached, one for each model that some user sees."""
 
 
 def cubes_router(context: ApplicationContext, properties: StudioProperties) -> APIRouter:
@@ -73,8 +73,8 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
     first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
 
     def describe_page(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, Any]:
-        seen = {*level_names(described), *(each["name"] for each in described["measures"])}
-        own = {name: each for name, each in models.describe_own(cube).items() if each["field"] in seen}
+        seen = {*level_names(described), *(measure["name"] for measure in described["measures"])}
+        own = {name: field for name, field in models.describe_own(cube).items() if field["field"] in seen}
         return {**describe_fields(described, find_traits(manager, cube)), **_settings(context, properties), "own": own}
 
     async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
@@ -206,7 +206,9 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
         cube: the description of the cube, as ``GET /cubes/{cube}`` returns it.
         traits: further keys of its fields.
     """
-    levels = (level for each in cube["dimensions"] for part in each["hierarchies"] for level in part["levels"])
+    levels = (
+        level for dimension in cube["dimensions"] for part in dimension["hierarchies"] for level in part["levels"]
+    )
     names = dict(zip((level["full_name"] for level in levels), level_names(cube), strict=True))
     shown = ("name", "caption", "description", "format", "visible", "type")
 
@@ -217,8 +219,13 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
 
     def name_tree(dimension: Mapping[str, Any], hierarchy: Mapping[str, Any]) -> dict[str, object]:
         """Return the name by which a tree is filtered, or nothing for other hierarchies."""
-        others = [part for each in cube["dimensions"] for part in each["hierarchies"] if part is not hierarchy]
-        taken = {*names.values(), *(each["name"] for each in (*others, *cube["measures"]))}
+        others = [
+            part
+            for other_dimension in cube["dimensions"]
+            for part in other_dimension["hierarchies"]
+            if part is not hierarchy
+        ]
+        taken = {*names.values(), *(field["name"] for field in (*others, *cube["measures"]))}
         name = f"{dimension['name']}.{hierarchy['name']}" if hierarchy["name"] in taken else hierarchy["name"]
         return {"tree": name} if hierarchy.get("tree") else {}
 
@@ -273,7 +280,7 @@ def _settings(context: ApplicationContext, properties: StudioProperties) -> dict
     """Return what the scripts of the pages need to know about the node."""
     is_late = context.is_late(DATABASES)
     databases = [] if is_late else context.all(DATABASES)
-    records = [each.records[VIEWS_DATABASE] for each in databases if VIEWS_DATABASE in each.records]
+    records = [database.records[VIEWS_DATABASE] for database in databases if VIEWS_DATABASE in database.records]
     return {
         "application": context.application_name,
         "has_views_file": properties.views_file is not None,
@@ -281,7 +288,7 @@ def _settings(context: ApplicationContext, properties: StudioProperties) -> dict
         "has_views": any(not record.is_deleted for record in records),
         "cells_max": properties.max_cells,
         "columns_max": properties.max_columns,
-        "inferred": [each.cube.name for each in context.all(INFERRED)],  # cubes that can be saved
+        "inferred": [application.cube.name for application in context.all(INFERRED)],  # cubes that can be saved
         "limits": {} if properties.query_timeout is None else {"timeout": properties.query_timeout.total_seconds()},
     }
 
@@ -310,8 +317,8 @@ async def _first_layout(manager: Manager, cube: str, described: Mapping[str, Any
 async def _with_whole_tree(manager: Manager, cube: str, described: Mapping[str, Any], rows: list[str]) -> list[str]:
     """Return all levels of a tree in the place of one of them, unless it has too many nodes for a first look."""
     named = [(name, hierarchy) for name, hierarchy, _ in named_levels(described) if hierarchy.get("tree")]
-    levels = [name for name, each in named if any(each is own for first, own in named if first in rows)]
-    with suppress(ServiceUnavailableError):  # other nodes do not answer; the page reports that with its first query
+    levels = [name for name, hierarchy in named if any(hierarchy is own for first, own in named if first in rows)]
+    with suppress(ServiceUnavailableError):  # other nodes do not respond; the page reports that with its first query
         if levels and len(await manager.members(cube, levels[-1], limit=NODES_FIRST_MAX + 1)) <= NODES_FIRST_MAX:
             return levels
     return rows
@@ -321,7 +328,7 @@ async def _first_rows(manager: Manager, cube: str, levels: Sequence[str]) -> lis
     for level in levels:
         try:
             members = await manager.members(cube, level, limit=MEMBERS_FIRST_MAX + 1)
-        except ServiceUnavailableError:  # other nodes do not answer; the page reports that with its first query
+        except ServiceUnavailableError:  # other nodes do not respond; the page reports that with its first query
             break
         if 1 < len(members) <= MEMBERS_FIRST_MAX:
             return [level]

@@ -20,7 +20,7 @@ Rows = Literal["rollup", "flat", "total"]
 
 
 def read_queries(cube: Mapping[str, Any], layout: Mapping[str, Any]) -> list[CubeQuery]:
-    """Return the queries that answer a layout. The first one returns the cells, the others totals of the split.
+    """Return the queries for a layout. The first one returns the cells, the others totals of the split.
 
     Args:
         cube: the description of the cube, as ``GET /cubes/{cube}`` returns it.
@@ -40,8 +40,8 @@ def describe_columns(cube: Mapping[str, Any], first: Mapping[str, Sequence[str]]
         first: the first layout of the page: its levels in ``rows``, its measures in ``values``.
     """
     columns = PerspectiveColumns(cube)
-    captions = {each["name"]: each["caption"] for each in cube["measures"]}
-    levels = [{"role": "level", "name": each.name, "shown_as": each.shown_as} for each in columns.levels.values()]
+    captions = {measure["name"]: measure["caption"] for measure in cube["measures"]}
+    levels = [{"role": "level", "name": level.name, "shown_as": level.shown_as} for level in columns.levels.values()]
     measures = [{"role": "measure", "name": name, "caption": captions[name]} for name in columns.measures]
     layout = {"plugin": "Datagrid", "group_by": list(first["rows"]), "columns": list(first["values"])}
     return {"columns": [*levels, *measures], "layout": layout}
@@ -95,8 +95,8 @@ class _LayoutReader:
 
     def _query(self, split_depth: int, group_depth: int | None) -> CubeQuery:
         levels = [level.name for level in (*self._split[:split_depth], *self._group[:group_depth])]
-        answered = {*levels, *self._measures}
-        sorts = [(column, how) for column, how in self._sorts if _in_query(how, column, answered)]
+        selected = {*levels, *self._measures}
+        sorts = [(column, how) for column, how in self._sorts if _in_query(how, column, selected)]
         return CubeQuery(
             measures=self._measures,
             levels=levels,
@@ -134,9 +134,9 @@ def _entries(layout: Mapping[str, Any], field: str, example: str) -> Sequence[Se
         LayoutError: if an entry has another form.
     """
     found = _list(layout, field)
-    for each in found:
-        if not isinstance(each, list | tuple) or len(each) < 2 or not isinstance(each[1], str):
-            raise LayoutError(f"An entry of `{field}` has the form {example}, not {each!r:.80}.")
+    for entry in found:
+        if not isinstance(entry, list | tuple) or len(entry) < 2 or not isinstance(entry[1], str):
+            raise LayoutError(f"An entry of `{field}` has the form {example}, not {entry!r:.80}.")
     return found
 
 
@@ -160,7 +160,7 @@ _SHOWN: Mapping[str, ShownAs] = {"date": "date", "timestamp": "datetime", "zoned
 
 
 class LayoutError(UserError):
-    """Raised when a cube cannot answer a layout."""
+    """Raised when a cube cannot serve a layout."""
 
     code = "INVALID_QUERY"
 
@@ -170,7 +170,7 @@ class LevelColumn:
     """A level as a column."""
 
     name: str  # the shortest name that only this level has
-    type: DataType  # the type of its members, as in answers
+    type: DataType  # the type of its members, as in results
     slicing: bool = False  # whether its members must not be added up
 
     @property
@@ -201,7 +201,9 @@ class PerspectiveColumns:
             name: LevelColumn(name, _type(level["type"]), hierarchy["slicing"])
             for name, hierarchy, level in named_levels(cube)
         }
-        self.measures = {each["name"]: MeasureColumn(each["name"]) for each in cube["measures"] if each["visible"]}
+        self.measures = {
+            measure["name"]: MeasureColumn(measure["name"]) for measure in cube["measures"] if measure["visible"]
+        }
 
     def column(self, name: str) -> Column:
         """Return a column.
@@ -282,7 +284,7 @@ def _read(level: LevelColumn, operator: str, value: object) -> Filter | None:
     if operator == "begins with":
         return StartsWith(str(value))
     listed = value if isinstance(value, list | tuple) else [value]
-    members = tuple(_member(level, each) for each in listed)
+    members = tuple(_member(level, item) for item in listed)
     if operator in ("==", "in"):
         return In(members)
     if operator in ("!=", "not in"):

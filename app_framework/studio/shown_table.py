@@ -75,7 +75,10 @@ class ShownTable(RequestBody):
             self.name,
             [CellColumn("", column.role, column.type, column.format) for column in self.columns],
             self.heads,
-            [(row.is_total, [each(value) for each, value in zip(read, row.values, strict=True)]) for row in self.rows],
+            [
+                (row.is_total, [convert(value) for convert, value in zip(read, row.values, strict=True)])
+                for row in self.rows
+            ],
             [*self.about.items()],
             [row.depth for row in self.rows],
         )

@@ -22,7 +22,7 @@ COPIES = 3
 SETTINGS = {"conflicts": {"default": "latest"}}
 """If two people save a view at the same time on nodes without a connection, the later one stays. None is hidden."""
 CHECK_S = 5.0
-"""The pause between two looks at the number of copies."""
+"""The interval between two checks of the number of copies."""
 
 _logger = logging.getLogger("app_framework.web.studio.views")  # the name that `logging.level` knows
 

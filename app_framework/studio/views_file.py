@@ -66,7 +66,7 @@ class ViewsFile:
     def change(self, change: ViewChange) -> None:
         """Save or delete a view, durably."""
         with self._changing:
-            views = {(each.cube, each.name): each for each in self.read()}
+            views = {(view.cube, view.name): view for view in self.read()}
             known = views.pop((change.cube, change.name), None)
             if not change.overwrite and (known.layout if known else None) != change.before:
                 raise HTTPException(409, f"The view {change.name!r} has been saved by somebody else.")
@@ -97,7 +97,7 @@ def add_file_routes(router: APIRouter, path: Path | None) -> None:
     @router.get(f"{VIEWS_PAGE}/file")
     async def list_views(request: Request) -> Response:
         """Return the views in the file."""
-        return json_page([each.model_dump() for each in await asyncio.to_thread(open_file(request, "GET").read)])
+        return json_page([view.model_dump() for view in await asyncio.to_thread(open_file(request, "GET").read)])
 
     @router.post(f"{VIEWS_PAGE}/file")
     async def change_view(change: JsonBody[ViewChange], request: Request) -> Response:

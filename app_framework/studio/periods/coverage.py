@@ -67,7 +67,9 @@ class Coverage:
         usual = gaps[len(gaps) // 2]
         long = gaps[len(gaps) * 19 // 20]
         if unit == "day":
-            unit = next((each for each in ("year", "quarter", "month") if usual.days >= LENGTHS[each][0]), unit)
+            unit = next(
+                (candidate for candidate in ("year", "quarter", "month") if usual.days >= LENGTHS[candidate][0]), unit
+            )
         if unit == "day":  # a year that begins with a weekend lacks nothing, but a week that ends on Wednesday does
             covered = DayRange(
                 rows.first - min(long, 4 * usual) + DAY, min(rows.last + usual - DAY, max(today, rows.last))

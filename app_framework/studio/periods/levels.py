@@ -39,7 +39,7 @@ class GregorianLevel:
         return self.unit == "week" or self.part == "isoyear"
 
     def find_member(self, day: date) -> object:
-        """Return the member of a day. Times are told by their date."""
+        """Return the member of a day. Times are identified by their date."""
         return PART_VALUES[self.part](day) if self.part else span_of(day, self.unit)[self.is_last_day]
 
     def are_apart(self, day: date, other: date) -> bool:

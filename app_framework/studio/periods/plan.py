@@ -65,16 +65,20 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     """Return the plan of a period as JSON. The script `pivot/period/plan.js` lists its keys.
 
     Raises:
-        QueryError: the period has a mistake, or the calendar does not have its partner.
+        QueryError: the period has an error, or the calendar does not have its partner.
     """
     reader = CalendarReader(manager.cube(cube), find_traits(manager, cube), wanted.date, wanted.scope, access)
     coverage = await reader.read_coverage()
     period, days = await reader.resolve({RELATIVE: wanted.range}) if wanted.range else (None, None)
     shown: list[TimeLevel] = []
     filtered: list[TimeLevel] = []
-    for each in wanted.levels:
-        level = GregorianLevel(each.name, each.grain) if each.grain else await reader.read_level(each.name, coverage)
-        (shown if each.is_shown else filtered).extend([level] if level else [])
+    for wanted_level in wanted.levels:
+        level = (
+            GregorianLevel(wanted_level.name, wanted_level.grain)
+            if wanted_level.grain
+            else await reader.read_level(wanted_level.name, coverage)
+        )
+        (shown if wanted_level.is_shown else filtered).extend([level] if level else [])
     trend = (
         GregorianLevel(TREND, choose_grain(wanted.trend, reader.date.unit, days, coverage)) if wanted.trend else None
     )
@@ -84,8 +88,8 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     fiscal = None
     if wanted.compare and period and period.is_fiscal and days:
         fiscal = await _find_fiscal_partner(reader, period, days, wanted.compare)
-    kept = await reader.read_filtered_days() if coverage else None
-    planner = _PeriodPlanner(reader, coverage, period, days, fiscal, kept, shown, filtered)
+    filtered_days = await reader.read_filtered_days() if coverage else None
+    planner = _PeriodPlanner(reader, coverage, period, days, fiscal, filtered_days, shown, filtered)
     try:
         return await asyncio.to_thread(planner.describe, wanted, trend)
     except (OverflowError, ValueError):
@@ -106,8 +110,8 @@ async def _find_fiscal_partner(
         # a year may have 13 periods
         counts = [count, count + 1]
         least = LENGTHS["year"][0]
-    for each in counts:
-        moved = replace(period, as_of=day, back=(back + each, period.unit), is_back_fiscal=True, found=None)
+    for periods in counts:
+        moved = replace(period, as_of=day, back=(back + periods, period.unit), is_back_fiscal=True, found=None)
         _, earlier = await reader.resolve(replace(moved, words=f"the period before {period.words}"))
         if (days.first - earlier.first).days >= least:
             return earlier
@@ -116,7 +120,7 @@ async def _find_fiscal_partner(
 
 @dataclass(frozen=True, slots=True)
 class _PeriodPlanner:
-    """Works out a plan from what the cube has answered."""
+    """Builds a plan from the results of the cube's queries."""
 
     reader: CalendarReader
     coverage: Coverage | None
@@ -189,28 +193,30 @@ class _PeriodPlanner:
 
     def _list_repeats(self, day: date, members: Mapping[str, object], coverage: Coverage) -> list[dict[str, object]]:
         """Return the levels whose member on a day also has rows in another period, with all levels that agree there."""
-        levels = [each for each in self.shown if each.name in members]
+        levels = [level for level in self.shown if level.name in members]
         inside = coverage.covered.intersect(self.days)
         found: set[tuple[str, tuple[str, ...]]] = set()
         for other in self.kept or coverage.days:
             if inside.first <= other <= inside.last:
-                same = {each.name: each for each in levels if each.find_member(other) == members[each.name]}
-                found.update((name, tuple(same)) for name, each in same.items() if each.are_apart(day, other))
+                same = {level.name: level for level in levels if level.find_member(other) == members[level.name]}
+                found.update((name, tuple(same)) for name, level in same.items() if level.are_apart(day, other))
         return [{"level": name, "same": names} for name, names in sorted(found)]
 
     def _list_partners(self, members: Mapping[str, object]) -> list[dict[str, object]]:
         """Return the time before some members and the same a year ago; for a day, also that of the week before."""
         levels = self.shown
         days = self.coverage.days if self.coverage else ()
-        own = (day for day in days if all(str(each.find_member(day)) == str(members.get(each.name)) for each in levels))
+        own = (
+            day for day in days if all(str(level.find_member(day)) == str(members.get(level.name)) for level in levels)
+        )
         if len(levels) != len(members) or (day := next(own, None)) is None:
             return []
-        if not any(each.length >= LENGTHS["year"][0] or isinstance(each.find_member(day), date) for each in levels):
+        if not any(level.length >= LENGTHS["year"][0] or isinstance(level.find_member(day), date) for level in levels):
             return []  # a month without its year is not one time
-        week = [UnitShift(1, "week")] if any(each.length == 1 for each in levels) else []
+        week = [UnitShift(1, "week")] if any(level.length == 1 for level in levels) else []
         shifts = choose_for_levels("previous", levels), *week, choose_for_levels("year", levels)
         found = self._list_members(shift.find_partner(day) or shift.move_end(day) for shift in shifts)
-        return [each for each in found if None not in each.values()]
+        return [partner for partner in found if None not in partner.values()]
 
     def _choose_shift(self, compare: str) -> tuple[Shift, bool]:
         """Return the shift, and whether it differs from that of the range so that weeks meet weeks."""
@@ -236,13 +242,15 @@ class _PeriodPlanner:
         if long := [name for name, text in moved.items() if len(text) > TEXT_MAX]:
             raise refuse("compare", f"{long[0]!r} has too many members to compare them. Choose a shorter period.")
         days = self.kept or (self.coverage.days if self.coverage else ())
-        partners = {each: shift.find_partner(each) for each in days if inside.first <= each <= inside.last}
+        partners = {own_day: shift.find_partner(own_day) for own_day in days if inside.first <= own_day <= inside.last}
         day_levels = [level.name for level in (*self.shown, *self.filtered) if level.length == 1]
-        early = (each for each, partner in partners.items() if (partner or shift.move_end(each)) < covered.first)
+        early = (
+            own_day for own_day, partner in partners.items() if (partner or shift.move_end(own_day)) < covered.first
+        )
         # Without days, the present month cannot be compared with the same part of another.
         is_open = self.coverage and self.reader.date.unit != "day" and inside.last > self.coverage.complete.last
-        running = [each for each in partners if is_open and self.coverage and each == self.coverage.days[-1]]
-        lone = (each for each, partner in partners.items() if partner is None or partner > earlier.last)
+        running = [own_day for own_day in partners if is_open and self.coverage and own_day == self.coverage.days[-1]]
+        lone = (own_day for own_day, partner in partners.items() if partner is None or partner > earlier.last)
         return {
             "days": earlier.describe(),
             "weeks": shift.count if is_rounded else None,

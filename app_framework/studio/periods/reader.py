@@ -37,7 +37,7 @@ _DAY = "day of the period"
 _ROWS = "rows of the period"
 _TYPES = {"date": "DATE", "timestamp": "TIMESTAMP", "zoned": "TIMESTAMPTZ"}
 _cache: WeakKeyDictionary[RelativeDates, RecentValues[str, CellSet]] = WeakKeyDictionary()
-"""The last answers of each cube as some users see it. They are valid until its next commit."""
+"""The last results of each cube as some users see it. They are valid until its next commit."""
 
 
 class CalendarReader:
@@ -59,7 +59,7 @@ class CalendarReader:
         self, cube: Queryable, traits: FieldTraits, name: str | None, scope: Mapping[str, Any], access: AccessCheck
     ) -> None:
         dates = dates_of(cube)
-        found = next((each for each in traits.dates if name in (None, *each.names)), None)
+        found = next((calendar for calendar in traits.dates if name in (None, *calendar.names)), None)
         if dates is None or found is None:
             raise refuse("date", f"this cube has no date {name!r}." if name else "this cube has no dates.")
         self._cube = cube
@@ -110,9 +110,9 @@ class CalendarReader:
         if span:
             usual = GregorianLevel(name, span, type=_TYPES[level.type.family], is_last_day="last_day" in text)
         if span == "day" and level.type.family == "date" and coverage and coverage.unit == "month":
-            for each in (GregorianLevel(name, "month"), GregorianLevel(name, "month", is_last_day=True)):
-                if all(each.find_member(day) == day for day in coverage.days):  # the dates are names of months
-                    return each
+            for candidate in (GregorianLevel(name, "month"), GregorianLevel(name, "month", is_last_day=True)):
+                if all(candidate.find_member(day) == day for day in coverage.days):  # the dates are names of months
+                    return candidate
         is_certain = of or level.full_name == self.date.level or self._family not in _TYPES
         if is_certain or coverage is None or (span and level.type.family != "date") or level.timed:
             return usual
@@ -142,7 +142,11 @@ class CalendarReader:
         self, levels: Sequence[str], where: Mapping[str, object], *, has_all: bool = False
     ) -> Sequence[Row]:
         # Without their first levels, slicing hierarchies would show only the rows of their default members.
-        slicing = [each.levels[0].full_name for each in self._levels.model.hierarchies if each.slicing and each.levels]
+        slicing = [
+            hierarchy.levels[0].full_name
+            for hierarchy in self._levels.model.hierarchies
+            if hierarchy.slicing and hierarchy.levels
+        ]
         define = {name: body for name, body in self._scope.definitions.items() if name in where}
         define |= {_ROWS: {"count": "*"}} | ({_DAY: {"expression": self.date.day}} if _DAY in levels else {})
         query = CubeQuery(
@@ -163,15 +167,15 @@ class CalendarReader:
         return cells.rows
 
     async def _run_query(self, query: CubeQuery) -> CellSet:
-        kept = _cache.setdefault(self._dates, RecentValues(ANSWERS_CACHED))
+        cached = _cache.setdefault(self._dates, RecentValues(ANSWERS_CACHED))
         key = f"{self._cube.fingerprint} {json.dumps(query.to_dict(), default=str)}"
         with suppress(ServiceUnavailableError):
-            if (known := kept.get(key)) is not None and known.versions == self._cube.versions(query):
+            if (known := cached.get(key)) is not None and known.versions == self._cube.versions(query):
                 return known
         cells = await self._cube.query(query)
-        return kept.keep(key, cells) if is_cacheable(cells) else cells
+        return cached.keep(key, cells) if is_cacheable(cells) else cells
 
 
 def refuse(field: str, reason: str) -> QueryError:
-    """Return the error for a mistake in a period."""
+    """Return the error for an invalid period."""
     return QueryError.of([QueryProblem(INVALID_QUERY, field, reason)])

@@ -114,7 +114,7 @@ def choose_between(earlier: DayRange, days: DayRange, levels: Sequence[TimeLevel
     finest = min(levels, key=lambda level: level.length, default=None)
     distance = (days.first - earlier.first).days
     if isinstance(finest, ListedLevel) and finest.has_weeks:
-        before, now = (finest.find_position(each.first) for each in (earlier, days))
+        before, now = (finest.find_position(period.first) for period in (earlier, days))
         if (finest.spans[before].first, finest.spans[now].first) == (earlier.first, days.first):
             return MemberShift(now - before, finest)
     if days.first.day == earlier.first.day == 1:
