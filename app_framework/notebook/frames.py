@@ -85,13 +85,15 @@ def convert_rows(name: str, frame: Any, columns: Collection[str]) -> pyarrow.Tab
 
 def _list_columns(name: str, frame: Any, result: ConvertedFrame) -> Iterator[_Column]:
     if hasattr(type(frame), "collect_schema"):  # Polars, lazy or not
-        yield from ((each.name, partial(_read_polars, each, result)) for each in frame.lazy().collect())
+        yield from ((series.name, partial(_read_polars, series, result)) for series in frame.lazy().collect())
     elif hasattr(type(frame), "reset_index"):
         for label, series in _read_index(frame, result).items():
             column = "_".join(filter(None, map(str, label))) if isinstance(label, tuple) else str(label)
             yield column, partial(_read_pandas, column, series, result)
     elif isinstance(frame, dict):
-        yield from ((str(key), partial(_read_objects, str(key), each, result)) for key, each in frame.items())
+        yield from (
+            (str(key), partial(_read_objects, str(key), column_values, result)) for key, column_values in frame.items()
+        )
     elif hasattr(type(frame), "__arrow_c_stream__"):
         table = pyarrow.table(frame)
         yield from ((column, partial(table.column, place)) for place, column in enumerate(table.column_names))
@@ -166,16 +168,16 @@ def _read_objects(name: str, values: Any, result: ConvertedFrame) -> Any:
     kinds = {*map(type, values)} - {NoneType}
     if date in kinds and len(kinds) > 1 and all(issubclass(kind, date) for kind in kinds):
         result.converted[name] = "dates as timestamps"
-        return pyarrow.array([datetime.combine(each, time()) if type(each) is date else each for each in values])
+        return pyarrow.array([datetime.combine(value, time()) if type(value) is date else value for value in values])
     # Arrow would read the 45000 among timestamps as a moment in 1970.
-    if len({next((each for each in _APART if issubclass(kind, each)), None) for kind in kinds}) <= 1:
+    if len({next((base for base in _APART if issubclass(kind, base)), None) for kind in kinds}) <= 1:
         with suppress(*UNREADABLE):
             return pyarrow.array(values)
     if kinds != {int} and all(issubclass(kind, Real | Decimal) for kind in kinds):
         result.converted[name] = "mixed numbers as floats"
-        return pyarrow.array([None if each is None else float(each) for each in values])
+        return pyarrow.array([None if value is None else float(value) for value in values])
     result.converted[name] = f"{' and '.join(sorted(kind.__name__ for kind in kinds))} as text"
-    return pyarrow.array([None if each is None else str(each) for each in values], pyarrow.string())
+    return pyarrow.array([None if value is None else str(value) for value in values], pyarrow.string())
 
 
 def _convert_type(values: Any) -> tuple[Any, str]:

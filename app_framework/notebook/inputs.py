@@ -52,8 +52,8 @@ def prepare_tables(inputs: Inputs, folder: Path) -> InputTables:
     Raises:
         UserError: an input cannot become a table.
     """
-    files = [os.path.expanduser(each) for each in inputs.unnamed if isinstance(each, str | os.PathLike)]  # noqa: PTH111 - addresses stay
-    frames = [(UNNAMED, each) for each in inputs.unnamed if not isinstance(each, str | os.PathLike)]
+    files = [os.path.expanduser(source) for source in inputs.unnamed if isinstance(source, str | os.PathLike)]  # noqa: PTH111 - addresses stay
+    frames = [(UNNAMED, source) for source in inputs.unnamed if not isinstance(source, str | os.PathLike)]
     if len(frames) > 1:
         raise UserError("Several data frames need names, as in open_cube(trades=trades, books=books).")
     if inputs.settings and not files:

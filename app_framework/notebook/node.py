@@ -78,7 +78,7 @@ class NotebookNode:
     def identity(self) -> tuple[str, ...]:
         """The main table, as a cell gives it each time: a frame's name, an unnamed frame's columns, or files."""
         application = self.model.application
-        table = next(each for each in application.tables if each.name == application.cube.name)
+        table = next(candidate for candidate in application.tables if candidate.name == application.cube.name)
         if table.name in self.frames:
             return (table.name, *(application.profiles[UNNAMED].columns if table.name == UNNAMED else ()))
         assert table.source is not None

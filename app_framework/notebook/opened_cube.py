@@ -62,12 +62,12 @@ class OpenedCube(Cube):
                 other levels.
 
         Raises:
-            UserError: if a definition has a mistake, or would break another one.
+            UserError: if a definition has an error, or would break another one.
         """
         for name, field in fields.items():
             if not isinstance(field, str | Mapping):
                 raise UserError(f'{name}={field!r} is not a definition. Write a formula, such as {name}="sum(amount)".')
-        bodies = {name: {"formula": each} if isinstance(each, str) else each for name, each in fields.items()}
+        bodies = {name: {"formula": body} if isinstance(body, str) else body for name, body in fields.items()}
         self._node.run(self._node.model.define(json_value(bodies), self._node.manager))
         for text in describe_repeated_sums(self._node.cube.model, json_value(bodies)):
             warnings.warn(text, stacklevel=2)
@@ -76,7 +76,7 @@ class OpenedCube(Cube):
 
         @wraps(Cube.query)
         def query(self, *arguments: Any, **named: Any) -> Answer:
-            """Answer a query, and warn of repeated sums among its definitions."""
+            """Run a query, and warn of repeated sums among its definitions."""
             answer = super().query(*arguments, **named)
             if named.get("define"):
                 query = CubeQuery([*named["define"]], define=json_value(named["define"]))
@@ -132,7 +132,7 @@ class OpenedCube(Cube):
                 "rows": [short.get(name, name) for name in down],
                 "columns": [short.get(name, name) for name in across],
                 "values": [*map(model._resolve_measure, values)],
-                "where": {short.get(name, name): json_value(each) for name, each in (where or {}).items()},
+                "where": {short.get(name, name): json_value(value) for name, value in (where or {}).items()},
                 "branch": branch,
             }
         )

@@ -39,7 +39,7 @@ def open_cube(
     Raises:
         UserError: if the starter `studio` is missing, or the data cannot be opened.
     """
-    if not any(each.id == "studio" for each in discover_starters().auto_configurations):
+    if not any(configuration.id == "studio" for configuration in discover_starters().auto_configurations):
         raise UserError(f"open_cube needs the starter studio. Install it with: {install_command(f'{STARTER}studio')}")
     from app_framework.client.query_document import names
     from app_framework.notebook.inputs import Inputs

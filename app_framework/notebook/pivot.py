@@ -19,7 +19,7 @@ COLUMNS_MAX = 30
 HEIGHT = 620
 """The height in pixels with which a frame begins, unless the user has chosen one."""
 
-# A frame also reports that it has loaded when it shows the browser's error, so only an answer of notebook.js counts.
+# A frame also reports that it has loaded when it shows the browser's error, so only a response of notebook.js counts.
 # Viewers that remove scripts leave the plain table. The frame has its width while it is hidden, to lay out its page.
 _ON_LOAD = """
 const live = this.parentElement, channel = new MessageChannel();

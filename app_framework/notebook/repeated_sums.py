@@ -21,17 +21,20 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
         ):
             continue
         path = min(measure.joins, key=len)
-        while any(each[: len(path)] != path for each in measure.joins):
+        while any(join[: len(path)] != path for join in measure.joins):
             path = path[:-1]
         reference = model.joins.joins[path].reference
         if reference is not None and _is_repeated(model, path):
-            each = f"{part.owner}_each"
+            inner_name = f"{part.owner}_each"
             keys = [".".join((*path, key)) for key in reference.target_columns]
-            cure = {each: f"max({measure.text})", "total": {"per": keys, "of": each, "aggregate": measure.kind}}
+            hint = {
+                inner_name: f"max({measure.text})",
+                "total": {"per": keys, "of": inner_name, "aggregate": measure.kind},
+            }
             yield (
                 f"{part.owner}: {measure.kind}({measure.text}) counts a row of {reference.target} once for each row of"
                 f" {model.joins.base.name} that refers to it. To count it once, use `per`"
-                + (f": define(**{cure})" if measure.aggregation.in_row_formulas else ".")
+                + (f": define(**{hint})" if measure.aggregation.in_row_formulas else ".")
             )
 
 

@@ -46,11 +46,11 @@ class ModelWithRows(OpenedModel):
             raise ApplicationExistsError(existing)
         if files:
             (folder / DATA_FOLDER).mkdir(parents=True, exist_ok=True)
-            # A full disk must not leave half of a file in the place of the one that was saved before.
-            with TemporaryDirectory(prefix=".saving-", dir=folder / DATA_FOLDER) as draft:
-                self._database.submit_job(lambda cursor: self._write(cursor, [*files], draft), SAVE_S_MAX).result()
+            # A full disk must not replace an earlier file with a partial one.
+            with TemporaryDirectory(prefix=".saving-", dir=folder / DATA_FOLDER) as staging:
+                self._database.submit_job(lambda cursor: self._write(cursor, [*files], staging), SAVE_S_MAX).result()
                 for name, file in files.items():
-                    Path(draft, name).replace(file)
+                    Path(staging, name).replace(file)
         tables = [
             declare_parquet(table.name, files[table.name], table.key) if table.name in files else table
             for table in application.tables
@@ -63,7 +63,7 @@ class ModelWithRows(OpenedModel):
         return branches and f"Only master was saved. Create these branches again in the application: {branches}."
 
     def _write(self, cursor: Cursor, tables: Sequence[str], folder: str) -> None:
-        """Write one version of some tables into files with their names."""
+        """Write one version of some tables to Parquet files that are named after them."""
 
         def write(view: DataView) -> None:
             for name in tables:
