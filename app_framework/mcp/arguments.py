@@ -43,7 +43,7 @@ def checked(schema: Mapping[str, Any], arguments: Mapping[str, Any]) -> Mapping[
             near = did_you_mean(near_matches(name, known))
             raise ArgumentsError(f"there is no argument {name!r}, but {', '.join(known)}. {near}".rstrip())
         kind, text = KINDS[known[name]["type"]]
-        is_list_of_texts = not isinstance(value, list) or all(isinstance(each, str) for each in value)
+        is_list_of_texts = not isinstance(value, list) or all(isinstance(item, str) for item in value)
         if not isinstance(value, kind) or isinstance(value, bool) or not is_list_of_texts:
             raise ArgumentsError(f"`{name}` is {text}.")
         if isinstance(value, int) and not known[name]["minimum"] <= value <= known[name]["maximum"]:

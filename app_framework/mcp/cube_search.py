@@ -41,7 +41,7 @@ def rank_cubes(text: str, texts: Mapping[str, str]) -> list[str]:
         # Only a word that no cube has is taken for a part of a word or a typing error.
         meant = (
             {word} & known
-            or {each for each in known if word in each and (len(word) > 2 or len(wanted) == 1)}
+            or {stem for stem in known if word in stem and (len(word) > 2 or len(wanted) == 1)}
             or {*difflib.get_close_matches(word, known, cutoff=0.82)}
         )
         found = [cube for cube in texts if stems[cube] & meant]
@@ -58,7 +58,11 @@ def fold_text(text: str) -> str:
     """
     if text.isascii():
         return text.lower()
-    return "".join(each for each in unicodedata.normalize("NFKD", text.casefold()) if not unicodedata.combining(each))
+    return "".join(
+        character
+        for character in unicodedata.normalize("NFKD", text.casefold())
+        if not unicodedata.combining(character)
+    )
 
 
 def _split(text: str) -> list[str]:

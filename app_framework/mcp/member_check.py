@@ -1,6 +1,6 @@
 """Checks that the members in the filters of an assistant exist.
 
-A cube answers a filter by a missing member with no rows. A model that has guessed the member would report that as 0.
+A cube returns no rows for a filter by a missing member. A model that has guessed the member would report that as 0.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ class MemberCheck:
                     if isinstance(filter_, Between) and not self._time_zone:
                         notes += await self._check_range(field, name, kind, filter_)
                     missing = (await self._find_missing(name, kind, filter_))[: REPORTED_MAX - len(problems)]
-                    problems += [await self._explain(field, name, each, filter_) for each in missing]
+                    problems += [await self._explain(field, name, member, filter_) for member in missing]
         if problems:
             raise QueryError.of(problems)
         return notes
@@ -104,24 +104,24 @@ class MemberCheck:
         if isinstance(filter_, StartsWith):
             found = await self._manager.members(self._cube, level, prefix=filter_.prefix, limit=1)
             return [] if found else [filter_.prefix]
-        # "No rows are cancelled" and "no rows lack a city" are true answers, not wrong guesses.
+        # "No rows are cancelled" and "no rows lack a city" are valid results, not wrong guesses.
         if not isinstance(filter_, In | NotIn) or kind.family == "boolean":
             return []
         wanted: dict[object, None] = {}
-        for each in filter_.members:
+        for member in filter_.members:
             with suppress(MemberError):
-                wanted[parse_member(in_time_zone(each, kind, self._time_zone or ""), kind)] = None
+                wanted[parse_member(in_time_zone(member, kind, self._time_zone or ""), kind)] = None
         if not wanted:
             return []
         members = await self._read(level)
         known = set(members)
         if (self._time_zone or len(members) >= MEMBERS_MAX - 1) and not known.issuperset(wanted):
             known = await self._look_up(level, list(wanted))
-        return [each for each in wanted if each not in known]
+        return [member for member in wanted if member not in known]
 
     async def _look_up(self, level: str, wanted: Sequence[object]) -> set[object]:
         """Return the members that exist among some, for a level that is too large to list or depends on the zone."""
-        measures = sorted(self._described["measures"], key=lambda each: not each["partial"]["parts"])
+        measures = sorted(self._described["measures"], key=lambda measure: not measure["partial"]["parts"])
         # A slicing hierarchy that is not named would hide the rows of all but its default member.
         slicing = [name for name, hierarchy, _ in self._levels if hierarchy["slicing"] and name != level]
         query = CubeQuery([measures[0]["name"]], [level, *slicing], {level: wanted}, time_zone=self._time_zone)
@@ -129,7 +129,7 @@ class MemberCheck:
 
     async def _check_range(self, field: str, level: str, kind: DataType, between: Between) -> list[str]:
         try:
-            low, high = (None if each is None else parse_member(each, kind) for each in (between.low, between.high))
+            low, high = (None if bound is None else parse_member(bound, kind) for bound in (between.low, between.high))
         except MemberError:
             return []
         members = await self._read(level)
@@ -166,7 +166,7 @@ class MemberCheck:
         if level not in self._members:
             read = self._access.check_members(self._cube, level)
             members = await self._manager.members(self._cube, level, limit=MEMBERS_MAX)
-            self._members[level] = [each for each in members if each is not None]
+            self._members[level] = [member for member in members if member is not None]
             read.note(len(members))
         return self._members[level]
 
@@ -174,9 +174,9 @@ class MemberCheck:
 def find_containing(text: str, members: Sequence[Any]) -> list[Any]:
     """Return the members that contain a text, whatever its case and accents. Those that begin with it come first."""
     wanted = fold_text(text.strip())
-    folded = [(fold_text(str(each)), each) for each in members]
-    found = [(name, each) for name, each in folded if wanted in name]
-    return [each for _, each in sorted(found, key=lambda pair: (pair[0] != wanted, not pair[0].startswith(wanted)))]
+    folded = [(fold_text(str(member)), member) for member in members]
+    found = [(name, member) for name, member in folded if wanted in name]
+    return [member for _, member in sorted(found, key=lambda pair: (pair[0] != wanted, not pair[0].startswith(wanted)))]
 
 
 def find_similar(text: str, members: Sequence[Any]) -> list[str]:
@@ -185,13 +185,13 @@ def find_similar(text: str, members: Sequence[Any]) -> list[str]:
     >>> find_similar("delta airlines", ["Alaska Airlines Inc.", "Delta", "Delta Air Lines Inc."])[:2]
     ['Delta', 'Delta Air Lines Inc.']
     """
-    names = [str(each) for each in members]
+    names = [str(member) for member in members]
     words = f" {fold_text(text)} "
-    parts = [each for each in names if each and f" {fold_text(each)} " in words]
+    parts = [name for name in names if name and f" {fold_text(name)} " in words]
     chunks = (names[start : start + NEAR_KNOWN_MAX] for start in range(0, len(names), NEAR_KNOWN_MAX))
-    spelled = near_matches(text, [each for chunk in chunks for each in near_matches(text, chunk)])
+    spelled = near_matches(text, [match for chunk in chunks for match in near_matches(text, chunk)])
     found = dict.fromkeys([*find_containing(text, names), *parts, *spelled])
-    return [each[:MEMBER_CHARS_MAX] for each in found][:SUGGESTED_MAX]
+    return [suggestion[:MEMBER_CHARS_MAX] for suggestion in found][:SUGGESTED_MAX]
 
 
 def _summarize(members: Sequence[Any]) -> str:

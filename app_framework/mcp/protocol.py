@@ -37,7 +37,7 @@ Call = Callable[[str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
 
 @dataclass(frozen=True, slots=True)
 class McpReply:
-    """The answer to a message, with its HTTP status."""
+    """The response to a message, with its HTTP status."""
 
     status: int
     message: Mapping[str, Any] | None = None  # None for a notification
@@ -52,7 +52,7 @@ class McpReply:
 async def handle_message(
     message: object, headers: Iterable[tuple[str, str]], tools: Sequence[Tool], call: Call
 ) -> McpReply:
-    """Return the answer to a message.
+    """Return the response to a message.
 
     Args:
         message: the parsed message.
@@ -138,7 +138,7 @@ def _check_envelope(message: Mapping[str, Any], headers: Sequence[tuple[str, str
                 400, id_, INVALID_PARAMS, f"`params._meta` needs {VERSION_KEY} and {CAPABILITIES_KEY}"
             )
         for header, expected in routing_headers(message).items():
-            if [_decode(each) for each in values(header)] != [_decode(expected)]:
+            if [_decode(value) for value in values(header)] != [_decode(expected)]:
                 text = f"the body needs the header `{header}: {expected[:ECHOED_CHARS_MAX]}`, once"
                 return McpReply.error(400, id_, HEADER_MISMATCH, text)
     if version == NEWEST:

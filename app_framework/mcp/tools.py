@@ -1,6 +1,6 @@
 """The tools with which assistants read cubes.
 
-Errors are sentences with near matches, so that a model can correct its call. Answers say what they lack.
+Errors are sentences with near matches, so that a model can correct its call. Results say what they lack.
 """
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ class CubeTools:
         Raises:
             UserError: the arguments are wrong.
         """
-        schema = next(each["inputSchema"] for each in TOOLS if each["name"] == name)
+        schema = next(definition["inputSchema"] for definition in TOOLS if definition["name"] == name)
         result: Mapping[str, Any] = await getattr(self, name)(**checked(schema, arguments))
         return result
 
@@ -163,7 +163,7 @@ class CubeTools:
         return {
             "cube": cube,
             **_explained(described),
-            "measures": [{"name": each["name"], **_explained(each)} for each in _shown(described["measures"])],
+            "measures": [{"name": measure["name"], **_explained(measure)} for measure in _shown(described["measures"])],
             "levels": levels,
             **({"trees": trees, "hint": TREES} if (trees := _list_trees(described)) else {}),
             "dataVersion": target.versions(),
@@ -177,8 +177,8 @@ class CubeTools:
         for name in _list_trees(described).get(level, [level]):
             read = self._access.check_members(cube, name)
             listed = await target.members(name, limit=SEARCHED_MAX)
-            missing += [each for each in list_result_warnings(listed) if each not in missing]
-            own = [each for each in listed if each is not None]
+            missing += [warning for warning in list_result_warnings(listed) if warning not in missing]
+            own = [member for member in listed if member is not None]
             read.note(len(own))
             known |= dict.fromkeys(own)
         members = [*known]
@@ -206,7 +206,7 @@ class CubeTools:
     ) -> Mapping[str, Any]:
         """Return rows, and the total of all rows."""
         _, described = self._cube(cube)
-        sorting = [{"by": each.removeprefix("-"), "descending": each.startswith("-")} for each in order]
+        sorting = [{"by": key.removeprefix("-"), "descending": key.startswith("-")} for key in order]
         document = {
             "measures": list(measures),
             "levels": list(levels),
@@ -222,7 +222,7 @@ class CubeTools:
         read.note(len(cells))
         if having and levels:
             notes.append("`total` includes the groups that `having` leaves out.")
-        units = {each["name"]: _unit(each) for each in described["measures"] if each["name"] in measures}
+        units = {measure["name"]: _unit(measure) for measure in described["measures"] if measure["name"] in measures}
         link = None if having else self._link  # the pivot table would show other rows
         names = [column.name for column in cells.columns]
         details = [row for row, bits in zip(cells.rows, cells.grouping, strict=True) if not bits or not levels]
@@ -251,16 +251,16 @@ class CubeTools:
     ) -> Mapping[str, Any]:
         """Return the members that moved a measure between two periods."""
         _, described = self._cube(cube)
-        question = ChangeQuery(measure, periods["from"], periods["to"], where or {}, levels)
-        filters = {**question.where, **question.before, **question.after}
+        query = ChangeQuery(measure, periods["from"], periods["to"], where or {}, levels)
+        filters = {**query.where, **query.before, **query.after}
         read = self._access.check_query(cube, CubeQuery([measure], levels, filters))
-        answer = await explain_change(self._manager, cube, question)
-        given = {"where": question.where, "from": question.before, "to": question.after}
-        by_argument = {name: CubeQuery([measure], where=each).filters for name, each in given.items()}
+        explanation = await explain_change(self._manager, cube, query)
+        given = {"where": query.where, "from": query.before, "to": query.after}
+        by_argument = {name: CubeQuery([measure], where=condition).filters for name, condition in given.items()}
         notes = await MemberCheck(self._manager, self._access, cube).check(by_argument)
-        read.note(sum(len(level["members"]) for level in answer["levels"]))
-        unit = next(_unit(each) for each in described["measures"] if each["name"] == measure)
-        return {**answer, **_warn(answer.get("missing", ())), **unit, **({"notes": notes} if notes else {})}
+        read.note(sum(len(level["members"]) for level in explanation["levels"]))
+        unit = next(_unit(description) for description in described["measures"] if description["name"] == measure)
+        return {**explanation, **_warn(explanation.get("missing", ())), **unit, **({"notes": notes} if notes else {})}
 
     def _cube(self, name: str) -> tuple[Any, Mapping[str, Any]]:
         """Return a cube and its description.
@@ -274,12 +274,12 @@ class CubeTools:
 
 
 def _warn(missing: Sequence[ResultWarning]) -> Mapping[str, object]:
-    """Return the marks of a partial answer, with a sentence that the assistant passes on."""
+    """Return the warnings of a partial result, with a sentence that the assistant passes on."""
     return {**write_warnings(missing), "warning": f"{describe_warnings(missing)} Tell the user."} if missing else {}
 
 
 def _shown(items: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    return [each for each in items if each["visible"]]
+    return [item for item in items if item["visible"]]
 
 
 def _explained(item: Mapping[str, Any]) -> Mapping[str, str]:
@@ -309,22 +309,25 @@ def _list_trees(cube: Mapping[str, Any]) -> dict[str, list[str]]:
 
 
 def _summary(cube: Mapping[str, Any]) -> Mapping[str, Any]:
-    measures = [each["name"] for each in _shown(cube["measures"])]
+    measures = [measure["name"] for measure in _shown(cube["measures"])]
     levels = [name for name, _, _ in _levels(cube)]
     few = len(measures) + len(levels) <= NAMES_AT_ONCE
     if not few:
         return {"name": cube["name"], **_explained(cube), "measures": len(measures), "levels": len(levels)}
-    named = [*((each["name"], each) for each in _shown(cube["measures"])), *((n, each) for n, _, each in _levels(cube))]
-    captions = {name: each["caption"] for name, each in named if "caption" in _unit(each)}
+    named = [
+        *((measure["name"], measure) for measure in _shown(cube["measures"])),
+        *((n, level) for n, _, level in _levels(cube)),
+    ]
+    captions = {name: field["caption"] for name, field in named if "caption" in _unit(field)}
     names = {"measures": measures, "levels": levels, **({"captions": captions} if captions else {})}
     return {"name": cube["name"], **_explained(cube), **names}
 
 
 def _words(cube: Mapping[str, Any]) -> str:
     """Return all names and descriptions of a cube in one text."""
-    hierarchies = [each for dimension in cube["dimensions"] for each in _shown(dimension["hierarchies"])]
+    hierarchies = [hierarchy for dimension in cube["dimensions"] for hierarchy in _shown(dimension["hierarchies"])]
     items = [cube, *_shown(cube["measures"]), *hierarchies, *(level for _, _, level in _levels(cube))]
-    return " ".join(f"{each['name']} {each['caption']} {each['description'] or ''}" for each in items)
+    return " ".join(f"{item['name']} {item['caption']} {item['description'] or ''}" for item in items)
 
 
 def _layout(measures: Sequence[str], levels: Sequence[str], where: Mapping[str, Any] | None) -> str:
@@ -335,7 +338,7 @@ def _layout(measures: Sequence[str], levels: Sequence[str], where: Mapping[str, 
     """
     parts = {"rows": levels, "values": measures}
     lists = [
-        f"{key}={','.join(quote_plus(each, safe=':/') for each in names)}" for key, names in parts.items() if names
+        f"{key}={','.join(quote_plus(name, safe=':/') for name in names)}" for key, names in parts.items() if names
     ]
     filters = [f"where={quote_plus(json.dumps(where), safe=':/')}"] if where else []
     return f"#{'&'.join([*lists, *filters])}"
