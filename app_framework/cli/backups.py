@@ -103,13 +103,13 @@ def things_of(repository: BackupRepository, until: datetime | None) -> list[tupl
     The first backup of something may have been interrupted, and a node without an analytic database has none.
     """
     names = repository.names()
-    return [each for each in names if repository.ids(*each, until=until)] or names
+    return [item for item in names if repository.ids(*item, until=until)] or names
 
 
 def of_name(items: Sequence[tuple[str, str]], name: str) -> list[tuple[str, str]]:
     """Return the items with a name. The entries of a table with ``on-split: available`` are in a database."""
-    return [each for each in items if each[1] == name] or [
-        each for each in items if each == ("databases", f"{TABLE}{name}")
+    return [item for item in items if item[1] == name] or [
+        item for item in items if item == ("databases", f"{TABLE}{name}")
     ]
 
 
@@ -132,14 +132,14 @@ def restore(client: Client, repository: BackupRepository, backup: Backup, name: 
     Returns:
         Notes about the result for the user.
     """
-    chain = [each for each in repository.chain(backup) if each.sha256]
-    head = {"facts": backup.facts, "files": [{"size": each.size, "sha256": each.sha256} for each in chain]}
+    chain = [link for link in repository.chain(backup) if link.sha256]
+    head = {"facts": backup.facts, "files": [{"size": link.size, "sha256": link.sha256} for link in chain]}
 
     def body() -> Iterator[bytes]:
         yield json.dumps(head).encode() + b"\n"
         with tempfile.TemporaryDirectory() as spool:
-            for each in chain:
-                with repository.open(each, Path(spool)) as path, path.open("rb") as file:
+            for link in chain:
+                with repository.open(link, Path(spool)) as path, path.open("rb") as file:
                     while piece := file.read(PIECE_BYTES):
                         yield piece
 
@@ -165,10 +165,10 @@ def find_source_class(kind: str) -> type[BackupSource] | None:
         return resolve_name(place) if find_spec(library) else None
     with_included(discover_starters().auto_configurations)  # which imports their sources
     classes = BackupSource.__subclasses__()
-    for each in classes:
-        if getattr(each, "kind", None) == kind:
-            return each
-        classes += each.__subclasses__()
+    for source_class in classes:
+        if getattr(source_class, "kind", None) == kind:
+            return source_class
+        classes += source_class.__subclasses__()
     return None
 
 
@@ -188,7 +188,7 @@ def _path(kind: str, name: str) -> str:
 
 
 def _result(client: Client, parts: Iterator[bytes]) -> tuple[Mapping[str, Any], bytes]:
-    """Return the result in an answer, and the bytes that were received after it.
+    """Return the result in a response, and the bytes that were received after it.
 
     Raises:
         ProblemError: the node could not do it.

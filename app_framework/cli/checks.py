@@ -104,7 +104,7 @@ def installation_findings(distributions: Iterable[Distribution] | None = None) -
         distributions: the installed distributions; by default those that this process can import.
     """
     found = list(importlib.metadata.distributions() if distributions is None else distributions)
-    own = [each for each in found if ours(each)]
+    own = [distribution for distribution in found if ours(distribution)]
     yield python_finding(sys.version_info[:2])
     yield framework_finding(own)
     yield from stale_findings(own)
@@ -123,7 +123,7 @@ def python_finding(version: tuple[int, ...]) -> Finding:
 
 def framework_finding(own: Iterable[Distribution]) -> Finding:
     """Check whether the running code is the installed code."""
-    installed = next((each.version for each in own if normalized(each) == FRAMEWORK), None)
+    installed = next((distribution.version for distribution in own if normalized(distribution) == FRAMEWORK), None)
     if installed is None:
         return warn(
             FRAMEWORK,
@@ -141,12 +141,12 @@ def framework_finding(own: Iterable[Distribution]) -> Finding:
 
 def stale_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
     """Check whether a pyproject.toml has changed since its editable installation, which copied its entry points."""
-    for each in own:
-        folder = editable_folder(each)
-        changed = _changes(each, folder / "pyproject.toml") if folder else []
+    for distribution in own:
+        folder = editable_folder(distribution)
+        changed = _changes(distribution, folder / "pyproject.toml") if folder else []
         if folder and changed:
             yield fail(
-                each.metadata["Name"],
+                distribution.metadata["Name"],
                 f"its pyproject.toml was changed after it was installed: {', '.join(changed)}",
                 f"Reinstall it: pip install --no-deps -e {folder}",
             )
@@ -155,8 +155,8 @@ def stale_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
 def duplicate_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
     """Check whether a distribution of the framework is installed twice. Python silently uses the first one."""
     places: dict[str, dict[str, str]] = {}
-    for each in own:
-        places.setdefault(normalized(each), {})[str(each.locate_file(""))] = each.version
+    for distribution in own:
+        places.setdefault(normalized(distribution), {})[str(distribution.locate_file(""))] = distribution.version
     for name, found in places.items():
         if len(found) > 1:
             used, *others = (f"{version} in {place}" for place, version in found.items())
@@ -201,10 +201,10 @@ def library_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
     Args:
         own: the installed distributions of the framework and its starters.
     """
-    by_name = {normalized(each): each for each in own}
+    by_name = {normalized(distribution): distribution for distribution in own}
     wanted: dict[str, tuple[Requirement, list[str]]] = {}
-    for name, each in by_name.items():
-        for requirement in _requirements(each, "", by_name.get(FRAMEWORK)):
+    for name, distribution in by_name.items():
+        for requirement in _requirements(distribution, "", by_name.get(FRAMEWORK)):
             wanted.setdefault(str(requirement), (requirement, []))[1].append(name)
     modules = _modules()
     fine: dict[str, str] = {}
@@ -255,7 +255,7 @@ def _modules() -> dict[str, str]:
     """Return a module to import for each distribution: the one with the same name, or else its first public one."""
     found: dict[str, str] = {}
     for module, distributions in sorted(packages_distributions().items()):
-        for name in (each.lower() for each in distributions):
+        for name in (spelling.lower() for spelling in distributions):
             if module == name.replace("-", "_") or (not module.startswith("_") and name not in found):
                 found[name] = module
     return found
@@ -333,10 +333,10 @@ def writable_finding(folder: Path) -> Finding:
 def disk_finding(folder: Path, free_bytes: int) -> Finding:
     """Check whether there is enough free disk space."""
     text = f"{free_bytes / GIB:.1f} GiB free for {folder}"
-    remedy = "Free some space, or choose another disk: --app.data-dir=…"
+    hint = "Free some space, or choose another disk: --app.data-dir=…"
     if free_bytes < DISK_FREE_FAIL_BYTES:
-        return fail("disk", text, remedy)
-    return warn("disk", text, remedy) if free_bytes < DISK_FREE_WARN_BYTES else ok("disk", text)
+        return fail("disk", text, hint)
+    return warn("disk", text, hint) if free_bytes < DISK_FREE_WARN_BYTES else ok("disk", text)
 
 
 def network_disk_findings(places: Mapping[str, Path | None], root: Path = Path("/")) -> Iterator[Finding]:
@@ -344,8 +344,8 @@ def network_disk_findings(places: Mapping[str, Path | None], root: Path = Path("
     for name, path in places.items():
         kind = file_system(path, root) if path is not None else ""
         if kind.removeprefix("fuse.") in NETWORK_DISKS:
-            remedy = "Choose a local disk, or one that only this machine mounts, such as a block volume."
-            yield warn(name, f"{path} is on a network disk ({kind}), where databases can be damaged", remedy)
+            hint = "Choose a local disk, or one that only this machine mounts, such as a block volume."
+            yield warn(name, f"{path} is on a network disk ({kind}), where databases can be damaged", hint)
 
 
 def _database_file(context: ApplicationContext) -> Path | None:

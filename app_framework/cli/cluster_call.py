@@ -74,7 +74,7 @@ class WithoutQuorumError(CommandRefusedError):
 
 
 class NoCommandResponseError(click.ClickException):
-    """Raised when no node answers, or the answer was lost."""
+    """Raised when no node responds, or the response was lost."""
 
     exit_code = UNREACHABLE
 
@@ -92,7 +92,7 @@ def cluster_call() -> Iterator[None]:
 
     Raises:
         CommandRefusedError: if a node refused the request.
-        NoCommandResponseError: if no node answered.
+        NoCommandResponseError: if no node responded.
     """
     try:
         yield

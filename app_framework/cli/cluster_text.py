@@ -25,7 +25,7 @@ def status_lines(view: View) -> Iterator[str]:
         yield f"{toned('no cluster', 'yellow')}: {view.get('summary', '')}"
         return
     yield f"{toned(health, _TONES.get(health, 'yellow'))}: {view.get('summary', '')}"
-    yield from (f"{toned('warning', 'yellow')}: {each}" for each in view.get("warnings", ()))
+    yield from (f"{toned('warning', 'yellow')}: {warning}" for warning in view.get("warnings", ()))
     if not view.get("nodes"):
         return
     leader = f"{view['leaderId']} at {view['leaderUrl']}" if view.get("leaderId") else "none"

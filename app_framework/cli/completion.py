@@ -1,6 +1,6 @@
 """Completion of names that only a running node knows: cubes, measures and levels.
 
-A shell requests it with each Tab. The node gets a short time to answer, and an error completes nothing.
+A shell requests it with each Tab. The node gets a short time to respond, and an error completes nothing.
 """
 
 from __future__ import annotations

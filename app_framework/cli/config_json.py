@@ -99,7 +99,7 @@ def _settings(name: str, value: Any, folder: Path) -> Settings:
             raise CommandError("it is empty.", 'Write a name such as "node1".')
         case "Bootstrap":
             return {"cluster.bootstrap": str(value).lower()}
-    peers = peers_of([str(each) for each in value])
+    peers = peers_of([str(address) for address in value])
     return {"cluster.peers": json.dumps(list(peers))} if peers else {}
 
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 UNREACHABLE = 3
-"""The exit code if no node answers."""
+"""The exit code if no node responds."""
 
 TIMEOUT_S = 15.0
 
@@ -53,7 +53,7 @@ class Connection:
         Raises:
             CommandError: if the HTTP library is not installed.
             AddressError: if the URL is invalid.
-            UnreachableError: if no node answers.
+            UnreachableError: if no node responds.
             ProblemError: if the node refuses the request.
         """
         try:

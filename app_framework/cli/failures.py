@@ -62,8 +62,8 @@ def report(error: Exception, *, debug: bool) -> int:
     if isinstance(error, click.Abort):
         return INTERRUPTED
     if debug:
-        trace = "".join(traceback.format_exception(error))
-        say(error.redactor.mask(trace) if isinstance(error, NotPreparedError) else trace)
+        stack_trace = "".join(traceback.format_exception(error))
+        say(error.redactor.mask(stack_trace) if isinstance(error, NotPreparedError) else stack_trace)
     description, action = _words(error)
     say(f"\n{_heading('Description')}\n{_indented(description)}\n\n{_heading('Action')}\n{_indented(action)}\n")
     return error.exit_code if isinstance(error, click.ClickException) else 1

@@ -42,7 +42,7 @@ def read_settings(texts: Sequence[str]) -> list[FileChoice]:
 
     choices = []
     for text in texts:
-        found = next((each for each in _readings(text) if each["name"].replace("_", "-") in _names()), None)
+        found = next((reading for reading in _readings(text) if reading["name"].replace("_", "-") in _names()), None)
         found = found or _OPTION.fullmatch(text)
         if found is None:
             raise CommandError(f"{text!r} is not a setting.", "Write NAME=VALUE, for example decimal=,")

@@ -40,7 +40,7 @@ class CommandGroup(click.Group):
 
     def help_lines(self) -> Iterator[tuple[str, str]]:
         """Yield name and description of each command."""
-        return ((name, (each.help or "").partition("\n")[0]) for name, each in self.commands.items())
+        return ((name, (command.help or "").partition("\n")[0]) for name, command in self.commands.items())
 
 
 @dataclass(frozen=True, slots=True)

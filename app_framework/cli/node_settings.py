@@ -72,7 +72,7 @@ def as_arguments(settings: Mapping[str, str], given: Sequence[str]) -> tuple[str
     >>> as_arguments({"server.port": "1", "app.name": "a"}, ["--server.port=2"])
     ('--app.name=a', '--server.port=2')
     """
-    own = {each.removeprefix("--").partition("=")[0] for each in given}
+    own = {argument.removeprefix("--").partition("=")[0] for argument in given}
     return (*(f"--{key}={value}" for key, value in settings.items() if key not in own), *given)
 
 
@@ -99,11 +99,11 @@ def peers_of(texts: Sequence[str]) -> tuple[str, ...]:
     Raises:
         CommandError: if an address is invalid.
     """
-    found = [each.strip().rstrip("/") for text in texts for each in text.split(",") if each.strip()]
-    for each in found:
-        if not _is_address(each):
+    found = [address.strip().rstrip("/") for text in texts for address in text.split(",") if address.strip()]
+    for address in found:
+        if not _is_address(address):
             raise CommandError(
-                f"'{each}' is not an address of a node.", "Write its URL or host and port: http://localhost:8080"
+                f"'{address}' is not an address of a node.", "Write its URL or host and port: http://localhost:8080"
             )
     return tuple(dict.fromkeys(found))
 

@@ -1,4 +1,4 @@
-"""The node of `af open`: its configuration, the decisions about its cube, and why its files cannot be read."""
+"""The node of `af open`: its configuration, what was inferred for its cube, and why its files cannot be read."""
 
 from __future__ import annotations
 
@@ -62,7 +62,9 @@ def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.
             reasons = [_LOADING.sub("", problem.sentence) for problem in error.problems]
             tables = [str(problem.path[2]) if len(problem.path) > 2 else "" for problem in error.problems]
             choices = (options_in(reason, _scope(opened, table)) for reason, table in zip(reasons, tables, strict=True))
-            actions = dict.fromkeys(f"Specify how to read them: {' or '.join(each)}" for each in choices if each)
+            actions = dict.fromkeys(
+                f"Specify how to read them: {' or '.join(options)}" for options in choices if options
+            )
             is_join = any("references" in problem.path for problem in error.problems)
             fallback = 'Write a join as "orders.user_id -> customers.id", with a unique target.' if is_join else advice
             return FailureAnalysis("\n".join(reasons), "\n".join(actions) or fallback)
@@ -107,8 +109,8 @@ def summary(
     lines = [_size(table, application.profiles[table.name]) for table in tables]
     decisions = [(head, _listed(items)) for head, items in _decisions(application, for_python=for_python)]
     # Guesses and losses are listed in full.
-    for place, each in enumerate(application.references):
-        decisions.append(("" if place else "joins", f"{each.reference} ({each.reason})"))
+    for place, link in enumerate(application.references):
+        decisions.append(("" if place else "joins", f"{link.reference} ({link.reason})"))
     for head, columns in {
         "times": application._times,
         "converted": converted,
@@ -119,10 +121,10 @@ def summary(
     lines.append(description_list(decisions))
     unused = _unused_tables(application, for_python=for_python)
     infinite = _describe_infinite(application, for_python=for_python)
-    if told := [*unused, *infinite, *application._warnings, *_drop_settled(application, warnings)]:
+    if messages := [*unused, *infinite, *application._warnings, *_drop_settled(application, warnings)]:
         # Not wrapped, so that options can be copied.
-        lines += ["", *(f"warning: {text}" for text in told[:WARNINGS_MAX])]
-        lines += [f"and {len(told) - WARNINGS_MAX:,} more warnings"] * (len(told) > WARNINGS_MAX)
+        lines += ["", *(f"warning: {text}" for text in messages[:WARNINGS_MAX])]
+        lines += [f"and {len(messages) - WARNINGS_MAX:,} more warnings"] * (len(messages) > WARNINGS_MAX)
     return "\n".join(lines)
 
 
@@ -150,37 +152,37 @@ def _unused_tables(application: InferredApplication, *, for_python: bool) -> Ite
         if table.name in reached or (table.rows == 1 and for_python):  # a single row has parameters
             continue
         opening = f"the rows of {table.name} are not in the cube"
-        ends = ((each, each.reference) for each in application._rejected)
-        rejected = next((each for each, way in ends if table.name in (way.source, way.target)), None)
-        joins = [each.reference for each in application.references]
-        if referring := [each.source for each in joins if each.target == table.name]:
+        ends = ((rejection, rejection.reference) for rejection in application._rejected)
+        rejected = next((rejection for rejection, way in ends if table.name in (way.source, way.target)), None)
+        joins = [link.reference for link in application.references]
+        if referring := [join.source for join in joins if join.target == table.name]:
             yield f"{opening}, because those of {_listed(referring)} are not, which refer to them"
         elif rejected and rejected.can_be_declared:
-            cure = f"Join them anyway with {option.format(rejected.reference)}, or {otherwise}"
-            yield f"{opening}. {rejected.reference} is not joined, because {rejected.reason}. {cure}"
+            hint = f"Join them anyway with {option.format(rejected.reference)}, or {otherwise}"
+            yield f"{opening}. {rejected.reference} is not joined, because {rejected.reason}. {hint}"
         elif rejected:
             yield f"{opening}. {rejected.reference} cannot be joined, because {rejected.reason}"
-        elif targets := [each.target for each in joins if each.source == table.name]:
+        elif targets := [join.target for join in joins if join.source == table.name]:
             reason = f"they refer to {_listed(targets)}, and no column refers to them"
             yield f"{opening}, because {reason}. To see them, {otherwise}"
         else:
-            keys = (name for name, each in table.columns.items() if each.is_unique and name.isidentifier())
+            keys = (name for name, column in table.columns.items() if column.is_unique and name.isidentifier())
             example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {table.name}."
-            cure = f"Join them with {option.format(example + next(keys, 'KEY'))}, or {otherwise}"
-            yield f"{opening}, because no name or text in another table points to them. {cure}"
+            hint = f"Join them with {option.format(example + next(keys, 'KEY'))}, or {otherwise}"
+            yield f"{opening}, because no name or text in another table points to them. {hint}"
 
 
 def _describe_infinite(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
-    """Yield a warning for each column with an infinite number, which answers show like a missing one."""
+    """Yield a warning for each column with an infinite number, which results show like a missing one."""
     option = "settings='null-values=Infinity,-inf'" if for_python else "--set null-values=Infinity,-inf"
     for table in application.tables:
         has_texts = table.source is not None and format_of_files(table.source.format) != "parquet"
-        cure = f"name them as the file writes them, such as {option}" if has_texts else "replace them by missing values"
+        hint = f"name them as the file writes them, such as {option}" if has_texts else "replace them by missing values"
         for name, column in application.profiles[table.name].columns.items():
             if any(map(isinf, column.range)):
                 yield (
                     f"column {name!r} of {table.name} has Infinity. Such a value, and every sum or average with it, is"
-                    f" shown as missing. To leave these values out, {cure}"
+                    f" shown as missing. To leave these values out, {hint}"
                 )
 
 
@@ -196,11 +198,15 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
     shown = {name: body for name, body in cube.measures.items() if body.get("visible", True) or "sum" in body}
     measures = {name: name if for_python else body["caption"] for name, body in shown.items()}
     if for_python:
-        hierarchies = (each for dimension in cube.definition.dimensions for each in dimension.hierarchies)
-        levels = [" > ".join(level.name for level in each.levels if level.visible) for each in hierarchies]
+        hierarchies = (hierarchy for dimension in cube.definition.dimensions for hierarchy in dimension.hierarchies)
+        levels = [" > ".join(level.name for level in hierarchy.levels if level.visible) for hierarchy in hierarchies]
     else:
         dimensions = cube.dimensions.items()
-        levels = [_levels(own or name, one) for name, each in dimensions for own, one in list_hierarchies(each).items()]
+        levels = [
+            _levels(own or name, one)
+            for name, dimension in dimensions
+            for own, one in list_hierarchies(dimension).items()
+        ]
     if any(levels):
         yield "levels", [*filter(None, levels)]
     columns = application.profiles[cube.name].columns if for_python else {}

@@ -58,12 +58,12 @@ class Program(LazyGroup):
     """The root of all commands.
 
     Data is written to standard output, messages to standard error. Errors are messages without a traceback. Starters
-    can add commands. They are searched only when the program's own do not answer the question.
+    can add commands. They are searched only when the program's own are not enough.
     """
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of the program's commands, and then those of starters."""
-        return [*self.table, *(each.name for each in _points() if each.name not in self.table)]
+        return [*self.table, *(point.name for point in _points() if point.name not in self.table)]
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -77,20 +77,20 @@ class Program(LazyGroup):
         """Import and return a command, or return None if there is none with this name."""
         if cmd_name in self.table:
             return super().get_command(ctx, cmd_name)
-        return next((_load(each) for each in _points() if each.name == cmd_name), None)
+        return next((_load(point) for point in _points() if point.name == cmd_name), None)
 
     def help_lines(self) -> Iterator[tuple[str, str]]:
         """Yield name and description of each command. One of a starter that cannot be used has the reason instead."""
         from app_framework.cli.failures import CommandError
 
         yield from super().help_lines()
-        for each in _points():
+        for point in _points():
             try:
-                if each.name in self.table:
+                if point.name in self.table:
                     raise CommandError("af has a command with this name.", "")
-                yield each.name, (_load(each).help or "").partition("\n")[0]
+                yield point.name, (_load(point).help or "").partition("\n")[0]
             except CommandError as error:
-                yield each.name, f"Not available: {error.description}"
+                yield point.name, f"Not available: {error.description}"
 
     def main(
         self,

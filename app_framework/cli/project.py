@@ -74,8 +74,8 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes", added: Iterable
     }
     wheels = write_wheels(folder / "wheels", starters=kind != "starter", added=added)
     paths = {wheel.name.partition("-")[0].replace("_", "-"): wheel.relative_to(folder).as_posix() for wheel in wheels}
-    for_nodes = [each for each in paths if each != _TEST_STARTER]
-    for_tests = [each for each in paths if each == _TEST_STARTER]
+    for_nodes = [package for package in paths if package != _TEST_STARTER]
+    for_tests = [package for package in paths if package == _TEST_STARTER]
     values |= {
         "framework": json.dumps(for_nodes),
         "dev": json.dumps([*for_tests, *_TEST_LIBRARIES]),
@@ -83,7 +83,7 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes", added: Iterable
         "framework_paths": _write_sources(for_nodes, paths),
         "dev_paths": _write_sources(for_tests, paths),
     }
-    requirements = "".join(f"./{paths[each]}\n" for each in for_nodes)
+    requirements = "".join(f"./{paths[package]}\n" for package in for_nodes)
     (folder / "requirements.txt").write_text(_ABOUT_REQUIREMENTS + requirements, encoding="utf-8", newline="\n")
     yield from (folder / "requirements.txt", *wheels)
     for templates in _FOLDERS[kind]:
@@ -112,7 +112,7 @@ def _write_sources(names: list[str], paths: dict[str, str]) -> str:
 
 def _templates(folder: Traversable, above: PurePosixPath) -> Iterator[tuple[PurePosixPath, Traversable]]:
     """Yield each template with the path of its file."""
-    for entry in sorted(folder.iterdir(), key=lambda each: each.name):
+    for entry in sorted(folder.iterdir(), key=lambda path: path.name):
         if entry.is_dir():
             yield from _templates(entry, above / entry.name)
         elif entry.name.endswith(_SUFFIX):

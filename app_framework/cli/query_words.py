@@ -146,15 +146,19 @@ def list_filter_types(cube: Mapping[str, Any]) -> dict[str, str]:
     """Return the types of the levels and trees in the description of a cube, by their full names."""
     found: dict[str, str] = {}
     for dimension in cube["dimensions"]:
-        for each in dimension["hierarchies"]:
-            found |= {level["full_name"]: level["type"] for level in each["levels"]}
-            found |= {alias: level["type"] for level in each["levels"] for alias in level.get("aliases", ())}
-            found |= {f"{dimension['name']}.{each['name']}": each["levels"][0]["type"]} if each.get("tree") else {}
+        for hierarchy in dimension["hierarchies"]:
+            found |= {level["full_name"]: level["type"] for level in hierarchy["levels"]}
+            found |= {alias: level["type"] for level in hierarchy["levels"] for alias in level.get("aliases", ())}
+            found |= (
+                {f"{dimension['name']}.{hierarchy['name']}": hierarchy["levels"][0]["type"]}
+                if hierarchy.get("tree")
+                else {}
+            )
     return found
 
 
 def _type(level: str, types: Mapping[str, str], unknown: str) -> str:
-    """Return the type of a level by any of its names. For an unclear name, the node will report the mistake."""
+    """Return the type of a level by any of its names. For an unclear name, the node will report the error."""
     found = {kind for name, kind in types.items() if name == level or name.endswith(f".{level}")}
     return found.pop() if len(found) == 1 else unknown
 
@@ -162,7 +166,7 @@ def _type(level: str, types: Mapping[str, str], unknown: str) -> str:
 def _member(text: str, kind: str) -> Any:
     """Return a member as JSON for a level of this type.
 
-    Invalid texts are unchanged, so that the node reports the mistake.
+    Invalid texts are unchanged, so that the node reports the error.
     """
     if not text:
         return None

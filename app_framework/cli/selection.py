@@ -62,7 +62,7 @@ class Selection:
         """
         from app_framework.cli.target import find_application, search_first
 
-        if "APP_ENV_FILE" in os.environ or any(each.startswith(_ENV_FILE) for each in self.settings):
+        if "APP_ENV_FILE" in os.environ or any(setting.startswith(_ENV_FILE) for setting in self.settings):
             from app_framework.boot import Environment
 
             # The module may read variables while it is imported.
@@ -78,7 +78,7 @@ class Selection:
         return find_application(self.target, Path.cwd())
 
     def context(self) -> ApplicationContext:
-        """Return the application before any decisions."""
+        """Return the application before any auto-configuration decisions."""
         return self.application().context(self.settings, config=self.config, profiles=self.profiles)
 
     def prepared(self) -> ApplicationContext:
@@ -160,7 +160,7 @@ def selecting(
             target, extra, settings = _sorted_out(words, takes_word=word is not None)
             if env_file:
                 settings = (*settings, f"{_ENV_FILE}={','.join(env_file)}")
-            profiles = tuple(name.strip() for each in profile for name in each.split(",") if name.strip())
+            profiles = tuple(name.strip() for option in profile for name in option.split(",") if name.strip())
             selection = Selection(target, settings, config, profiles, debug)
             try:
                 function(selection, **({"word": extra} if word else {}), **others)
@@ -201,8 +201,8 @@ _OPTIONS = (
 def _sorted_out(words: Iterable[str], *, takes_word: bool) -> tuple[str | None, str | None, tuple[str, ...]]:
     """Return the application, the additional argument, and the settings from the arguments."""
     names, settings = split_settings(words)
-    target = next((each for each in names if ":" in each or not takes_word), None)
-    others = [each for each in names if each is not target]
+    target = next((name for name in names if ":" in name or not takes_word), None)
+    others = [name for name in names if name is not target]
     word = others.pop(0) if takes_word and others else None
     if others:
         raise click.UsageError(f"'{others[0]}' was not expected.", click.get_current_context())
@@ -213,9 +213,9 @@ def split_settings(words: Iterable[str]) -> tuple[list[str], tuple[str, ...]]:
     """Return the arguments that are no settings, and the settings ``--KEY=VALUE``."""
     given = list(words)
     _refuse_separate_values(given)
-    settings = tuple(each for each in given if each.startswith("-"))
+    settings = tuple(word for word in given if word.startswith("-"))
     _refuse_unknown_options(settings)
-    return [each for each in given if not each.startswith("-")], settings
+    return [word for word in given if not word.startswith("-")], settings
 
 
 def _refuse_separate_values(given: list[str]) -> None:
@@ -233,10 +233,10 @@ def _refuse_unknown_options(settings: Iterable[str]) -> None:
     Names with dots are checked with the configuration.
     """
     context = click.get_current_context()
-    for each in settings:
-        name, equals, value = each.removeprefix("--").partition("=")
-        if not each.startswith("--") or not name:
-            raise click.UsageError(f"There is no option '{each}'.", context)
+    for setting in settings:
+        name, equals, value = setting.removeprefix("--").partition("=")
+        if not setting.startswith("--") or not name:
+            raise click.UsageError(f"There is no option '{setting}'.", context)
         if "." not in name and "[" not in name and not (equals and _is_section(name)):
             near = [*(f"--{option}" for option in near_matches(name, _own_options(context)))]
             near += [f"--{key}={value or '…'}" for key in _settings_like(name)]

@@ -27,7 +27,7 @@ def without_secrets(environment: Environment, settings: Iterable[Setting]) -> li
     from app_framework.boot.management.redaction import Redactor, known_secrets
 
     redactor = Redactor(known_secrets(environment))
-    return [replace(each, value=redactor.mask_value(each.value)) for each in settings]
+    return [replace(setting, value=redactor.mask_value(setting.value)) for setting in settings]
 
 
 def setting_tree(settings: Mapping[str, Setting]) -> Tree:

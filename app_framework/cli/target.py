@@ -84,7 +84,7 @@ def _import(name: str, attribute: str, folder: Path) -> ModuleType:
 
 
 def _no_module(name: str, attribute: str, folder: Path) -> CommandError:
-    near = [f"{each}:{attribute or 'app'}" for each in near_matches(name, _modules_beside(name, folder))]
+    near = [f"{match}:{attribute or 'app'}" for match in near_matches(name, _modules_beside(name, folder))]
     return CommandError(
         f"There is no module '{name}': not in {folder}, and none is installed.",
         did_you_mean(near) or "Name the application as MODULE:app, and run the command in the folder of MODULE.",
@@ -93,7 +93,7 @@ def _no_module(name: str, attribute: str, folder: Path) -> CommandError:
 
 def _missing_library(name: str, error: ModuleNotFoundError, folder: Path) -> CommandError:
     wanted = (error.name or "").partition(".")[0]
-    public = (each for each in sys.stdlib_module_names if not each.startswith("_"))
+    public = (module for module in sys.stdlib_module_names if not module.startswith("_"))
     near = did_you_mean(near_matches(wanted, [*_modules_beside("", folder), *public]))
     action = "Install the package that has this module, or correct the import."
     return CommandError(
@@ -146,7 +146,7 @@ def _modules_beside(name: str, folder: Path) -> list[str]:
         place = folder
     found = [path.stem for path in place.glob("*.py") if path.stem.isidentifier()]
     found += [path.name for path in place.iterdir() if path.name.isidentifier() and any(path.glob("*.py"))]
-    return [".".join([*above, each]) for each in sorted(found)]
+    return [".".join([*above, stem]) for stem in sorted(found)]
 
 
 def _raised_at(error: BaseException, folder: Path) -> str:

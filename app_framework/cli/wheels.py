@@ -30,10 +30,10 @@ def write_wheels(folder: Path, *, starters: bool = True, added: Iterable[str] = 
         added: starters that are not installed, such as ``sql``. Each is named like its package and its extra.
     """
     found = {
-        name: each
-        for each in reversed(list(importlib.metadata.distributions()))
+        name: distribution
+        for distribution in reversed(list(importlib.metadata.distributions()))
         # An interrupted uninstallation leaves a folder without a name.
-        if (name := each.metadata["Name"] or "") == FRAMEWORK or (starters and name.startswith(STARTER))
+        if (name := distribution.metadata["Name"] or "") == FRAMEWORK or (starters and name.startswith(STARTER))
     }
     found |= {STARTER + name: _AddedStarter(name, found[FRAMEWORK].version) for name in added}
     folder.mkdir(parents=True, exist_ok=True)

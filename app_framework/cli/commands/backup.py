@@ -51,13 +51,13 @@ def _create(
         listed = client.get_json("/backups?consistency=stale" if names else "/backups")
         if own := listed.get("installation"):  # nodes up to 0.4 have none
             repository = repository._open_for(Installation(own["id"], own["restoredFrom"], own["isUpgraded"]))
-        contents = [(each["kind"], each["name"]) for each in listed["contents"]]
-        repository._contents = [each for each in contents if each[0] in SHARED or ("nodes", each[1]) not in contents]
+        contents = [(item["kind"], item["name"]) for item in listed["contents"]]
+        repository._contents = [item for item in contents if item[0] in SHARED or ("nodes", item[1]) not in contents]
         wanted = [] if names else contents
         for name in names:
             wanted += (found := of_name(contents, name))
             if not found:
-                hint = did_you_mean(near_matches(name, [each for _, each in contents]))
+                hint = did_you_mean(near_matches(name, [item_name for _, item_name in contents]))
                 raise CommandError(
                     f"There is no database or table {name!r}.", hint or "Omit --database to back up everything."
                 )
@@ -77,7 +77,7 @@ def _create(
     if not done and not failed:
         say("There is nothing to back up.")
     elif output == "json":
-        click.echo(as_json([described(each) for each in done]))
+        click.echo(as_json([described(backup) for backup in done]))
     else:
         click.echo(table(HEADS, map(row, done)))
     if failed:
@@ -117,13 +117,13 @@ def list_backups(
     for owner, view in views.items():
         for item in view.names():
             backups = [view.read(*item, id_) for id_ in view.ids(*item)] if everything else [view.newest(*item)]
-            found += [(owner, each) for each in backups if each is not None]
+            found += [(owner, backup) for backup in backups if backup is not None]
     if output == "json":
-        click.echo(as_json([{**described(each), "installation": owner} for owner, each in found]))
+        click.echo(as_json([{**described(backup), "installation": owner} for owner, backup in found]))
     elif len(views) > 1:
-        click.echo(table((*HEADS, "INSTALLATION"), ([*row(each), owner] for owner, each in found)))
+        click.echo(table((*HEADS, "INSTALLATION"), ([*row(backup), owner] for owner, backup in found)))
     elif found:
-        click.echo(table(HEADS, (row(each) for _, each in found)))
+        click.echo(table(HEADS, (row(backup) for _, backup in found)))
     else:
         say(f"There is no complete backup at {repository.storage.address}.")
 
@@ -160,8 +160,8 @@ def _split_by_installation(
     from app_framework.backup.choice import choose_installation, list_installations
 
     found = [choose_installation(repository, wanted)] if wanted else list_installations(repository)
-    found = [each for each in found if each.has_backups(None, until)] or found
-    return {each.id: repository._select([each.id]) for each in found}
+    found = [installation for installation in found if installation.has_backups(None, until)] or found
+    return {installation.id: repository._select([installation.id]) for installation in found}
 
 
 def _check_newest(repository: BackupRepository, until: datetime | None) -> int:
@@ -175,12 +175,12 @@ def _check_newest(repository: BackupRepository, until: datetime | None) -> int:
         with progress(f"Reading {kind}/{name}"):
             try:
                 backup = repository.find(kind, name, until=until)
-                mistakes = check(repository, backup, source)
+                errors = check(repository, backup, source)
             except DamagedBackupError as error:
-                mistakes = [str(error)]
-        if mistakes:
+                errors = [str(error)]
+        if errors:
             failed += 1
-            click.echo(f"{kind}/{name}: DAMAGED: {'; '.join(mistakes)}")
+            click.echo(f"{kind}/{name}: DAMAGED: {'; '.join(errors)}")
         elif source is None:
             click.echo(f"{kind}/{name}: {backup.id} has the right checksums; no installed starter checks its content")
         else:

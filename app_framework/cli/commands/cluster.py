@@ -104,7 +104,7 @@ discarded, and none of them may be started again with its old folder. The node t
     help="Cluster id, to skip the confirmation prompt.",
 )
 def recover_cluster(selection: Selection, data_dir: Path | None, cluster_id: str | None) -> None:
-    """Rebuild the cluster from one node, if most voting nodes are lost or have lost decisions.
+    """Rebuild the cluster from one node, if most voting nodes are lost or have lost cluster metadata.
 
     It works on the data folder of a stopped node: the configured one, or --data-dir.
     """
@@ -139,15 +139,15 @@ def replace_member(selection: Selection, data_dir: Path | None) -> None:
     """
     from app_framework.cluster.membership.recovery import replace_store
 
-    kept = replace_store(data_dir or _configured(selection), _find_configured_server(selection))
-    click.echo(f"The old cluster state is kept in {kept}")
+    old_store = replace_store(data_dir or _configured(selection), _find_configured_server(selection))
+    click.echo(f"The old cluster state is kept in {old_store}")
     say("Start the node. It fetches the state as soon as the other voting nodes have a majority.")
 
 
 def _find_configured_server(selection: Selection) -> Path | None:
     """Return the nats-server program, if the configuration names one.
 
-    Mistakes in other settings do not matter. These may need the name of the node, or secrets that the operator lacks.
+    Errors in other settings do not matter. These may need the name of the node, or secrets that the operator lacks.
     """
     from app_framework.boot.context import core_of
 

@@ -86,7 +86,7 @@ def _is_part(key: str, prefix: str) -> bool:
 
 
 def _plain(settings: dict[str, Setting]) -> dict[str, object]:
-    return {key: {"value": each.value, "origin": str(each.origin)} for key, each in settings.items()}
+    return {key: {"value": setting.value, "origin": str(setting.origin)} for key, setting in settings.items()}
 
 
 @command.command("explain", **TAKES_SETTINGS)
@@ -109,7 +109,7 @@ def explain(selection: Selection, word: str | None, output: str) -> None:
     if output == "json":
         click.echo(as_json([{"value": s.value, "origin": str(s.origin), "winner": s.winner} for s in settings]))
         return
-    rows = [["*" if each.winner else "", _text(each.value), str(each.origin)] for each in settings]
+    rows = [["*" if setting.winner else "", _text(setting.value), str(setting.origin)] for setting in settings]
     click.echo(table(["", "VALUE", "ORIGIN"], rows) if rows else "it is not set and has no default")
 
 

@@ -14,7 +14,7 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 from app_framework.client.text import terminal_width
 
 INDENT = " " * 22
-"""The place below the messages."""
+"""The indentation that aligns further lines with the first message."""
 
 ROOM_MIN = 40
 _TONES: dict[Severity, Tone] = {Severity.OK: "green", Severity.WARN: "yellow", Severity.FAIL: "red"}
@@ -48,7 +48,7 @@ def _findings(selection: Selection) -> Iterator[Finding]:
 
 
 def _lines(finding: Finding, width: int) -> Iterable[str]:
-    """Yield the lines of one check, with its message and remedy below each other."""
+    """Yield the lines of one check, with its message and, below it, the suggested fix."""
     message, *more = _wrapped(finding.message, width)
     yield f"{toned(finding.level.value.ljust(4), _TONES[finding.level])}  {finding.subject:<15} {message}".rstrip()
     yield from (INDENT + line for line in more)
@@ -57,7 +57,7 @@ def _lines(finding: Finding, width: int) -> Iterable[str]:
 
 
 def _wrapped(text: str, width: int) -> Iterable[str]:
-    """Yield the lines of a text, which are divided if they are too long for a terminal."""
-    room = max(width - len(INDENT), ROOM_MIN)
+    """Yield the lines of a text, which are wrapped if they are too long for a terminal."""
+    text_width = max(width - len(INDENT), ROOM_MIN)
     for line in filter(str.strip, text.splitlines()):
-        yield from textwrap.wrap(line.strip(), room, subsequent_indent="  ", break_on_hyphens=False)
+        yield from textwrap.wrap(line.strip(), text_width, subsequent_indent="  ", break_on_hyphens=False)

@@ -36,14 +36,18 @@ def check(selection: Selection, engine: str | None) -> None:
         described = f"There is no engine {engine!r}." if known else "There is no engine in the section `engines`."
         raise CommandError(described, f"Use one of: {', '.join(known)}" if known else "Configure one there.")
     tables = environment.bind(DatabaseProperties).tables.values()
-    sources = {(each.source.engine, each.source.merge_across_partitions): None for each in tables if each.source}
+    sources = {
+        (declared.source.engine, declared.source.merge_across_partitions): None
+        for declared in tables
+        if declared.source
+    }
     are_equal = []
     names = [engine] if engine is not None else known
     for name in names:
         with closing(open_engine(known[name].settings(name))) as connected:
             try:
                 are_equal.append(_report(name, [*compare(connected)]))
-                for source, across_partitions in (each for each in sources if each[0].startswith(f"{name}/")):
+                for source, across_partitions in (pair for pair in sources if pair[0].startswith(f"{name}/")):
                     table = compare_table(connected, source.removeprefix(f"{name}/"), across_partitions)
                     are_equal.append(_report(source, table.compared))
                     for column, reason in table.left_out.items():
@@ -56,8 +60,10 @@ def check(selection: Selection, engine: str | None) -> None:
 
 def _report(title: str, compared: Sequence[Compared]) -> bool:
     """Print the expressions that differ, and return whether there are none."""
-    differing = [each for each in compared if not each.is_equal]
+    differing = [comparison for comparison in compared if not comparison.is_equal]
     click.echo(f"{title}: {len(compared) - len(differing)} of {len(compared)} expressions match DuckDB")
-    for each in differing:
-        click.echo(f"  {each.expression}: {each.refused or f'{each.found} instead of {each.expected}'}")
+    for comparison in differing:
+        click.echo(
+            f"  {comparison.expression}: {comparison.refused or f'{comparison.found} instead of {comparison.expected}'}"
+        )
     return not differing

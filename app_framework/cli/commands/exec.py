@@ -27,8 +27,10 @@ class _Exec(click.Command):
     """Leaves everything from the name of the application's command on to that command."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        options = (each for each in self.params if isinstance(each, click.Option) and not each.is_flag)
-        with_value = {name for each in options for name in each.opts}
+        options = (
+            parameter for parameter in self.params if isinstance(parameter, click.Option) and not parameter.is_flag
+        )
+        with_value = {name for option in options for name in option.opts}
         at = 0
         has_target = False
         while at < len(args) and (args[at].startswith("-") or (":" in args[at] and not has_target)):
@@ -80,9 +82,13 @@ def _exiting_on_signals() -> Iterator[None]:
     """Let Ctrl+C and SIGTERM roll back the unit and close the components, instead of ending the process at once."""
     with contextlib.ExitStack() as handlers:
         if threading.current_thread() is threading.main_thread():
-            for each in (signal.SIGINT, signal.SIGTERM):
-                stop = signal.default_int_handler if each == signal.SIGINT else lambda number, _: sys.exit(128 + number)
-                handlers.callback(signal.signal, each, signal.signal(each, stop))
+            for signal_number in (signal.SIGINT, signal.SIGTERM):
+                stop = (
+                    signal.default_int_handler
+                    if signal_number == signal.SIGINT
+                    else lambda number, _: sys.exit(128 + number)
+                )
+                handlers.callback(signal.signal, signal_number, signal.signal(signal_number, stop))
         yield
 
 

@@ -29,7 +29,7 @@ def command(files: tuple[str, ...], settings: tuple[str, ...], rows: int) -> Non
     from app_framework.inference.file_choices import choice_for
 
     choices = read_settings(settings)
-    if unused := next((each for each in choices if not any(map(each.concerns, files))), None):
+    if unused := next((choice for choice in choices if not any(map(choice.concerns, files))), None):
         raise CommandError(f"--set names {unused.files!r}, which is not among the files.", "Write FILE:NAME=VALUE.")
     for number, file in enumerate(files):
         if number:
@@ -61,7 +61,9 @@ def _show(path: Path, choice: FileChoice, rows: int, *, scope: str) -> None:
         raise CommandError(str(refused), f"Specify how to read it: {options}" if options else "Fix the file.") from None
     click.echo(f"{path}: {found.rows:,} rows")
     click.echo()
-    click.echo(table(["COLUMN", "TYPE", ""], [[each.name, each.type.name, each.note] for each in found.columns]))
+    click.echo(
+        table(["COLUMN", "TYPE", ""], [[column.name, column.type.name, column.note] for column in found.columns])
+    )
     if found.first:
         click.echo()
         click.echo(table([column.name for column in found.columns], [[*map(_cell, row)] for row in found.first]))

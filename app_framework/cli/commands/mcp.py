@@ -29,29 +29,29 @@ def command(connection: Connection) -> None:
     for line in sys.stdin.buffer:
         try:
             client = client or connection.client(failover=True)
-            answer = _pass_on(client, line)
+            response = _pass_on(client, line)
         except (UserError, FrameworkError) as error:
-            answer = _refusal(line, str(error))
-        if answer:
-            sys.stdout.buffer.write(answer + b"\n")
+            response = _refusal(line, str(error))
+        if response:
+            sys.stdout.buffer.write(response + b"\n")
             sys.stdout.buffer.flush()
     if client is not None:
         client.close()
 
 
 def _pass_on(client: Client, line: bytes) -> bytes:
-    """Return the answer of the node to a message. Errors of the protocol are answers, whatever their status is."""
+    """Return the response of the node to a message. Errors of the protocol are responses, whatever their status is."""
     headers = {"Content-Type": "application/json"}
     with suppress(ValueError, RecursionError):  # the node says what is wrong
         headers |= routing_headers(json.loads(line))
-    answer = client._send_in_thread(Request("POST", "/mcp", line, headers, is_retryable=True), client.timeout_s)
-    if not answer.is_success and not answer.content.startswith(b'{"jsonrpc"'):
-        raise error_of(answer)
-    return answer.content
+    response = client._send_in_thread(Request("POST", "/mcp", line, headers, is_retryable=True), client.timeout_s)
+    if not response.is_success and not response.content.startswith(b'{"jsonrpc"'):
+        raise error_of(response)
+    return response.content
 
 
 def _refusal(line: bytes, reason: str) -> bytes:
-    """Return the error for a message that the node did not answer; empty for a notification."""
+    """Return the error for a message that got no response from the node; empty for a notification."""
     try:
         message = json.loads(line)
     except ValueError:

@@ -58,9 +58,9 @@ def list_events(connection: Connection, base_path: str, app: str | None, after: 
     click.echo(table(headings, map(_describe_target, report["targets"])))
     if letters := report["dead"]:
         fields = ("id", "target", "type", "key", "attempts", "error")
-        rows = ([_shorten(each[name]) for name in fields] for each in letters)
+        rows = ([_shorten(letter[name]) for name in fields] for letter in letters)
         click.echo(f"\nDead letters:\n{table([name.upper() for name in fields], rows)}")
-        if sum(each["dead"] for each in report["targets"]) > len(letters):
+        if sum(target["dead"] for target in report["targets"]) > len(letters):
             say(f"For later ones, add --after {letters[-1]['id']}")
 
 
@@ -121,11 +121,13 @@ def retire(connection: Connection, name: str, subject: str | None, base_path: st
     """
     done = _call(connection, base_path, app, body={"retire": name} | ({} if subject is None else {"type": subject}))
     types = ", ".join(done["types"])
-    kept = ", ".join(done.get("kept", ()))
-    click.echo(f"Retired {name}{f' for {types}' if types else ''}.{f' It still takes {kept}.' if kept else ''}")
-    for each, count in done.get("left", {}).items():
+    still_taken = ", ".join(done.get("kept", ()))
+    click.echo(
+        f"Retired {name}{f' for {types}' if types else ''}.{f' It still takes {still_taken}.' if still_taken else ''}"
+    )
+    for event_type, count in done.get("left", {}).items():
         events = f"{count:,} event{' is' if count == 1 else 's are'}"
-        click.echo(f"{events} kept, and will be delivered if {name} takes {each} again.")
+        click.echo(f"{events} kept, and will be delivered if {name} takes {event_type} again.")
 
 
 def _call(
@@ -154,7 +156,7 @@ def _call(
 
 def _call_without_node(selection: Selection, letter: str, after: int, body: object) -> Any:
     context = selection.prepared()
-    if not any(each.owner == "outbox" for each in context.definitions.values()):
+    if not any(definition.owner == "outbox" for definition in context.definitions.values()):
         raise CommandError(f"{selection.target} has no durable events.", "Name the application that has them.")
     from app_framework.boot import EndpointRequest
     from app_framework.boot.actuator.endpoint import EndpointError
@@ -164,12 +166,12 @@ def _call_without_node(selection: Selection, letter: str, after: int, body: obje
         with selection.application().open() as opened:
             endpoint = opened[MessagesEndpoint]
             request = EndpointRequest(letter, {"after": [str(after)]}, body)
-            answer = opened.run(endpoint.read if body is None else endpoint.write, request)
+            response = opened.run(endpoint.read if body is None else endpoint.write, request)
     except EndpointError as error:
         raise CommandError(f"{error}.", f"List them: af messages --app {selection.target}") from None
     except Exception as error:
         raise NotPreparedError(context.failure(error), context.redactor()) from error
-    return context.redactor().mask_value(answer.body)
+    return context.redactor().mask_value(response.body)
 
 
 def _describe_target(target: Mapping[str, Any]) -> list[str]:
@@ -178,7 +180,9 @@ def _describe_target(target: Mapping[str, Any]) -> list[str]:
     if not (error or target.get("served", True)):
         error = "no running process delivers it"
     if not error and (set_aside := target.get("setAside")):
-        error = "retired and set aside: " + ", ".join(f"{count:,} of {each}" for each, count in set_aside.items())
+        error = "retired and set aside: " + ", ".join(
+            f"{count:,} of {event_type}" for event_type, count in set_aside.items()
+        )
     # Nodes of 0.4 report only the first.
     counts = [f"{target[name]:,}" if name in target else "-" for name in ("waiting", "running", "delayed")]
     return [target["name"], *counts, age, f"{target['dead']:,}", _shorten(error)]
@@ -186,5 +190,5 @@ def _describe_target(target: Mapping[str, Any]) -> list[str]:
 
 def _shorten(value: object) -> str:
     """Return a value as one line, without the control characters that a payload may have put into it."""
-    text = "-" if value is None else "".join(each if each.isprintable() else " " for each in str(value))
+    text = "-" if value is None else "".join(character if character.isprintable() else " " for character in str(value))
     return text if len(text) <= CELL_CHARS_MAX else f"{text[: CELL_CHARS_MAX - 1]}…"

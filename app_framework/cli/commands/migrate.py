@@ -49,7 +49,7 @@ _DATABASE = click.option("--database", metavar="NAME", help="Use this entry of s
 def run(selection: Selection, database: str | None) -> None:
     """Apply pending migrations."""
     done = _with_migrations(selection, database, lambda migrations: migrations.upgrade(), prepares_outbox=True)
-    click.echo("\n".join(f"done: {each}" for each in done) or "No migrations to apply.")
+    click.echo("\n".join(f"done: {migration}" for migration in done) or "No migrations to apply.")
 
 
 @command.command("new", **TAKES_SETTINGS)
@@ -147,7 +147,9 @@ def _with_migrations(
     if (name or MAIN) not in known:
         described = f"There is no database {name!r} in sql.databases." if name else "sql.url is not set."
         raise CommandError(described, f"Use --database with one of: {', '.join(known)}" if known else "Set sql.url.")
-    models: list[Any] = [each.factory() for each in context.definitions.values() if each.provides is MetaData]
+    models: list[Any] = [
+        definition.factory() for definition in context.definitions.values() if definition.provides is MetaData
+    ]
 
     if (file := find_own_file(name or MAIN, context, models)) is not None:
         file.check(context.node_name)  # migrations would create an empty file in place of a lost one
@@ -174,7 +176,7 @@ async def _prepare_outbox(database: SqlDatabase, context: ApplicationContext) ->
     """Create the framework's own tables, which the running application may not be allowed to, and record listeners."""
     from app_framework.outbox.tables import prepare_tables
 
-    owners = {each.owner for each in context.definitions.values()}
+    owners = {definition.owner for definition in context.definitions.values()}
     options = await prepare_tables(database) if owners & {"outbox", "schedules"} else {}
     if "outbox" in owners:
         from app_framework.outbox.subscriptions import Subscriptions
@@ -183,8 +185,8 @@ async def _prepare_outbox(database: SqlDatabase, context: ApplicationContext) ->
 
 
 def _warn(warnings: list[str]) -> None:
-    for each in warnings:
-        say(f"{toned('warning', 'yellow')}: {each}")
+    for warning in warnings:
+        say(f"{toned('warning', 'yellow')}: {warning}")
 
 
 def _shown(path: Path) -> Path:

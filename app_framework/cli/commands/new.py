@@ -49,7 +49,7 @@ def command(name: str, starter: bool, sql: bool) -> None:
         _check_section(name)
     installed = _list_installed()
     kind: Kind = "starter" if starter else _kind_of_application(sql, installed)
-    added = [each for each in _NEEDED_STARTERS.get(kind, ()) if each not in installed]
+    added = [needed for needed in _NEEDED_STARTERS.get(kind, ()) if needed not in installed]
     for path in write_project(folder, name, kind, added):
         click.echo(path.as_posix())
     if added:
@@ -65,7 +65,7 @@ def _list_installed() -> set[str]:
     from app_framework.boot.starters import StarterError, discover_starters
 
     try:
-        return {each.id for each in discover_starters().auto_configurations}
+        return {configuration.id for configuration in discover_starters().auto_configurations}
     except StarterError:  # it is reported when the project is complete
         return {point.name for point in importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)}
 

@@ -82,7 +82,7 @@ def _with_own_folder(selection: Selection, settings: Settings) -> Selection:
     try:
         configured = selection.environment().contains("app.data-dir")
     except CommandError:
-        return selection  # the start will report the mistake
+        return selection  # the start will report the error
     if configured:
         return selection
     return replace(selection, settings=(*selection.settings, f"--app.data-dir={Path('.app') / name}"))

@@ -33,7 +33,7 @@ MEDIA_TYPES = {
     "xlsx": "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
 }
 FILES = {"arrow": "An Arrow stream", "xlsx": "A workbook"}
-"""Forms of an answer that people cannot read."""
+"""Forms of a result that people cannot read."""
 
 PROOF = Path("proof")
 PROOF_FILES = ("number.sql", "rows.parquet")
@@ -42,7 +42,7 @@ CALENDAR_FILE = re.compile(r"calendar\d*\.parquet")
 
 TIMEOUT_S = 30.0
 DEFAULT_TIMEOUT_S = 3600.0
-"""The time to wait for an answer without --timeout. The node has limits of its own, which usually end it before."""
+"""The time to wait for a result without --timeout. The node has limits of its own, which usually end it before."""
 MEASURES_SHOWN = 20
 QUERY_PARTS = (
     *("cube", "measures", "levels", "filters", "others", "having", "define", "all_members", "totals", "order", "limit"),
@@ -218,7 +218,7 @@ def command(
             query |= {"where": where(filters, levels_of_cube)} if filters else {}
             query |= {"any": alternatives(others, levels_of_cube)} if others else {}
         if having:
-            types = {each["name"]: each["type"] for each in target.discovery()["measures"]}
+            types = {measure["name"]: measure["type"] for measure in target.discovery()["measures"]}
             query["having"] = where(having, types, option="--having", unknown="double")
         if prove:
             _prove(target, {**query, "coordinates": _members(cell, target)})
@@ -231,16 +231,20 @@ def command(
 def _print_sql_result(
     connection: Connection, sql: str, time_zone: str | None, timeout: float, output: str, *, partial: bool
 ) -> None:
-    """Print the answer to a statement. Options for the parts of a query are refused, because the statement has them."""
+    """Print the result of a statement. Options for the parts of a query are refused, because the statement has them."""
     context = click.get_current_context()
-    written = [each for each in context.command.params if _is_written(context, each) and each.name in QUERY_PARTS]
+    written = [
+        parameter
+        for parameter in context.command.params
+        if _is_written(context, parameter) and parameter.name in QUERY_PARTS
+    ]
     if written:
         name = written[0].human_readable_name if written[0].name == "cube" else written[0].opts[0]
         raise CommandError(f"--sql has no {name}.", "Write it in the statement.")
-    question = {"sql": sql} | ({} if time_zone is None else {"time-zone": time_zone})
+    request = {"sql": sql} | ({} if time_zone is None else {"time-zone": time_zone})
     with cluster_call(), connection.client() as client, progress("Waiting for the answer"):
         allowed = {"partial": True} if partial else {}
-        body, note = client._query("/sql", {**question, **allowed}, MEDIA_TYPES.get(output), timeout)
+        body, note = client._query("/sql", {**request, **allowed}, MEDIA_TYPES.get(output), timeout)
     if output == "table":
         from app_framework.client import Rows
 
@@ -274,7 +278,7 @@ def _at_terminal() -> bool:
 
 
 def _follow(cube: Cube, query: dict[str, Any]) -> None:
-    """Print each answer of a continuous query until Ctrl+C."""
+    """Print each result of a continuous query until Ctrl+C."""
     signal.signal(signal.SIGINT, signal.default_int_handler)  # Ctrl+C ends the query and is not an error
     with contextlib.suppress(KeyboardInterrupt), cube.follow(**query) as follow:
         for answer in follow:
@@ -320,7 +324,7 @@ def _prove(cube: Cube, query: dict[str, Any]) -> None:
 
 
 def _write(cube: Cube, query: dict[str, Any], output: str) -> None:
-    """Print the answer of the node, unchanged or as a table for people."""
+    """Print the node's result, unchanged or as a table for people."""
     from app_framework.client import Answer
 
     with progress(f"Waiting for the answer of {cube.name}"):

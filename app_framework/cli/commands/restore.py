@@ -135,7 +135,7 @@ def _restore(
     from app_framework.client import UnreachableError
 
     names = things_of(repository, until)
-    restorable = [each for each in names if not is_file_kind(each[0])]
+    restorable = [item for item in names if not is_file_kind(item[0])]
     chosen = restorable if wanted is None else of_name(restorable, wanted)
     if wanted is not None and not chosen:
         hint = did_you_mean(near_matches(wanted, [name for _, name in restorable]))

@@ -30,7 +30,9 @@ def command(selection: Selection, ready_file: Path | None, reload: bool, reload_
         from app_framework.cli.reload.reloader import Reloader
 
         given = sys.argv[sys.argv.index("run") + 1 :]
-        raise click.exceptions.Exit(Reloader([each for each in given if each != "--reload"], Path.cwd()).run())
+        raise click.exceptions.Exit(
+            Reloader([argument for argument in given if argument != "--reload"], Path.cwd()).run()
+        )
     reloader = None
     if reload_socket is not None:
         from app_framework.cli.reload.reloader import ReloaderLink

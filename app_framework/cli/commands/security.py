@@ -68,7 +68,7 @@ def new_secret() -> None:
 def explain(connection: Connection, cube: str, groups: str, attributes: tuple[str, ...], output: str) -> None:
     """Show what a user in the given groups can see of CUBE, and why."""
     names = [name.strip() for name in groups.split(",") if name.strip()]
-    query = urlencode([*(("groups", name) for name in names), *(("attributes", each) for each in attributes)])
+    query = urlencode([*(("groups", name) for name in names), *(("attributes", attribute) for attribute in attributes)])
     with cluster_call(), connection.client() as client:
         found = client.get_json(f"/cubes/{quote(cube, safe='')}/rules?{query}")
     if output == "json":

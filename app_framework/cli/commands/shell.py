@@ -102,8 +102,8 @@ def _prompt(shell: Shell) -> str:
 def _words() -> dict[str, dict[str, None] | None]:
     """Return the first words of all commands, each with its possible second words."""
     found: dict[str, dict[str, None] | None] = {}
-    for each in COMMANDS:
-        first, *more = each.words
+    for shell_command in COMMANDS:
+        first, *more = shell_command.words
         second = found.setdefault(first, {} if more else None)
         if more and second is not None:
             second[more[0]] = None

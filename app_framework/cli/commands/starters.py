@@ -29,7 +29,7 @@ def command(selection: Selection, output: str) -> None:
     if output == "json":
         click.echo(as_json(found))
     elif found:
-        click.echo(table(_HEADS, [_row(each) for each in found]))
+        click.echo(table(_HEADS, [_row(starter) for starter in found]))
     if not found and failure is None:
         say(f"No starter is installed. For a complete server: {install_command('app-framework-starter-server')}")
     if failure is not None:

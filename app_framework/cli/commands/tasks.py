@@ -21,7 +21,7 @@ Exit codes: 0 done, 1 refused, 2 no quorum, 3 unreachable.
 """
 HEADS = ("TASK", "KIND", "STATE", "NODE", "WAITING", "LAST RUN", "NEXT RUN", "REASON")
 STATUS_FIELDS = ("name", "kind", "documents", "lastRun")
-"""The fields of an answer that do not belong to the definition of a task."""
+"""The fields of a response that do not belong to the definition of a task."""
 
 command = CommandGroup("tasks", help=HELP)
 
@@ -59,7 +59,7 @@ def show(connection: Connection, database: str, name: str) -> None:
     with _calling(), connection.client() as client:
         tasks = client.tasks[database]
         found = tasks.get(name)
-        states = [each for each in tasks.list() if (each["name"], each["kind"]) == (name, found["kind"])]
+        states = [state for state in tasks.list() if (state["name"], state["kind"]) == (name, found["kind"])]
         refused = len(tasks.undelivered(name))
     click.echo(as_json({**found, "undelivered": refused, "nodes": states}))
 

@@ -1,4 +1,4 @@
-"""`af verify`: random answers of cubes, compared with naive statements over their rows."""
+"""`af verify`: results of random cube queries, compared with naive statements over their rows."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from app_framework.client import Client
 
 MORE_S = 120.0
-"""The time for copying the rows, and for finding the smallest question that differs."""
+"""The time for copying the rows, and for finding the smallest query that differs."""
 
 DIFFERENT, NOTHING_COMPARED = 1, 2
-"""The exit codes if an answer differs, and if a cube has nothing that can be compared."""
+"""The exit codes if a result differs, and if a cube has nothing that can be compared."""
 
 
 def _seconds(context: click.Context, option: click.Parameter, text: str) -> float:
@@ -46,8 +46,8 @@ def _seconds(context: click.Context, option: click.Parameter, text: str) -> floa
 def command(connection: Connection, cube: str | None, seconds: float, seed: int, output: str) -> None:
     """Compare the answers of cubes with their rows.
 
-    The node answers random questions as usual, and a second time with one naive SQL statement over the rows. Without
-    CUBE, it verifies all cubes. If an answer differs, the smallest such question is shown, and the exit code is 1.
+    The node runs random queries as usual, and a second time with one naive SQL statement over the rows. Without
+    CUBE, it verifies all cubes. If a result differs, the smallest such query is shown, and the exit code is 1.
     """
     reports = []
     with cluster_call(), connection.client() as client:
@@ -74,7 +74,7 @@ def _cubes(client: Client) -> Iterator[str]:
 def _report(client: Client, cube: str, seconds: float, seed: int) -> dict[str, Any]:
     path = f"/cubes/{quote(cube, safe='')}/verify"
     try:
-        answer = client.post(path, {"seconds": seconds, "seed": seed}, timeout_s=seconds + MORE_S)
+        response = client.post(path, {"seconds": seconds, "seed": seed}, timeout_s=seconds + MORE_S)
     except Exception as error:
         if (problem := problem_of(error)) is None or problem.code != "TIMEOUT":
             raise
@@ -88,5 +88,5 @@ def _report(client: Client, cube: str, seconds: float, seed: int) -> dict[str, A
             "difference": None,
         }
         return {**empty, "notChecked": {cube: reason}, "text": f"{cube}: not verified, because {reason}."}
-    report: dict[str, Any] = json.loads(answer)
+    report: dict[str, Any] = json.loads(response)
     return report

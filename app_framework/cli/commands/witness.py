@@ -65,9 +65,9 @@ def command(
 def _without_data() -> Settings:
     """Return the settings that exclude them. An auto-configuration can only be excluded if it is installed."""
     there = {point.name for point in entry_points(group=AUTO_CONFIGURATIONS)}
-    left_out = ",".join(each for each in NOT_FOR_A_WITNESS if each in there)
+    left_out = ",".join(name for name in NOT_FOR_A_WITNESS if name in there)
     return {"app.autoconfigure.exclude": left_out} if left_out else {}
 
 
 def _names_peers(selection: Selection) -> bool:
-    return any(each.startswith("--cluster.peers") for each in selection.settings)
+    return any(setting.startswith("--cluster.peers") for setting in selection.settings)

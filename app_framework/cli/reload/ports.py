@@ -30,7 +30,7 @@ class _Port:
 
 
 class OpenPorts:
-    """Lends listening sockets to one application after the other, and answers on them while none runs."""
+    """Lends listening sockets to one application after the other, and responds on them while none runs."""
 
     def __init__(self) -> None:
         self._ports: list[_Port] = []
@@ -68,7 +68,7 @@ class OpenPorts:
         self._close(port for port in self._ports if not port.is_lent)
 
     def show_failure(self, text: str, *, is_encrypted: bool) -> None:
-        """Answer HTTP with the reason why no application runs. Close the other ports, whose clients would hang."""
+        """Respond on HTTP with the reason why no application runs. Close the other ports, whose clients would hang."""
         self._close(port for port in self._ports if is_encrypted or port.section not in HTTP_SECTIONS)
         self._error_servers = [_ErrorServer(port.listener, text or NOT_RUNNING) for port in self._ports]
         for server in self._error_servers:

@@ -73,7 +73,7 @@ class ReloadedProcess:
             self._socket.sendall(json.dumps(message).encode() + b"\n")
 
     def send_listener(self, listener: socket.socket | None, pid: int) -> None:
-        """Answer a request for a listening socket, unless the process has ended."""
+        """Serve a request for a listening socket, unless the process has ended."""
         with contextlib.suppress(OSError):
             send_socket(self._socket, listener, pid)
 
@@ -135,7 +135,7 @@ class Reloader:
         code: int | None = None
         wait_s = 0.0
         while code is None and not self._stop:
-            processes = [each for each in (self._application, self._successor) if each is not None]
+            processes = [process for process in (self._application, self._successor) if process is not None]
             if processes:
                 readable, _, _ = select.select(processes, [], [], wait_s)
             else:
@@ -240,7 +240,7 @@ class ReloaderLink:
     def __init__(self, number: int) -> None:
         self.is_restart = False
         self.before_stop: set[Callable[[], object]] = set()
-        self._lent = queue.SimpleQueue[socket.socket | EOFError | None]()  # the answers, and their end
+        self._lent = queue.SimpleQueue[socket.socket | EOFError | None]()  # the responses, and their end
         self._socket = connect_to_parent(number)
         self._lines = self._socket.makefile("r", encoding="utf-8")
         event_loops.has_borrowed_sockets = True
@@ -261,7 +261,7 @@ class ReloaderLink:
         from app_framework.boot.config.app_properties import AppProperties
 
         environment = context.environment
-        sources = (environment.directory / each.root.origin.source for each in environment.sources)
+        sources = (environment.directory / source.root.origin.source for source in environment.sources)
         files = [str(path) for path in sources if path.is_file()] + list(_own_modules().values())
         ignored = str(environment.directory / environment.bind(AppProperties).data_dir)
         self._send(state="prepared", files=files, ignored=[ignored])
@@ -273,13 +273,15 @@ class ReloaderLink:
     def borrow(self, address: str, port: int, section: str) -> socket.socket | None:
         """Return the reloader's socket for a section of the configuration, or None if it cannot listen there."""
         self._send(state="binding", address=address, port=port, section=section, pid=os.getpid())
-        answer = self._lent.get()
-        if isinstance(answer, EOFError):  # replaced during the start: the waiting connections are left to the successor
-            self._lent.put(answer)
+        response = self._lent.get()
+        if isinstance(
+            response, EOFError
+        ):  # replaced during the start: the waiting connections are left to the successor
+            self._lent.put(response)
             return socket.create_server(("127.0.0.1", 0))
-        if answer is not None:
-            answer.set_inheritable(False)
-        return answer
+        if response is not None:
+            response.set_inheritable(False)
+        return response
 
     def report(self, failure: str) -> None:
         """Print why the application does not start, and report it to the reloader."""
@@ -327,6 +329,6 @@ def _own_modules() -> dict[str, str]:
     The folder of Python itself is not compared, because a project may be below it: /usr/src/app is below /usr.
     """
     folders = [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib")]
-    installed = tuple(f"{each}{os.sep}" for each in {*folders, *site.getsitepackages(), site.getusersitepackages()})
+    installed = tuple(f"{folder}{os.sep}" for folder in {*folders, *site.getsitepackages(), site.getusersitepackages()})
     files = {name: getattr(module, "__file__", None) for name, module in list(sys.modules.items())}
     return {name: file for name, file in files.items() if file and not file.startswith(installed)}

@@ -34,7 +34,7 @@ class Documents:
     Args:
         client: sends the requests.
         database: the name of the database.
-        json: whether to print answers as JSON.
+        json: whether to print responses as JSON.
     """
 
     def __init__(self, client: Client, database: str, *, json: bool) -> None:
@@ -66,13 +66,13 @@ class Documents:
 
     def query(self, given: Sequence[str]) -> Lines:
         """Print the documents that fulfil conditions, one in a line."""
-        answer = parse(self._client.send("POST", f"{self._path}/query", write(query_of(given)), replaces=True))
+        response = parse(self._client.send("POST", f"{self._path}/query", write(query_of(given)), replaces=True))
         if self._json:
-            yield write(answer)
+            yield write(response)
             return
-        yield from map(write, answer["results"])
-        if answer.get("cursor"):
-            yield f"… and more: add cursor={answer['cursor']}"
+        yield from map(write, response["results"])
+        if response.get("cursor"):
+            yield f"… and more: add cursor={response['cursor']}"
 
     def conflicts(self, _: Sequence[str]) -> Lines:
         """Print the documents that were changed on several nodes at the same time."""

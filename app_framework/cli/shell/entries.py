@@ -23,7 +23,7 @@ class Entries:
 
     Args:
         table: the table.
-        json: whether to print answers as JSON.
+        json: whether to print responses as JSON.
     """
 
     def __init__(self, table: KeyedTable, *, json: bool = False) -> None:
@@ -77,8 +77,8 @@ class Entries:
         try:
             self._table.expire(given[0], _when(given[1]))
         except ValueError:
-            cure = "Write one such as 60, or a time such as 2030-01-01T00:00:00Z."
-            raise CommandError(f"{given[1]!r} is not a number of seconds.", cure) from None
+            hint = "Write one such as 60, or a time such as 2030-01-01T00:00:00Z."
+            raise CommandError(f"{given[1]!r} is not a number of seconds.", hint) from None
         yield from ()
 
     def tag(self, given: Sequence[str]) -> Lines:
@@ -100,7 +100,7 @@ class Entries:
             yield write(found)
             return
         for conflict in found:
-            values = (f"{each['node']}: {_shown(each['entry'])}" for each in conflict["versions"])
+            values = (f"{version['node']}: {_shown(version['entry'])}" for version in conflict["versions"])
             yield f"{conflict['key']}  {'  '.join(values)}"
 
     def restore(self, given: Sequence[str]) -> Lines:
@@ -109,9 +109,9 @@ class Entries:
         if self._json:
             yield write(report)
             return
-        for each in report["replaced"]:
-            lost = ", ".join(f"{other['node']}: {_shown(other['entry'])}" for other in each["lost"])
-            yield f"{each['key']} is {_shown(each['entry'])}; replaced {lost}"
+        for replaced in report["replaced"]:
+            lost = ", ".join(f"{other['node']}: {_shown(other['entry'])}" for other in replaced["lost"])
+            yield f"{replaced['key']} is {_shown(replaced['entry'])}; replaced {lost}"
         yield f"{report['restored']} restored, {report['open']} still in conflict"
 
     def purge(self, _: Sequence[str]) -> Lines:

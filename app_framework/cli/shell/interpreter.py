@@ -60,7 +60,7 @@ class Shell:
 
     Args:
         connection: the first node. It is called with the first command.
-        json: whether to print answers as JSON.
+        json: whether to print responses as JSON.
 
     Attributes:
         table: the name of the current database or table of `put` and `get`.
@@ -86,7 +86,7 @@ class Shell:
             ExitShellError: if the line is `exit`.
             CommandError: if the command does not exist, or has too many or too few arguments.
             UserError: if the node refuses the request.
-            ServiceUnavailableError: if no node answers.
+            ServiceUnavailableError: if no node responds.
         """
         if len(line) > LINE_CHARS_MAX:
             raise CommandError(f"A line has at most {LINE_CHARS_MAX:,} characters.", "Write less.")
@@ -125,7 +125,7 @@ class Shell:
     def cluster_decisions(self, _: Sequence[str]) -> Lines:
         """Execute `cluster decisions`."""
         decisions = self.client().cluster.decisions()
-        rows = [[str(each[key]) for key in ("time", "command", "subject", "reason")] for each in decisions]
+        rows = [[str(decision[key]) for key in ("time", "command", "subject", "reason")] for decision in decisions]
         yield as_json(decisions) if self._json else table(("TIME", "COMMAND", "SUBJECT", "REASON"), rows)
 
     def register(self, given: Sequence[str]) -> Lines:
@@ -143,7 +143,7 @@ class Shell:
     def databases(self, _: Sequence[str]) -> Lines:
         """Execute `databases`."""
         found = self.client().get_json("/databases")
-        rows = [[each["name"], each["status"], ", ".join(each["members"])] for each in found]
+        rows = [[database["name"], database["status"], ", ".join(database["members"])] for database in found]
         yield as_json(found) if self._json else table(("DATABASE", "HERE", "NODES"), rows)
 
     def create_database(self, given: Sequence[str]) -> Lines:
@@ -171,7 +171,7 @@ class Shell:
     def use(self, given: Sequence[str]) -> Lines:
         """Execute `use NAME`."""
         self.table = given[0]
-        self._is_database = any(each["name"] == self.table for each in self._known_databases())
+        self._is_database = any(database["name"] == self.table for database in self._known_databases())
         yield f"Using {'database ' if self._is_database else ''}{self.table}"
 
     def _known_databases(self) -> list[dict[str, Any]]:
@@ -192,7 +192,7 @@ class Shell:
         """
         if self._is_database:
             return Documents(self.client(), self.table, json=self._json)
-        names = [str(each["name"]) for each in self._known_databases()]
+        names = [str(database["name"]) for database in self._known_databases()]
         if not names:
             raise CommandError(f"There is no database {self.table!r}.", "Create one: create database NAME COPIES")
         near = did_you_mean(near_matches(self.table, names)) or f"There are {', '.join(names)}"
@@ -209,16 +209,16 @@ class Shell:
         client = self.client()
         if self._checked != (client, self.table):
             try:
-                tables = [str(each["name"]) for each in client.tables.list()]
+                tables = [str(description["name"]) for description in client.tables.list()]
             except ProblemError as problem:
                 if problem.status != HTTPStatus.NOT_FOUND:
                     raise
                 if self._known_databases():
                     self.documents()  # names the databases that there are
-                cure = "Tables and document databases come with app-framework-starter-documents."
-                raise CommandError(f"The node at {client.url} has no tables.", cure) from None
+                hint = "Tables and document databases come with app-framework-starter-documents."
+                raise CommandError(f"The node at {client.url} has no tables.", hint) from None
             if self.table not in (*tables, DEFAULT_TABLE):  # that one is created when it is used
-                databases = [str(each["name"]) for each in self._known_databases()]
+                databases = [str(database["name"]) for database in self._known_databases()]
                 near = did_you_mean(near_matches(self.table, [*tables, *databases]))
                 raise CommandError(f"There is no table {self.table!r}.", f"{near or f'Write: use {DEFAULT_TABLE}'}.")
             self._checked = client, self.table
@@ -254,7 +254,7 @@ class Shell:
 
     @contextlib.contextmanager
     def _reporting_failover(self) -> Iterator[None]:
-        """Print a message if another node took over, so that users know which node answered."""
+        """Print a message if another node took over, so that users know which node responded."""
         client = self._client
         before = client.url if client is not None else ""
         yield
