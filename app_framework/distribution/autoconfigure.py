@@ -148,7 +148,7 @@ class DistributedCubes(Lifecycle):
         """Log the nodes that a query cube requires if `required-nodes` is not set, because others may be missing."""
         unlisted = {name for name in cube.applications if not cube.required_nodes.get(name)}
         if unlisted and cube.state == "started":
-            nodes = sorted({each.node for each in cube.nodes if each.required and each.application in unlisted})
+            nodes = sorted({node.node for node in cube.nodes if node.required and node.application in unlisted})
             _logger.info(
                 "query cube %r requires the nodes that have joined so far: %s; list all of them in `required-nodes`, "
                 "so that it does not answer before they have joined",
@@ -226,9 +226,13 @@ def is_wanted(context: ConditionContext) -> Outcome:
     """Match if data cubes or query cubes are declared, in a file or in code."""
     if context.environment.contains("distribution"):
         return Outcome(True, "found a section distribution", context.environment.origin("distribution"))
-    found = [each for name in DECLARATIONS for each in context.find(f"app_framework.distribution.definition:{name}")]
+    found = [
+        declaration
+        for name in DECLARATIONS
+        for declaration in context.find(f"app_framework.distribution.definition:{name}")
+    ]
     if found:
-        return Outcome(True, f"found {', '.join(repr(each.name) for each in found)}", found[0].origin)
+        return Outcome(True, f"found {', '.join(repr(declaration.name) for declaration in found)}", found[0].origin)
     return Outcome(False, "found no section distribution", remedy="add a section distribution")
 
 
@@ -245,7 +249,7 @@ class DistributionAutoConfiguration:
     def table_placer(
         self, properties: DistributionProperties, environment: Environment, context: ApplicationContext
     ) -> TablePlacer:
-        """Tells the database which parts of the placed tables this node stores."""
+        """Configures which parts of the placed tables this node stores."""
         return DeclaredPlacement(properties.placement, environment.bind(DatabaseProperties), context.node_name)
 
     @bean(node_only=True)
@@ -295,7 +299,7 @@ class DistributionAutoConfiguration:
             distribution._guard = WriteGuard(rules or CubeRules(), lambda: next(iter(context.all(TableRoutes)), None))
             tables = environment.bind(DatabaseProperties).tables if properties.placement else {}
             distribution._followed = _list_followed(environment) if properties.placement else {}
-            distribution._unsourced = {name for name, each in tables.items() if each.source is None}
+            distribution._unsourced = {name for name, table in tables.items() if table.source is None}
             distribution._log_store = log_store
             distribution._local_tables = properties.local_tables
             if environment.contains("olap.max-rows"):  # its default must not undo a larger `distribution.limits.rows`
@@ -345,7 +349,7 @@ class DistributionAutoConfiguration:
 
     @configuration_check
     def check_distribution(self, environment: Environment, definitions: Definitions) -> None:
-        """Report the mistakes in data cubes and query cubes that can be found without tables."""
+        """Report the errors in data cubes and query cubes that can be found without tables."""
         from app_framework.distribution.definition import problems_of
         from app_framework.olap.model.definition import CubeDefinition
         from app_framework.olap.model.reader import read_model
@@ -366,7 +370,7 @@ class DistributionAutoConfiguration:
 
     @failure_analyzer
     def explain_distribution(self, error: ModelError, environment: Environment) -> FailureAnalysis:
-        """Explain every mistake in a model. On a node without a database no other analyzer does it."""
+        """Explain every error in a model. On a node without a database no other analyzer does it."""
         return explain_model(error, environment)
 
 
@@ -387,9 +391,9 @@ class UnplacedTablesAutoConfiguration:
         from app_framework.distribution.placement.unplaced import UnplacedTables
 
         tables = environment.bind(DatabaseProperties).tables
-        followed = {name for name, each in tables.items() if each.source and each.source._is_mirrored}
+        followed = {name for name, table in tables.items() if table.source and table.source._is_mirrored}
         feeds = environment.get("feeds")
-        fed = {str(each.get("table")) for each in feeds.values()} if isinstance(feeds, Mapping) else set()
+        fed = {str(feed.get("table")) for feed in feeds.values()} if isinstance(feeds, Mapping) else set()
         return UnplacedTableWarnings(UnplacedTables(node, database, followed, fed), manager)
 
 

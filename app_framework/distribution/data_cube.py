@@ -1,4 +1,4 @@
-"""A data cube: a cube with rows that also answers for its part of query cubes."""
+"""A data cube: a cube with rows that also serves its part of query cubes."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class DataCube:
         trouble: the reason why query cubes do not know its current members. Empty if they do.
 
     Raises:
-        ModelError: several nodes cannot answer for this cube. The error has every reason.
+        ModelError: several nodes cannot serve this cube. The error has every reason.
     """
 
     def __init__(
@@ -217,7 +217,7 @@ class DataCube:
                 await self._read_and_announce()
 
     async def close(self) -> None:
-        """Stop sending and answering. The data cube does not leave: query cubes still require it."""
+        """Stop sending and responding. The data cube does not leave: query cubes still require it."""
         async with self._changing:
             await self._stop_serving()
             await self._unsubscribe()

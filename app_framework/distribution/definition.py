@@ -69,11 +69,11 @@ class QueryCubeDefinition:
         cluster: only cubes of the same cluster see each other; empty for the node's.
         messenger: its name, such as ``in-memory`` or ``nats``; empty for the node's own.
         path: its place in the configuration.
-        required_nodes: by application, the nodes whose data cubes must have joined before the first answer.
+        required_nodes: by application, the nodes whose data cubes must have joined before the first result.
         dimensions: dimensions with levels from measures:
             ``{"Frequency": {"levels": {"orders_made": {"per": ["customer"], "of": "orders"}}}}``.
         caption: the name that pages show; empty for `name`.
-        on_incomplete: whether an answer that lacks rows, or reads tables that differ, is marked or refused.
+        on_incomplete: whether a result that lacks rows, or reads tables that differ, gets a warning or is refused.
         cubes: instead of `applications`, cubes of this node. Each is an application that no other node sees.
 
     >>> QueryCubeDefinition("world", applications={"airline": ["origin"]})
@@ -114,19 +114,23 @@ def problems_of(
     query_cubes: Sequence[QueryCubeDefinition],
     cubes: Collection[str] | None = None,
 ) -> list[ModelProblem]:
-    """Return every mistake that can be found without creating the cubes.
+    """Return every error that can be found without creating the cubes.
 
     Args:
         data_cubes: the declared data cubes.
         query_cubes: the declared query cubes.
         cubes: the names of the existing cubes; None if they are not known.
     """
-    private = [cube for each in query_cubes for cube in list_private_cubes(each)]
+    private = [cube for query_cube in query_cubes for cube in list_private_cubes(query_cube)]
     return [
-        *(problem for each in (*data_cubes, *private) for problem in _cube_problems(each, cubes)),
-        *_duplicates([(each.cube, each.path) for each in data_cubes], "data cubes of", "DUPLICATE_DATA_CUBE"),
-        *(problem for each in query_cubes for problem in _query_cube_problems(each)),
-        *_duplicates([(each.name, each.path) for each in query_cubes], "query cubes called", "DUPLICATE_CUBE"),
+        *(problem for data_cube in (*data_cubes, *private) for problem in _cube_problems(data_cube, cubes)),
+        *_duplicates(
+            [(data_cube.cube, data_cube.path) for data_cube in data_cubes], "data cubes of", "DUPLICATE_DATA_CUBE"
+        ),
+        *(problem for query_cube in query_cubes for problem in _query_cube_problems(query_cube)),
+        *_duplicates(
+            [(query_cube.name, query_cube.path) for query_cube in query_cubes], "query cubes called", "DUPLICATE_CUBE"
+        ),
     ]
 
 
@@ -135,17 +139,17 @@ def messenger_problems(
 ) -> list[ModelProblem]:
     """Return a problem for each declaration with a messenger that the node does not have."""
     problems: list[ModelProblem] = []
-    for each in declared:
-        if isinstance(each, QueryCubeDefinition) and each.cubes:
+    for declaration in declared:
+        if isinstance(declaration, QueryCubeDefinition) and declaration.cubes:
             continue  # it has a messenger of its own
         if messengers is None:
             text = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
-            problems.append(ModelProblem(each.path, "UNKNOWN_MESSENGER", text, of_key=True))
+            problems.append(ModelProblem(declaration.path, "UNKNOWN_MESSENGER", text, of_key=True))
             continue
         try:
-            messengers.get(each.messenger)
+            messengers.get(declaration.messenger)
         except UnknownMessengerError as error:
-            problems.append(ModelProblem((*each.path, "messenger"), "UNKNOWN_MESSENGER", f"{error}."))
+            problems.append(ModelProblem((*declaration.path, "messenger"), "UNKNOWN_MESSENGER", f"{error}."))
     return problems
 
 
@@ -155,7 +159,7 @@ def unruled_data_cubes(
     """Yield a problem for each data cube without rules whose rows the rules of a query cube restrict."""
     for query_cube in query_cubes:
         own = list_private_cubes(query_cube) or [
-            each for each in data_cubes if each.application in query_cube.applications
+            data_cube for data_cube in data_cubes if data_cube.application in query_cube.applications
         ]
         for name in (
             name for name in query_cube.cubes if name in rules.by_cube and query_cube.name not in rules.by_cube
@@ -163,12 +167,12 @@ def unruled_data_cubes(
             text = f"cube {name!r} has rules, so query cube {query_cube.name!r}, which has its rows, needs rules too."
             yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
         if rules.restricts(query_cube.name):
-            for each in own:
-                if each.cube not in rules.by_cube:
+            for source in own:
+                if source.cube not in rules.by_cube:
                     text = (
-                        f"cube {each.cube!r} has no rules, but it has rows of query cube {query_cube.name!r}, whose"
-                        f" rules protect them. Write rules for {each.cube!r}. To show it to everybody with a login:"
-                        f" {{cube: {each.cube}, groups: '*'}}."
+                        f"cube {source.cube!r} has no rules, but it has rows of query cube {query_cube.name!r}, whose"
+                        f" rules protect them. Write rules for {source.cube!r}. To show it to everybody with a login:"
+                        f" {{cube: {source.cube}, groups: '*'}}."
                     )
                     yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
 

@@ -117,9 +117,11 @@ class Distribution(CubeSource):
         self.node = node
         self.limits = limits or DistributionLimits()
         self._errors: dict[str, str] = {}
-        self._declared = {each.cube: each for each in data_cubes}
+        self._declared = {data_cube.cube: data_cube for data_cube in data_cubes}
         # The data cubes that `cubes` stands for are called QUERY_CUBE/CUBE here, which no other cube can be.
-        self._declared |= {f"{each.name}/{one.cube}": one for each in query_cubes for one in list_private_cubes(each)}
+        self._declared |= {
+            f"{query_cube.name}/{one.cube}": one for query_cube in query_cubes for one in list_private_cubes(query_cube)
+        }
         self._needs = {definition.cube: definition.path for definition in self._declared.values()}
         # The cubes over placed tables in the newest model. Their data cubes are called CUBE/CUBE here.
         self._placed: Mapping[str, PlacedCube] = {}
@@ -138,10 +140,10 @@ class Distribution(CubeSource):
         self._database: Database | None = None
         self._sources: Mapping[str, str] = {}
         self._data_cubes: dict[str, DataCube] = {}
-        self._query_cubes_declared = {each.name: each for each in query_cubes}
+        self._query_cubes_declared = {query_cube.name: query_cube for query_cube in query_cubes}
         self.cluster = ""
         self._query_cubes: dict[str, QueryCube] = {}
-        self._query_cubes |= {each.name: self._query_cube(each) for each in query_cubes}
+        self._query_cubes |= {query_cube.name: self._query_cube(query_cube) for query_cube in query_cubes}
         self._opening: dict[str, asyncio.Task[None]] = {}
         self._changing = asyncio.Lock()
 
@@ -188,12 +190,12 @@ class Distribution(CubeSource):
             description |= {
                 "kind": QUERY_CUBE,
                 "state": cube.state,
-                "data_cubes": [_described(each) for each in cube.nodes],
+                "data_cubes": [_described(node) for node in cube.nodes],
             }
         if isinstance(cube, PlacedCube):
             description["placement"] = cube.copies.describe()
-        trouble = self.troubles.get(name)
-        return {**description, "trouble": trouble} if trouble else description
+        error = self.troubles.get(name)
+        return {**description, "trouble": error} if error else description
 
     @property
     def troubles(self) -> Mapping[str, str]:
@@ -230,8 +232,8 @@ class Distribution(CubeSource):
 
     @override
     def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
-        problems = [each for model in models for each in check_model(model, database, self._aggregations)]
-        for model in (each for each in models if each.joins.base.parts and each.name in self._needs):
+        problems = [problem for model in models for problem in check_model(model, database, self._aggregations)]
+        for model in (model for model in models if model.joins.base.parts and model.name in self._needs):
             text = (
                 f"cube {model.name!r} cannot be a part of a query cube, because its table {model.joins.base.name!r} is"
                 " placed. It answers for all rows under its own name."
@@ -251,7 +253,7 @@ class Distribution(CubeSource):
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
         placed = {}
         self._local = {cube.name: cube for cube in cubes}
-        for cube in (each for each in cubes if each.model.joins.base.parts):
+        for cube in (cube for cube in cubes if cube.model.joins.base.parts):
             placed[cube.name] = self._placed.get(cube.name) or self._create_placed(cube)
             placed[cube.name].local = cube
         self._placed = placed
@@ -266,7 +268,10 @@ class Distribution(CubeSource):
             assert self._messengers is not None, "the start reports it"
             messenger = self._messengers.get("")
             rules = self._rules or CubeRules()
-            followed = {*self._followed, *(name for name, each in cubes[0].database.tables.items() if is_logged(each))}
+            followed = {
+                *self._followed,
+                *(name for name, table in cubes[0].database.tables.items() if is_logged(table)),
+            }
             self._copies = ClusterCopies(self.node, cubes[0].database, messenger, self.limits, rules, followed)
             self._copies.read_records = lambda: self._shared.comparison.records if self._shared else {}
         joining = [
@@ -300,7 +305,7 @@ class Distribution(CubeSource):
             sources: the document database or keyed table that each table follows, such as ``databases/Shop``.
 
         Raises:
-            ModelError: several nodes cannot answer for some of them. The error has every reason of every cube.
+            ModelError: several nodes cannot serve some of them. The error has every reason of every cube.
         """
         self._database = database
         self._sources = dict(sources or {})
@@ -323,7 +328,7 @@ class Distribution(CubeSource):
                 cube._answer_rows_max = self._answer_rows_max
                 if database is not None:
                     cube._connect(database, self._data_cubes.values)
-                own = [each for key, each in self._data_cubes.items() if key.startswith(f"{name}/")]
+                own = [data_cube for key, data_cube in self._data_cubes.items() if key.startswith(f"{name}/")]
                 problems += check_query_cube(self._query_cubes_declared[name], cube, own, database)
         if problems:
             raise ModelError(problems)
@@ -402,7 +407,7 @@ class Distribution(CubeSource):
                 _logger.warning("node %r has left the cluster, and with it its data cubes: %s", node, ", ".join(left))
             if gone and (back := gone.intersection(await staying())):
                 # A node that was registered again meanwhile may have read its record before this one was written.
-                await node_stayed(self.store, subjects, [each for each in records.values() if each.node in back])
+                await node_stayed(self.store, subjects, [record for record in records.values() if record.node in back])
             for cube in map(self.cube, self._names):
                 if self.node in members and cube.cluster == cluster:
                     await cube.rejoin()
@@ -429,8 +434,8 @@ class Distribution(CubeSource):
         """True if all expected data cubes have been discovered."""
         if self._shared is not None and self.cluster and not self._shared.comparison.is_ready:
             return False
-        can_answer = all(each.is_caught_up or each.find_serving_node() for each in self._copied.values())
-        return can_answer and not self._opening and all(map(self._is_complete, self._query_cubes.values()))
+        can_serve = all(copy.is_caught_up or copy.find_serving_node() for copy in self._copied.values())
+        return can_serve and not self._opening and all(map(self._is_complete, self._query_cubes.values()))
 
     @property
     def _know_some(self) -> bool:
@@ -443,15 +448,15 @@ class Distribution(CubeSource):
         """Return whether a query cube knows its data cubes, as far as they have joined, and those of this node."""
         if cube.state != "started":
             return True
-        nodes = {(each.node, each.cube): each for each in cube.nodes}
+        nodes = {(node.node, node.cube): node for node in cube.nodes}
         own_cubes = cube._own.list_cubes() if cube._own else ()
-        own = [(self.node, each.name) for each in own_cubes if each.state == "joined"]
+        own = [(self.node, own_cube.name) for own_cube in own_cubes if own_cube.state == "joined"]
         # A node that has never joined may start long after this one. Until then queries are refused with its name.
-        known = [each for each in nodes.values() if each.cube]
+        known = [node for node in nodes.values() if node.cube]
         if isinstance(cube, PlacedCube):
-            own_state = next((each.state for each in known if each.node == self.node), "")
-            return own_state == "active" and not any(each.state in UNSETTLED for each in known)
-        return not any(each.state in UNSETTLED for each in known) and nodes.keys() >= set(own)
+            own_state = next((node.state for node in known if node.node == self.node), "")
+            return own_state == "active" and not any(node.state in UNSETTLED for node in known)
+        return not any(node.state in UNSETTLED for node in known) and nodes.keys() >= set(own)
 
     # -- internals -----------------------------------------------------------------------------------------------------
 
@@ -472,7 +477,7 @@ class Distribution(CubeSource):
         """Let nodes compare all tables but those in which each is meant to have its own rows."""
         assert self._messengers is not None, "the start reports it"
         exempt = self._describe_use().exempt
-        tables = {name for name, each in database.tables.items() if placement_of(each) or name not in exempt}
+        tables = {name for name, table in database.tables.items() if placement_of(table) or name not in exempt}
         comparison = CopyComparison(
             self.node,
             database,
@@ -487,7 +492,7 @@ class Distribution(CubeSource):
         return SharedTables(comparison, self._messengers.get(""), self._guard, logs, self._local_tables)
 
     def _create_logs(self, database: Database) -> ClusterLogs | None:
-        if not (logged := [name for name, each in database.tables.items() if is_logged(each)]):
+        if not (logged := [name for name, table in database.tables.items() if is_logged(table)]):
             return None
         if self._log_store is None:
             starter = f"{STARTER}documents"
@@ -508,8 +513,8 @@ class Distribution(CubeSource):
     def _describe_use(self) -> TableUse:
         """Return how cubes use the tables. The application itself divides the rows of declared data cubes."""
         return TableUse(
-            exempt={*self._local_tables, *(name for each in self.data_cubes.values() for name in each._tables)},
-            beside_parts={name for each in self._placed.values() for name in tables_behind(each.local.model, {})},
+            exempt={*self._local_tables, *(name for cube in self.data_cubes.values() for name in cube._tables)},
+            beside_parts={name for placed in self._placed.values() for name in tables_behind(placed.local.model, {})},
             are_shared=self._shared is not None,
         )
 
@@ -547,9 +552,9 @@ class Distribution(CubeSource):
         for name in [*filter(self._is_placed, self._query_cubes)]:
             own = f"{name}/{name}"
             if placed.get(name) is not self._query_cubes[name] or placed[name].local is not self._data_cubes[own].cube:
-                for each in (name, own):
-                    await self._close(each)
-                    self._errors.pop(each, None)
+                for cube_name in (name, own):
+                    await self._close(cube_name)
+                    self._errors.pop(cube_name, None)
                 del self._query_cubes[name], self._data_cubes[own], self._declared[own]
         for name in sorted(placed.keys() - self._query_cubes.keys()):
             self._connect_placed(placed[name])
@@ -643,9 +648,9 @@ class Distribution(CubeSource):
             local_tables=declared.local_tables,
         )
         made._guard = self._guard
-        for each in self._query_cubes.values():
-            if made.application in each.applications:
-                made._looked_up |= each._looked_up & self._database.tables.keys()
+        for query_cube in self._query_cubes.values():
+            if made.application in query_cube.applications:
+                made._looked_up |= query_cube._looked_up & self._database.tables.keys()
         return made
 
     def _query_cube(self, declared: QueryCubeDefinition) -> QueryCube:

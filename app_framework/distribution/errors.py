@@ -1,9 +1,9 @@
 """Errors between a query cube and its data cubes.
 
 ServiceUnavailableError
-├── DataNodeUnavailableError   a required data cube does not answer; names its node and members
+├── DataNodeUnavailableError   a required data cube does not respond; names its node and members
 ├── TablesDifferError          nodes started with the same joined table, and now contradict each other
-├── WriteUnavailableError      a node that a write needs does not answer; nothing was written
+├── WriteUnavailableError      a node that a write needs does not respond; nothing was written
 ├── PartlyWrittenError         PARTLY_WRITTEN  some nodes may have a write, and others not
 ├── UnclearWriteError          MAYBE_WRITTEN   a write to a table with a log has no known outcome
 ├── OtherIncarnationError      a data cube was started again since its contribution was fetched
@@ -12,7 +12,7 @@ ServiceUnavailableError
 └── RulesUnfitError            the rules of a query cube filter by a level that its data cubes do not have
 
 ResultTooLargeError (app_framework.database.errors)
-└── PartTooLargeError          TOO_LARGE  the partial answer of one data cube is too large; names its node
+└── PartTooLargeError          TOO_LARGE  the partial result of one data cube is too large; names its node
 
 UserError
 ├── NoOwnerError               NO_OWNER   it is not known which node gets some rows
@@ -56,7 +56,7 @@ class NotDistributedError(UserError):
 class InvalidContributionError(FrameworkError):
     """Raised when a data cube sent something that is not a contribution."""
 
-    reason: str  # the mistake in it
+    reason: str  # the error in it
 
     def __str__(self) -> str:
         reason = self.reason.removesuffix(".")
@@ -95,7 +95,7 @@ class TooManyMembersError(FrameworkError):
 
 @dataclass(eq=False)
 class DataNodeUnavailableError(ServiceUnavailableError):
-    """Raised when a data cube that a query needs does not answer. The whole query is refused."""
+    """Raised when a data cube that a query needs does not respond. The whole query is refused."""
 
     missing: Sequence[Mapping[str, object]]  # each missing data cube: ``{"node": …, "members": …}``
     reason: str = ""  # the reason, as far as it is known
@@ -116,9 +116,9 @@ class DataNodeUnavailableError(ServiceUnavailableError):
         return members
 
     def __str__(self) -> str:
-        needed = "; ".join(_described(each) for each in self.missing)
-        if len(self.missing) > 1 and not any(each["members"] for each in self.missing):
-            *first, last = (repr(each["node"]) for each in self.missing)
+        needed = "; ".join(_described(entry) for entry in self.missing)
+        if len(self.missing) > 1 and not any(entry["members"] for entry in self.missing):
+            *first, last = (repr(entry["node"]) for entry in self.missing)
             needed = f"nodes {', '.join(first)} and {last}"
         verb = "does" if len(self.missing) == 1 else "do"
         reason = f" ({self.reason})" if self.reason else ""
@@ -143,11 +143,11 @@ def _listed(values: Sequence[object]) -> str:
 class TablesDifferError(ServiceUnavailableError):
     """Raised when nodes started with the same joined table, and now contradict each other in one of its rows."""
 
-    missing: Sequence[Mapping[str, object]]  # the marks that a partial answer would have
+    missing: Sequence[Mapping[str, object]]  # the warnings that a partial result would have
 
     def __str__(self) -> str:
         table = f"Table {self.missing[0]['table']!r}" if "table" in self.missing[0] else "A table"
-        nodes = " and ".join(repr(each["node"]) for each in self.missing)
+        nodes = " and ".join(repr(entry["node"]) for entry in self.missing)
         return f"{table} differs between nodes {nodes}. Write the change to the query cube, so that every node has it."
 
 
@@ -188,8 +188,8 @@ class NoCopyError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         reasons = "; ".join(f"{node} {reason}" for node, reason in self.reasons.items())
-        cure = ", or leave out `version` and `min-version`, which choose the node" if self.is_pinned else ""
-        return f"No copy of cube {self.cube!r} can answer now: {reasons}. Try again later{cure}."
+        hint = ", or leave out `version` and `min-version`, which choose the node" if self.is_pinned else ""
+        return f"No copy of cube {self.cube!r} can answer now: {reasons}. Try again later{hint}."
 
 
 class ForwardedError(UserError):
@@ -202,7 +202,7 @@ class ForwardedError(UserError):
 
 
 class PartTooLargeError(ResultTooLargeError):
-    """Raised when the partial answer of one data cube is too large.
+    """Raised when the partial result of one data cube is too large.
 
     Attributes:
         node: the node of the data cube.
@@ -268,7 +268,7 @@ class NoOwnerError(UserError):
 
 @dataclass(eq=False)
 class WriteUnavailableError(ServiceUnavailableError):
-    """Raised when a node that a write needs does not answer."""
+    """Raised when a node that a write needs does not respond."""
 
     node: str
     reason: str
@@ -307,7 +307,7 @@ class PartlyWrittenError(ServiceUnavailableError):
 
     versions: Mapping[str, int]  # the version of each node that has it
     failed: Sequence[str]  # the nodes that do not have it
-    unknown: Sequence[str]  # the nodes that did not answer
+    unknown: Sequence[str]  # the nodes that did not respond
     reasons: str = ""  # those that the failed nodes gave
 
     @property
@@ -317,5 +317,5 @@ class PartlyWrittenError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         groups = {"is stored on": self.written, "failed on": self.failed, "may or may not be stored on": self.unknown}
-        told = ", and ".join(f"{verb} {', '.join(map(repr, nodes))}" for verb, nodes in groups.items() if nodes)
-        return f"The write {told}. Deletes and rows with a key can be sent again. {self.reasons}".rstrip()
+        summary = ", and ".join(f"{verb} {', '.join(map(repr, nodes))}" for verb, nodes in groups.items() if nodes)
+        return f"The write {summary}. Deletes and rows with a key can be sent again. {self.reasons}".rstrip()

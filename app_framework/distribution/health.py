@@ -28,7 +28,7 @@ class DistributionHealth(HealthIndicator):
 
     UNKNOWN while one is not, while the consensus store is not available, or while the database cannot read the members
     of a data cube of this node: a restart would not help, and other queries are answered. OUT_OF_SERVICE when a query
-    cube was stopped. DOWN when a cube of this node cannot take part as it is declared. It is also UNKNOWN while answers
+    cube was stopped. DOWN when a cube of this node cannot take part as it is declared. It is also UNKNOWN while results
     are marked, and while parts of a placed table have lost a copy. A data cube that was stopped, or is refused as a
     whole, is listed and does not change the state.
     """
@@ -49,11 +49,11 @@ class DistributionHealth(HealthIndicator):
         }
         placement = distribution._placement
         details |= placement.describe()
-        troubles = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
+        errors = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
         if distribution.troubles.keys() - distribution.waiting:
-            return Health.down("; ".join(troubles), **details)
-        if troubles:
-            return Health.unknown(reason="; ".join(troubles), **details)
+            return Health.down("; ".join(errors), **details)
+        if errors:
+            return Health.unknown(reason="; ".join(errors), **details)
         stopped = sorted(name for name, cube in distribution.query_cubes.items() if cube.state == "stopped")
         if stopped:
             return Health.out_of_service(reason=f"stopped: {', '.join(stopped)}", **details)
@@ -95,13 +95,14 @@ def _data_cube(cube: DataCube) -> dict[str, object]:
 
 
 async def _list_result_warnings(cube: QueryCube) -> list[ResultWarning]:
-    """Return the marks that answers may have. Comparisons are kept, so this is cheap while nothing changes."""
+    """Return the warnings that results may have. Comparisons are cached, so this is cheap while nothing changes."""
     try:
         warnings = await cube._started.list_result_warnings(WARNINGS_TIMEOUT_S)
     except (UserError, FrameworkError):  # the cube is stopped, or the nodes are busy
         return []
     return [
-        {**each, "members": {n: own[:MEMBERS_SHOWN_MAX] for n, own in each["members"].items()}} for each in warnings
+        {**warning, "members": {n: own[:MEMBERS_SHOWN_MAX] for n, own in warning["members"].items()}}
+        for warning in warnings
     ]
 
 

@@ -265,32 +265,32 @@ class DistributionProperties(ConfigProperties, prefix="distribution"):
         data_cubes = [
             DataCubeDefinition(
                 name,
-                each.application,
-                each.cluster,
-                each.messenger,
-                tuple(each.concealed_hierarchies),
-                tuple(each.concealed_measures),
-                tuple(each.concealed_branches),
-                each.priority,
-                local_tables=tuple(each.local_tables),
+                cube.application,
+                cube.cluster,
+                cube.messenger,
+                tuple(cube.concealed_hierarchies),
+                tuple(cube.concealed_measures),
+                tuple(cube.concealed_branches),
+                cube.priority,
+                local_tables=tuple(cube.local_tables),
             )
-            for name, each in self.data_cubes.items()
+            for name, cube in self.data_cubes.items()
         ]
         query_cubes = [
             QueryCubeDefinition(
                 name,
-                {application: tuple(levels.distributing_levels) for application, levels in each.applications.items()},
-                each.data_overlap,
-                each.replication,
-                each.measures,
-                each.cluster,
-                each.messenger,
-                required_nodes={name: tuple(of.required_nodes) for name, of in each.applications.items()},
-                dimensions=each.dimensions,
-                caption=each.caption,
-                on_incomplete=each.on_incomplete,
-                cubes=tuple(each.cubes),
+                {application: tuple(levels.distributing_levels) for application, levels in cube.applications.items()},
+                cube.data_overlap,
+                cube.replication,
+                cube.measures,
+                cube.cluster,
+                cube.messenger,
+                required_nodes={name: tuple(of.required_nodes) for name, of in cube.applications.items()},
+                dimensions=cube.dimensions,
+                caption=cube.caption,
+                on_incomplete=cube.on_incomplete,
+                cubes=tuple(cube.cubes),
             )
-            for name, each in self.query_cubes.items()
+            for name, cube in self.query_cubes.items()
         ]
         return data_cubes, query_cubes

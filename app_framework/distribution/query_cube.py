@@ -93,10 +93,10 @@ class QueryCube(FrameworkCube):
         rules: the cube rules of this node.
         caption: the name that pages show; empty for `name`.
         limits: the bounds.
-        inline: whether answers are merged in the thread of the event loop, which tests in virtual time need.
-        required_nodes: by application, the nodes whose data cubes must have joined before the first answer.
+        inline: whether results are merged in the thread of the event loop, which tests in virtual time need.
+        required_nodes: by application, the nodes whose data cubes must have joined before the first result.
         aggregations: the aggregations that measures of data cubes may use.
-        on_incomplete: whether an answer that lacks rows, or reads tables that differ, is marked or refused.
+        on_incomplete: whether a result that lacks rows, or reads tables that differ, gets a warning or is refused.
         features: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
 
     Attributes:
@@ -154,7 +154,7 @@ class QueryCube(FrameworkCube):
         self._running = AsyncExitStack()
         self._looked_up = list_lookup_tables(own_measures(self.measures, (), []))
         self._own: OwnNode | None = None
-        self._is_copied = False  # whether other nodes answer for it while its own data cubes are loading
+        self._is_copied = False  # whether other nodes serve it while its own data cubes are loading
         self._guard = WriteGuard(self._rules)
         self._shared: SharedTables | None = None  # in an application with placement, unless it has declared data cubes
 
@@ -246,17 +246,17 @@ class QueryCube(FrameworkCube):
     @property
     def published(self) -> tuple[PublishedModel, ...]:
         """The published models of the data cubes."""
-        return tuple(each.contribution.outline for each in self._started.registry.view.published.values())
+        return tuple(entry.contribution.outline for entry in self._started.registry.view.published.values())
 
     @property
     def sources(self) -> frozenset[str]:
         """The document databases and keyed tables that the rows of its data cubes come from."""
         published = () if self._registry is None else self._registry.view.published.values()
-        return frozenset(source for each in published for source in each.contribution.sources)
+        return frozenset(source for entry in published for source in entry.contribution.sources)
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """The mistakes in the query cube's own measures and cube rules, given the applications as they are now."""
+        """The errors in the query cube's own measures and cube rules, given the applications as they are now."""
         if self._registry is None:
             return ()
         return (*map(str, self._registry.view.federated.problems), *self._registry.uneven_rules)
@@ -273,7 +273,7 @@ class QueryCube(FrameworkCube):
     def fingerprint(self) -> str:
         """A digest of the model and of the data cubes that answer.
 
-        While it stays the same, the same data gives the same answers.
+        While it stays the same, the same data gives the same results.
         """
         if self._registry is None:
             return self.state
@@ -284,7 +284,7 @@ class QueryCube(FrameworkCube):
         return blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
 
     def _read_condition(self) -> str:
-        """Return the state that decides the marks of answers; see `olap.freshness.read_state`."""
+        """Return the state that decides the warnings of results; see `olap.freshness.read_state`."""
         if (registry := self._registry) is None:
             return ""
         view = registry.view.newest
@@ -318,7 +318,7 @@ class QueryCube(FrameworkCube):
         return self._started.registry.feed.listen()
 
     async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> int | None:
-        """Return None: only another query shows whether an answer has changed."""
+        """Return None: only another query shows whether a result has changed."""
         return None
 
     def query_sync(self, query: CubeQuery) -> CellSet:
@@ -377,12 +377,12 @@ class QueryCube(FrameworkCube):
         """Return the data version of each node from which a query would be answered now.
 
         Raises:
-            DataNodeUnavailableError: one of these nodes does not answer.
+            DataNodeUnavailableError: one of these nodes does not respond.
         """
         return self._started.find_versions(query)
 
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return all mistakes in a query, including those that are already known."""
+        """Return all errors in a query, including those that are already known."""
         try:
             self._started.plan(query, known)
         except QueryError as error:
@@ -392,7 +392,7 @@ class QueryCube(FrameworkCube):
     def check_drillthrough(
         self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()
     ) -> tuple[QueryProblem, ...]:
-        """Return all mistakes in a drillthrough, except unknown columns, which only data cubes can find."""
+        """Return all errors in a drillthrough, except unknown columns, which only data cubes can find."""
         try:
             self._started.plan_cell(drillthrough, known)
         except QueryError as error:
@@ -408,8 +408,8 @@ class QueryCube(FrameworkCube):
 
         Raises:
             QueryError: the query is invalid.
-            DataNodeUnavailableError: a data cube that it needs does not answer.
-            TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, the time is over, or a node has
+            DataNodeUnavailableError: a data cube that it needs does not respond.
+            TooLargeError, QueryTimeoutError, OverloadedError: the result is too large, the time is over, or a node has
                 too many queries.
         """
         return (await self._started.answer(query)).cells
@@ -433,8 +433,8 @@ class QueryCube(FrameworkCube):
 
         Raises:
             QueryError: the drillthrough is invalid.
-            DataNodeUnavailableError: a data cube that it needs does not answer.
-            TooLargeError: the cell counts more rows than an answer may have, and there is no limit.
+            DataNodeUnavailableError: a data cube that it needs does not respond.
+            TooLargeError: the cell counts more rows than a result may have, and there is no limit.
         """
         return await self._started.drill_through(drillthrough)
 
@@ -493,7 +493,7 @@ class QueryCube(FrameworkCube):
         return await self._send_write(TableWrite.of_filters(table, where, branch), node)
 
     async def accept(self, node: str) -> None:
-        """Accept the present rows of a node that has lost or missed writes, so that answers lose these marks.
+        """Accept the present rows of a node that has lost or missed writes, so that results lose these warnings.
 
         Raises:
             UserError: the node has no running data cube.
@@ -535,7 +535,7 @@ class QueryCube(FrameworkCube):
 
     def _list_own_tables(self) -> set[str]:
         cubes = self._own.list_cubes() if self._own else ()
-        return {name for each in cubes for name in (*each._tables, *each._looked_up)}
+        return {name for cube in cubes for name in (*cube._tables, *cube._looked_up)}
 
     # -- for other packages --------------------------------------------------------------------------------------------
 

@@ -1,4 +1,4 @@
-"""The mistakes of a query cube that its own node can find before any data cube joins."""
+"""The errors of a query cube that its own node can find before any data cube joins."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def check_query_cube(
     if problems or not own:
         return problems
     topology = Topology.of(cube.name, cube.applications)
-    for i, each in enumerate(own):
-        joined = topology.joined(Contribution(each.id, each.application, each.outline, "", 0))
+    for i, data_cube in enumerate(own):
+        joined = topology.joined(Contribution(data_cube.id, data_cube.application, data_cube.outline, "", 0))
         if isinstance(joined, Refusal):
             return [ModelProblem((*declared.path, "cubes", i), joined.code, str(joined))]
         topology = joined

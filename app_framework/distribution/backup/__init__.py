@@ -1,1 +1,1 @@
-"""Backups of the decisions on distributed cubes. Start reading at `source.py`."""
+"""Backups of the cluster metadata of distributed cubes. Start reading at `source.py`."""

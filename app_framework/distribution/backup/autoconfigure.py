@@ -1,4 +1,4 @@
-"""Adds the decisions on distributed cubes to backups. Any node of a cluster can read them, also one without cubes."""
+"""Adds the metadata of distributed cubes to backups. Any node of a cluster can read it, also one without cubes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ class CubeBackupAutoConfiguration:
         def find_registry() -> CubeRegistry:
             for distribution in context.all(DISTRIBUTION):
                 # A restore at the start comes before the cubes are open.
-                cluster = distribution.cluster or next((each.view().cluster_id for each in context.all(NODE)), "")
+                cluster = distribution.cluster or next(
+                    (local_node.view().cluster_id for local_node in context.all(NODE)), ""
+                )
                 return CubeRegistry(distribution.store, cluster, has_cubes=True)
             from app_framework.cluster.node_store import NodeConsensusStore
 

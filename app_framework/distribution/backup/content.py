@@ -33,7 +33,7 @@ class CubeRegistry:
     has_cubes: bool  # whether this node has distributed cubes itself
 
     async def is_empty(self) -> bool:
-        """Return whether there is nothing to back up. Without an answer of the store, this node decides."""
+        """Return whether there is nothing to back up. If the store does not respond, this node decides."""
         try:
             async with asyncio.timeout(STORE_TIMEOUT_S):
                 return not await self.read()
@@ -69,7 +69,7 @@ class CubeRegistry:
         cluster, records = await asyncio.to_thread(read_cubes, path)
         ours = token(self.cluster)
         present = await self.read()
-        kept = []
+        unchanged = []
         missing = []
         for former, record in records.items():
             root, place, rest = former.split(".", 2)
@@ -78,11 +78,11 @@ class CubeRegistry:
             if now is None and record.state == "joined":
                 missing.append(record.id)
             if now is not None and now.is_changed and (now.masks, now.state) != (record.masks, record.state):
-                kept.append(record.id)
+                unchanged.append(record.id)
             await change_record(self.store, key, partial(_restored, record))
         notes = []
-        if kept:
-            notes.append(f"These data cubes keep the masks and the state that they have here: {', '.join(kept)}.")
+        if unchanged:
+            notes.append(f"These data cubes keep the masks and the state that they have here: {', '.join(unchanged)}.")
         if missing:
             notes.append(
                 f"These data cubes have not joined this cluster yet: {', '.join(missing)}. Totals are without their "
@@ -109,7 +109,7 @@ def read_cubes(path: Path) -> tuple[str, dict[str, CubeRecord]]:
     """
     stored = json.loads(path.read_bytes())
     return stored["cluster"], {
-        key: CubeRecord.parse(json.dumps(each).encode()) for key, each in stored["cubes"].items()
+        key: CubeRecord.parse(json.dumps(record).encode()) for key, record in stored["cubes"].items()
     }
 
 

@@ -17,11 +17,11 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.distribution.backup.content import CubeRegistry, facts_of
 
 CUBES = "cubes"
-"""The name of the decisions on distributed cubes, which are the only item of the kind ``cluster``."""
+"""The name of the cluster metadata of distributed cubes, which is the only item of the kind ``cluster``."""
 
 
 class CubeBackups(BackupSource):
-    """Backs up the decisions on the distributed cubes of all nodes."""
+    """Backs up the cluster metadata of the distributed cubes of all nodes."""
 
     kind = "cluster"
 

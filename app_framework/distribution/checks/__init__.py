@@ -1,1 +1,1 @@
-"""The checks that find what an answer lacks although all its nodes answered. Start reading at `answer_check.py`."""
+"""The checks that find what a result lacks although all its nodes responded. Start reading at `answer_check.py`."""

@@ -1,4 +1,4 @@
-"""Finds the marks of an answer: rows that are not counted, tables that differ, and data that is behind."""
+"""Finds the warnings of a result: rows that are not counted, tables that differ, and data that is behind."""
 
 from __future__ import annotations
 
@@ -29,24 +29,26 @@ Reads = Mapping[str, Sequence[PartialCuboid]]
 
 @dataclass(eq=False, repr=False)
 class AnswerCheck:
-    """Checks one answer.
+    """Checks one result.
 
     Its methods raise `TablesDifferError`, and the errors of `DataCubeClient.query` for a node that it depends on.
     """
 
     reader: DigestReader
     view: View
-    asked: Set[str]  # the data cubes that have answered
-    is_strict: bool  # whether the query refuses partial answers
+    asked: Set[str]  # the data cubes that have responded
+    is_strict: bool  # whether the query refuses partial results
     left_out: Mapping[str, Sequence[LeftOut]]  # of the data cubes that have sent cells, for exactly their version
     warnings: list[ResultWarning] = field(default_factory=list, init=False)
     _unread: dict[str, set[str]] = field(default_factory=dict, init=False)  # joined tables, by data cube
 
     async def check_applications(self, reads: Reads) -> None:
-        """Add the marks for the rows and the joined tables of data cubes."""
+        """Add the warnings for the rows and the joined tables of data cubes."""
         view = self.view
         known = self.view.topology.applications
-        for cube in (each for each in view.refused.values() if not each.edition):  # others have its parts
+        for cube in (
+            contribution for contribution in view.refused.values() if not contribution.edition
+        ):  # others have its parts
             cuboids = reads.get(cube.application, ()) if cube.application in known else _list_shared(cube, reads)
             if cuboids:
                 self._add(await UncountedRows(self.reader, view).list_warnings(cube, _list_filters(cuboids)))
@@ -54,8 +56,8 @@ class AnswerCheck:
             if (cuboids := reads.get(unread.application, ())) and self._may_count(id_, unread.application, cuboids):
                 self._add([{**missing_of(unread.node, {}), "reason": unread.reason}])
         for application, cuboids in reads.items():
-            cubes = [each for each in self._cubes if each.application == application]
-            cubes = [each for each in cubes if each.joined or each.behind or self._list_left_out(each)]
+            cubes = [cube for cube in self._cubes if cube.application == application]
+            cubes = [cube for cube in cubes if cube.joined or cube.behind or self._list_left_out(cube)]
             if cuboids and cubes:
                 await self._check_tables(application, cubes, cuboids)
             if cuboids and application in known and (view.lacking or view.differences):
@@ -66,19 +68,19 @@ class AnswerCheck:
                         self._add(await UncountedRows(self.reader, view).warn_left_behind(cube, _list_filters(cuboids)))
 
     def check_copies(self, reads: Reads, copies: CopyWarnings) -> None:
-        """Add the marks for written tables and branches that differ between nodes, after `check_applications`."""
-        cubes = (each for each in self._cubes if reads.get(each.application))
-        tables = {name for each in cubes for name in each.tables if name not in self._unread.get(str(each.id), ())}
+        """Add the warnings for written tables and branches that differ between nodes, after `check_applications`."""
+        cubes = (cube for cube in self._cubes if reads.get(cube.application))
+        tables = {name for cube in cubes for name in cube.tables if name not in self._unread.get(str(cube.id), ())}
         self._add(
             copies.list_result_warnings(tables, self.reader.branch, is_local=not self.view.topology.gate.placement)
         )
 
     async def check_lookup(self, own: TableCopy, gaps: Iterable[ResultWarning]) -> None:
-        """Add the marks for a table of this node that lookups read. `gaps` are those for its source."""
+        """Add the warnings for a table of this node that lookups read. `gaps` are those for its source."""
         name = own.described.table
-        cubes = (each for each in self._cubes if each.id.node != own.node)
+        cubes = (cube for cube in self._cubes if cube.id.node != own.node)
         copies = [own, *self._list_copies(cubes, LOOKED_UP + name, frozenset())]
-        columns = set(own.described.readers[""]).intersection(*(each.described.readers[""] for each in copies))
+        columns = set(own.described.readers[""]).intersection(*(copy.described.readers[""] for copy in copies))
         await self._compare(LOOKED_UP + name, columns, copies)
         self._add(gaps)
 
@@ -96,11 +98,13 @@ class AnswerCheck:
     @cached_property
     def _cubes(self) -> Sequence[Contribution]:
         """The data cubes whose tables are checked."""
-        admitted = {str(cube.id): cube for each in self.view.topology.applications.values() for cube in each.cubes}
+        admitted = {
+            str(cube.id): cube for application in self.view.topology.applications.values() for cube in application.cubes
+        }
         return [*{**admitted, **self._refused}.values()]
 
     def _list_fact_warnings(self, application: str, cuboids: Sequence[PartialCuboid]) -> Iterator[ResultWarning]:
-        """Yield the marks for lost and missed writes, and for replicas that differ."""
+        """Yield the warnings for lost and missed writes, and for replicas that differ."""
         view = self.view
         table = self.view.table(application)
         filters = [*map(self.reader.registry.routed_by, _list_filters(cuboids))]
@@ -109,10 +113,12 @@ class AnswerCheck:
             # A lost commit may have had members that are nowhere now.
             if record and (id_ in self.asked or (record.lost and not all(table.owns_all(e, id_) for e in filters))):
                 yield {**missing_of(holder.node, {}), "reason": record.reason}
-            members = frozenset(one for pair, each in view.differences.items() if id_ in pair for one in each)
+            members = frozenset(one for pair, differing in view.differences.items() if id_ in pair for one in differing)
             if members and id_ in view.published:
                 for level in table.levels:
-                    if read := frozenset[object]().union(*(select_members(level, members, each) for each in filters)):
+                    if read := frozenset[object]().union(
+                        *(select_members(level, members, restrictions) for restrictions in filters)
+                    ):
                         facts = view.published[id_].contribution.facts
                         yield {**missing_of(holder.node, {level.label: read}), "reason": DIFFERS, "table": facts}
 
@@ -120,10 +126,10 @@ class AnswerCheck:
         self, application: str, cubes: Sequence[Contribution], cuboids: Sequence[PartialCuboid]
     ) -> None:
         registry = self.reader.registry
-        filters = [registry.routed_by(()), *(one for each in cuboids for one in (each.where, *each.contexts))]
-        names = {name for each in filters for name in _list_names(each)}
-        names |= {name for each in cuboids for name in (*each.levels, *(cell.measure for cell in each.cells))}
-        names |= {level for each in cubes for level in each.masks}
+        filters = [registry.routed_by(()), *(one for cuboid in cuboids for one in (cuboid.where, *cuboid.contexts))]
+        names = {name for restrictions in filters for name in _list_names(restrictions)}
+        names |= {name for cuboid in cuboids for name in (*cuboid.levels, *(cell.measure for cell in cuboid.cells))}
+        names |= {level for cube in cubes for level in cube.masks}
         levels = self.view.topology.applications[application].levels
         names |= {*levels} if self.view.topology.gate.data_overlap else set()
         # Nodes may have other columns behind the same level, which cannot be compared.
@@ -144,9 +150,9 @@ class AnswerCheck:
             behind = cube.behind if self.reader.find_state(cube)[0] in (MASTER, *cube.following) else {}
             left_out = self._list_left_out(cube)
             if (behind or left_out) and self._may_count(str(cube.id), application, cuboids):
-                tables = {*behind, *(each.table for each in left_out)} - (unread - read)
+                tables = {*behind, *(gap.table for gap in left_out)} - (unread - read)
                 self._add(list_table_warnings(cube.id.node, tables, behind, left_out))
-        lists_members = any(each.members for each in cuboids) and not registry.is_restricted
+        lists_members = any(cuboid.members for cuboid in cuboids) and not registry.is_restricted
         for (path, columns), having in alike.items():
             # If the table decides which nodes are queried, its stale copy may have left one out.
             copies = self._list_copies(having, path, self.view.published.keys() if path in routing else self.asked)
@@ -179,12 +185,12 @@ class AnswerCheck:
             comparison = TableComparison(registry, database, path, tuple(sorted(columns)), copies, lists_members)
             found = await comparison.find_contradiction()
         except DataCubeFailedError as error:
-            # Only a node that is down may stay unchecked, and only if the answer does not have its rows.
-            if error.refused or any(each.node == error.node and each.is_read for each in copies):
+            # Only a node that is down may stay unchecked, and only if the result does not have its rows.
+            if error.refused or any(copy.node == error.node and copy.is_read for copy in copies):
                 if self.is_strict:
                     raise
                 self._add([missing_of(error.node, {})])
-            others = [each for each in copies if each.node != error.node]
+            others = [copy for copy in copies if copy.node != error.node]
             await self._compare(path, columns, others, lists_members=lists_members)
             return
         warnings = [
@@ -195,13 +201,15 @@ class AnswerCheck:
         self._add(warnings)
 
     def _may_count(self, id_: str, application: str, cuboids: Sequence[PartialCuboid]) -> bool:
-        """Return whether rows that a data cube has not told of may belong to the answer."""
+        """Return whether rows that a data cube has not announced may belong to the result."""
         table = self.view.table(application)
         routed_by = self.reader.registry.routed_by
         if id_ in self.asked:
             return True
         is_replaced = table.overlap and not self.asked.isdisjoint(table.holders)
-        return not is_replaced and not all(table.owns_all(routed_by(each), id_) for each in _list_filters(cuboids))
+        return not is_replaced and not all(
+            table.owns_all(routed_by(restrictions), id_) for restrictions in _list_filters(cuboids)
+        )
 
     def _add(self, warnings: Iterable[ResultWarning]) -> None:
         self.warnings = [*merge_warnings((*self.warnings, *warnings))]
@@ -210,23 +218,23 @@ class AnswerCheck:
 def _list_shared(cube: Contribution, reads: Reads) -> list[PartialCuboid]:
     """Return the cuboids of other applications to which a data cube would add, if it were admitted."""
     outline = cube.outline
-    cuboids = (each for several in reads.values() for each in several)
+    cuboids = (cuboid for several in reads.values() for cuboid in several)
     return [
-        each
-        for each in cuboids
-        if any(cell.measure in outline.measure for cell in each.cells)
-        or (not each.cells and outline.levels.keys() >= {*each.levels})
+        cuboid
+        for cuboid in cuboids
+        if any(cell.measure in outline.measure for cell in cuboid.cells)
+        or (not cuboid.cells and outline.levels.keys() >= {*cuboid.levels})
     ]
 
 
 def _list_filters(cuboids: Iterable[PartialCuboid]) -> list[Sequence[Restriction]]:
     """Return the filters of cuboids. Members are published in UTC, so in another time zone they select none."""
-    return [() if any(one.name == TIME_ZONE for one in each.where) else each.where for each in cuboids]
+    return [() if any(one.name == TIME_ZONE for one in cuboid.where) else cuboid.where for cuboid in cuboids]
 
 
 def _list_names(where: Iterable[Restriction]) -> Iterator[str]:
-    for each in where:
-        if isinstance(each.filter, AnyRestriction):
-            yield from (name for several in each.filter.alternatives for name in _list_names(several))
+    for restriction in where:
+        if isinstance(restriction.filter, AnyRestriction):
+            yield from (name for several in restriction.filter.alternatives for name in _list_names(several))
         else:
-            yield each.name
+            yield restriction.name

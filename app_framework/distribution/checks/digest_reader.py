@@ -1,4 +1,4 @@
-"""Requests digests from data cubes for one query. They are kept until their rows change."""
+"""Requests digests from data cubes for one query. They are cached until their rows change."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class DigestReader:
             age: changes with the rows of a digest that is the same for all users; None for a digest of facts.
 
         Raises:
-            DataCubeFailedError: the data cube does not answer.
+            DataCubeFailedError: the data cube does not respond.
         """
         registry = self.registry
         state = self.find_state(cube)
@@ -53,5 +53,5 @@ class DigestReader:
             return known
         if registry.beacon.is_silent(str(cube.id)):
             raise DataCubeFailedError(cube.id.node, "it cannot tell which rows it has")
-        answer = await registry.client.query(cube, PartialQuery((request,), *state), self.deadline_s)
-        return registry.digests.keep(key, answer.tables[0])
+        response = await registry.client.query(cube, PartialQuery((request,), *state), self.deadline_s)
+        return registry.digests.keep(key, response.tables[0])

@@ -2,7 +2,7 @@
 
 A request is a cuboid whose first restriction names one of these kinds:
 
-| kind        | arguments      | answer                                                                            |
+| kind        | arguments      | result                                                                            |
 | ----------- | -------------- | --------------------------------------------------------------------------------- |
 | `FACTS`     | columns or all | `member`, `n`, `digest` of the facts, by the level of the cuboid if it has one    |
 | `SAMPLE`    | hashes or none | `hash`, `n` of the facts with these hashes, or with the smallest ones             |
@@ -99,7 +99,7 @@ class _ComparedTable:
         reference = self.join.reference
         table = self.join.table
         columns = reference.target_columns if reference else table.key or table.columns
-        return sorted(each for each in columns if each != self.latest)
+        return sorted(column for column in columns if column != self.latest)
 
 
 class NodeDigests:
@@ -279,7 +279,7 @@ class NodeDigests:
         identity = [*table.keys, *filter(None, [table.latest])]
         if kind == TABLE:
             return cursor.arrow(f"SELECT {_write_total(join, {*identity, *columns})} FROM {source}")
-        found = " AND ".join(f"{_write_column(join, each)} IS NOT NULL" for each in identity if join.reference)
+        found = " AND ".join(f"{_write_column(join, column)} IS NOT NULL" for column in identity if join.reference)
         rows = (
             f"SELECT {_write_key(table)}, {_write_hash(join, columns)} AS value FROM {source} WHERE {found or 'true'}"
         )
@@ -342,18 +342,18 @@ class NodeDigests:
         source_of = dict(zip(join.reference.target_columns, join.reference.source_columns, strict=True))
         bound = bind(self._cube, cuboid)
         # A rule that reads this table may select other facts with the row of another node.
-        where = [one for one in bound.where if not any(join in tree.needed(each.joins) for each in levels_of(one))]
+        where = [one for one in bound.where if not any(join in tree.needed(level.joins) for level in levels_of(one))]
         writer = ConditionWriter(facts := BaseRows(tree))
         source, conditions = facts.select_rows({*bound.joins, join.path}, where, writer)
         is_unmatched = f"{_write_column(join, join.reference.target_columns[0])} IS NULL"
         conditions += [is_unmatched] if kind == UNMATCHED and not table.latest else []
-        keys = [source_of[each] for each in table.keys]
+        keys = [source_of[column] for column in table.keys]
         sql = (
             f"SELECT {_write_hash(parent, keys)} AS key,"
             f" CASE WHEN {is_unmatched} THEN '-inf'::DOUBLE ELSE {_write_time(join, table.latest)} END AS since,"
             f" max({_write_time(parent, source_of.get(table.latest, ''))}) AS until"
             f" FROM {source} WHERE {' AND '.join(conditions) or 'true'}"
-            f" GROUP BY {', '.join([*(_write_column(parent, each) for each in keys), '2'])}"
+            f" GROUP BY {', '.join([*(_write_column(parent, column) for column in keys), '2'])}"
         )
         return sql, writer.parameters
 
@@ -366,18 +366,24 @@ def weigh(table: Table) -> int:
 def _list_readers(model: CubeModel) -> dict[Path, dict[str, tuple[str, ...]]]:
     """Return the columns that each level and aggregate reads, by the path of their joined table."""
     readers = [
-        (each.full_name, each.joins | each.order.joins, {*each.expression.names, *each.order.names})
-        for each in model.levels
+        (level.full_name, level.joins | level.order.joins, {*level.expression.names, *level.order.names})
+        for level in model.levels
     ]
     readers += [
-        (n, each.joins, {*each.columns}) for n, each in model.measures.items() if isinstance(each, AggregateMeasure)
+        (n, measure.joins, {*measure.columns})
+        for n, measure in model.measures.items()
+        if isinstance(measure, AggregateMeasure)
     ]
     found: dict[Path, dict[str, tuple[str, ...]]] = {}
     for name, paths, columns in readers:
         joins = model.joins.needed(paths)
-        links = {(each.path[:-1], one) for each in joins if each.reference for one in each.reference.source_columns}
+        links = {(join.path[:-1], one) for join in joins if join.reference for one in join.reference.source_columns}
         for join in joins:
-            read = [each for each in join.table.columns if (join.path, each) in columns or (join.path, each) in links]
+            read = [
+                column
+                for column in join.table.columns
+                if (join.path, column) in columns or (join.path, column) in links
+            ]
             found.setdefault(join.path, {})[name] = tuple(read)
     return found
 

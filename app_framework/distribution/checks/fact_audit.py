@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.discovery.write_record import MissedWrites
 
 INTERVAL_FACTOR = 10
-"""The pause before a routine check, as a multiple of the time that the last one took."""
+"""The interval before a routine check, as a multiple of the time that the last one took."""
 
 
 @dataclass(slots=True)
@@ -68,7 +68,7 @@ class FactAudit:
                     await self._await_comparison()
             except TimeoutError:
                 raise QueryTimeoutError(timeout_s) from None
-        if task := self._start_missed():  # if it takes long, the answer has the mark
+        if task := self._start_missed():  # if it takes long, the result has the warning
             await asyncio.wait([task], timeout=min(timeout_s / 2, self.registry.context.limits.suspect_s))
 
     def start_due(self) -> None:
@@ -84,7 +84,7 @@ class FactAudit:
 
     def _read_state(self) -> object:
         published = self.registry.view.newest.published.values()
-        cubes = ((each.contribution, each.masks_version) for each in published)
+        cubes = ((entry.contribution, entry.masks_version) for entry in published)
         return self.registry.usable, [(c.incarnation, c.unchanged_since or c.version, masks) for c, masks in cubes]
 
     async def _await_comparison(self) -> None:
@@ -136,7 +136,7 @@ class FactAudit:
     async def _check_missed(self, missed: Mapping[str, MissedWrites], state: object) -> Exception | None:
         registry = self.registry
         began_s = loop_time_s()
-        with suppress(UserError, FrameworkError, DataCubeFailedError, VersionMovedError, TimeoutError):  # marks stay
+        with suppress(UserError, FrameworkError, DataCubeFailedError, VersionMovedError, TimeoutError):  # warnings stay
             if self._has_replicas:
                 await self._await_comparison()
                 began_s = loop_time_s()

@@ -66,7 +66,7 @@ class TableCopy:
     described: JoinedTable
     state: State
     is_newest: bool  # whether that is the version of master which is described
-    is_read: bool  # whether the answer depends on this copy
+    is_read: bool  # whether the result depends on this copy
     read: Callable[[PartialCuboid, object], Coroutine[Any, Any, Table]]  # see `DigestReader.read`
 
     @property
@@ -77,7 +77,7 @@ class TableCopy:
 
 def started_equal(tables: Sequence[JoinedTable]) -> bool:
     """Return whether a table had rows, and the same ones, when its nodes started."""
-    return all(each.at_start and each.at_start == tables[0].at_start for each in tables)
+    return all(table.at_start and table.at_start == tables[0].at_start for table in tables)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,46 +92,46 @@ class TableComparison:
     lists_members: bool = False  # whether the query also reads rows that no fact joins
 
     async def find_contradiction(self) -> Contradiction:
-        """Return a contradiction that may change the answer.
+        """Return a contradiction that may change the result.
 
         Raises:
             DataCubeFailedError, VersionMovedError: a node does not send a digest.
         """
-        if len(self.copies) < 2 or (self._is_shared and not any(each.age for each in self.copies)):
+        if len(self.copies) < 2 or (self._is_shared and not any(copy.age for copy in self.copies)):
             return Contradiction()
-        kept = self.registry.contradictions
-        of_tables = self.path, self.columns, *((each.incarnation, each.age) for each in self.copies)
-        states = tuple(each.is_read and each.state for each in self.copies)
+        cache = self.registry.contradictions
+        of_tables = self.path, self.columns, *((copy.incarnation, copy.age) for copy in self.copies)
+        states = tuple(copy.is_read and copy.state for copy in self.copies)
         of_facts = of_tables, states, self.lists_members, tuple(self.registry.routed_by(()))
-        if known := kept.get(of_tables) or kept.get(of_facts):
+        if known := cache.get(of_tables) or cache.get(of_facts):
             return known
         totals = await self._read_all(TABLE)
-        other = next((i for i, each in enumerate(totals) if not each.equals(totals[0])), None)
+        other = next((i for i, total in enumerate(totals) if not total.equals(totals[0])), None)
         if other is None:
-            return kept.keep(of_tables, Contradiction())
+            return cache.keep(of_tables, Contradiction())
         is_whole = self._is_shared or self.registry.view.topology.gate.placement is not None
         unknown = self._name_nodes(0, other) if is_whole else Contradiction()
-        if max(each["n"][0].as_py() for each in totals) > self.registry.context.limits.compared_rows_max:
-            return kept.keep(of_tables, unknown)
+        if max(total["n"][0].as_py() for total in totals) > self.registry.context.limits.compared_rows_max:
+            return cache.keep(of_tables, unknown)
         if (suspects := self.registry.digests.get(of_tables)) is None:
             sql = _SUSPECTS.format(is_shared=self._is_shared, count=len(self.copies))
             rows = dict(enumerate(await self._read_all(ROWS)))
             suspects = self.registry.digests.keep(of_tables, await self._run(sql, rows))
         try:
-            return kept.keep(of_facts, await self._find_used(suspects))
+            return cache.keep(of_facts, await self._find_used(suspects))
         except PartTooLargeError:
-            return kept.keep(of_facts, self._name_nodes(0, other))
+            return cache.keep(of_facts, self._name_nodes(0, other))
 
     async def _find_used(self, suspects: Table) -> Contradiction:
-        """Return a contradiction in the suspect keys that the answer depends on."""
+        """Return a contradiction in the suspect keys that the result depends on."""
         used = {}
         pairs = [_LOOKED_UP]
         if not self.path.startswith(LOOKED_UP):
-            is_disputed = any(each.true_count for name in ("changed", "initial") for each in suspects[name].chunks)
+            is_disputed = any(chunk.true_count for name in ("changed", "initial") for chunk in suspects[name].chunks)
             request = request_digest(USED if is_disputed else UNMATCHED, self.path)
-            places = [i for i, each in enumerate(self.copies) if each.is_read and len(suspects)]
+            places = [i for i, copy in enumerate(self.copies) if copy.is_read and len(suspects)]
             found = await all_of(self.copies[i].read(request, None) for i in places)
-            used = {i: each for i, each in zip(places, found, strict=True) if len(each)}
+            used = {i: keys for i, keys in zip(places, found, strict=True) if len(keys)}
             pairs = [_JOINED] * bool(used) + [_LISTED] * self.lists_members
         if not pairs:
             return Contradiction()
@@ -141,18 +141,18 @@ class TableComparison:
 
     @property
     def _is_shared(self) -> bool:
-        return started_equal([each.described for each in self.copies])
+        return started_equal([copy.described for copy in self.copies])
 
     def _name_nodes(self, node: int, other: int, *, is_initial: bool = False) -> Contradiction:
         return Contradiction(tuple(sorted({self.copies[node].node, self.copies[other].node})), is_initial)
 
     async def _read_all(self, kind: str) -> list[Table]:
         request = request_digest(kind, self.path, *self.columns)
-        return await all_of(each.read(request, each.age) for each in self.copies)
+        return await all_of(copy.read(request, copy.age) for copy in self.copies)
 
     async def _run(self, sql: str, parts: dict[int, Table], suspects: Table | None = None) -> Table:
         """Run a statement in which `parts` has the digests of several nodes, each row with the place of its node."""
-        tables = {f"##part {i}": each for i, each in parts.items()} | (
+        tables = {f"##part {i}": part for i, part in parts.items()} | (
             {} if suspects is None else {"##suspects": suspects}
         )
         union = " UNION ALL ".join(f'SELECT *, {i} AS node FROM "##part {i}"' for i in parts)

@@ -48,14 +48,14 @@ class MissedWriteCheck:
             delete = TableWrite(table, MASTER, None, filters.encode())
             if table in self.cube.tables and await find_rows(self.registry, self.cube, delete) != 0:
                 return False
-        for other in (view.published[each].contribution for each in sorted(receivers)):
+        for other in (view.published[receiver].contribution for receiver in sorted(receivers)):
             if other.application == self.cube.application and await self._may_have_moved_keys(other):
                 return False
         return True
 
     async def _may_have_moved_keys(self, other: Contribution) -> bool:
         """Return whether another data cube has one of the keys with another member, or they are too many."""
-        counts = [each["n"][0].as_py() for each in await self._read_keys(other)]
+        counts = [result["n"][0].as_py() for result in await self._read_keys(other)]
         buckets = ceil(2 * max(counts) / self.registry.context.limits.rows_max) if all(counts) else 0
         if buckets > BUCKETS_MAX:
             return True
@@ -69,7 +69,7 @@ class MissedWriteCheck:
 
         async def read(cube: Contribution) -> Table:
             where = [Restriction(name, NotIn(sort_members(cube.masks[name]))) for name in levels if name in cube.masks]
-            # Under steady writes, no version is kept for all buckets.
+            # Under steady writes, no version is retained for all buckets.
             newest = self.registry.view.newest.published.get(str(cube.id), self.view.published[str(cube.id)])
             request = request_digest(KEYS, *arguments, levels=levels, where=where)
             query = PartialQuery((request,), MASTER, newest.contribution.version)

@@ -1,4 +1,4 @@
-"""Compares the facts of data cubes that answer for the same members."""
+"""Compares the facts of data cubes that serve the same members."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ _Digests = Mapping[object, tuple[int, str]]
 
 
 async def compare_replicas(registry: RegistryReader, deadline_s: float) -> tuple[Differences, bool]:
-    """Return the members in which replicas differ, and whether all running ones have answered.
+    """Return the members in which replicas differ, and whether all running ones have responded.
 
-    The differences of a replica that does not answer stay as they were.
+    The differences of a replica that does not respond stay as they were.
     """
     reader = DigestReader(registry, deadline_s)
     view = registry.view.newest
-    pairs = [_ReplicaPair(reader, *each) for each in list_shared(view)]
-    found = await all_of(each.compare(view.differences.get(each.ids, {})) for each in pairs)
-    differences = {pair.ids: each for pair, each in zip(pairs, found, strict=True) if each}
-    return differences, not any(each.has_failed for each in pairs)
+    pairs = [_ReplicaPair(reader, *shared) for shared in list_shared(view)]
+    found = await all_of(pair.compare(view.differences.get(pair.ids, {})) for pair in pairs)
+    differences = {pair.ids: difference for pair, difference in zip(pairs, found, strict=True) if difference}
+    return differences, not any(pair.has_failed for pair in pairs)
 
 
 def list_shared(view: View) -> Iterator[tuple[tuple[str, str], str, Members]]:
@@ -49,7 +49,7 @@ def list_shared(view: View) -> Iterator[tuple[tuple[str, str], str, Members]]:
         for application in view.topology.applications.values():
             for level in application.levels:
                 for a, b in combinations(application.cubes, 2):
-                    is_compared = not all(each.facts in each.followed for each in (a, b))
+                    is_compared = not all(replica.facts in replica.followed for replica in (a, b))
                     if is_compared and (members := a.answered(level, [level]) & b.answered(level, [level])):
                         yield (str(a.id), str(b.id)), level, members
 
@@ -88,10 +88,10 @@ class _ReplicaPair:
         # During a change of the model, one has more columns.
         columns = sorted({*(a.outline.columns or ())} & {*(b.outline.columns or ())})
         kind = DataType.parse(view.topology.outlines[a.application].levels[self.level].type)
-        self._seen.append(await all_of(self._read(each, kind, columns) for each in (a, b)))
+        self._seen.append(await all_of(self._read(replica, kind, columns) for replica in (a, b)))
         found = {}
         for member in self.members:
-            first, second = ([each[side].get(member, (0, "")) for each in self._seen] for side in (0, 1))
+            first, second = ([reading[side].get(member, (0, "")) for reading in self._seen] for side in (0, 1))
             if {*first}.isdisjoint(second):
                 found[member] = (first[-1][0] > second[-1][0]) - (first[-1][0] < second[-1][0])
         return found

@@ -1,4 +1,4 @@
-"""Finds the rows of refused data cubes and commits that an answer does not count. Copies of counted rows are none."""
+"""Finds the rows of refused data cubes and commits that a result does not count. Copies of counted rows are none."""
 
 from __future__ import annotations
 
@@ -39,24 +39,24 @@ class UncountedRows:
     view: View
 
     async def list_warnings(self, cube: Contribution, filters: Sequence[Sequence[Restriction]]) -> list[ResultWarning]:
-        """Return the marks for a refused contribution, given the filters of each cuboid of a query."""
+        """Return the warnings for a refused contribution, given the filters of each cuboid of a query."""
         application = self.view.topology.applications.get(cube.application)
         foreign = self.view.foreign.get(str(cube.id))
         levels = self.view.table(cube.application).levels
         names = [level.name for level in levels]
         owners = application.cubes if application else ()
-        owners = tuple(each for each in owners if each.id != cube.id)
+        owners = tuple(owner for owner in owners if owner.id != cube.id)
         if not owners or not levels or any(_find_family(cube, n) != _find_family(owners[0], n) for n in names):
             return [] if foreign is not None else await self._warn_of_whole_cube(cube, () if levels else owners)
         lacking = {}
         moving = {}
         for level in levels:
             held = cube.answered(level.name, names) if foreign is None else foreign[level.name]
-            owned = [(each, each.answered(level.name, names)) for each in owners]
+            owned = [(owner, owner.answered(level.name, names)) for owner in owners]
             lacking[level.label], moving[level.label] = await self._sort_members(cube, level, held, owned, filters)
         reason: ResultWarning = {"reason": REFUSED if foreign is None else MISPLACED}
         return [
-            {**missing_of(cube.id.node, {label: each for label, each in members.items() if each}), **more}
+            {**missing_of(cube.id.node, {label: values for label, values in members.items() if values}), **more}
             for members, more in [(lacking, reason), (moving, _MOVING)]
             if any(members.values())
         ]
@@ -64,16 +64,18 @@ class UncountedRows:
     async def warn_left_behind(
         self, cube: Contribution, filters: Sequence[Sequence[Restriction]]
     ) -> list[ResultWarning]:
-        """Return the mark for masked rows on a branch that the node which answers for them there lacks.
+        """Return the warning for masked rows on a branch, if the node that serves them there lacks them.
 
         A move copies the rows of master, so a branch from the middle of it has only some of them on the new node.
         """
         application = self.view.topology.applications[cube.application]
         lacking = {}
         table = self.view.table(cube.application, self.reader.branch)
-        for level in (each for each in table.levels if each.name in cube.masks):
+        for level in (level for level in table.levels if level.name in cube.masks):
             masked = table.list_held(str(cube.id), level.name) & cube.masks[level.name]
-            heirs = [(each, masked & table.list_served_members(str(each.id), level.name)) for each in application.cubes]
+            heirs = [
+                (other, masked & table.list_served_members(str(other.id), level.name)) for other in application.cubes
+            ]
             moved = frozenset[object]().union(*(members for _, members in heirs))
             if members := (await self._sort_members(cube, level, moved, heirs, filters))[0]:
                 lacking[level.label] = members
@@ -86,16 +88,16 @@ class UncountedRows:
         for heir in application.cubes:
             if moved := members & cube.held(level) & heir.answered(level, application.levels):
                 try:
-                    old, new = [await self._read_digests(each, level, moved) for each in (cube, heir)]
-                    found |= {each for each in moved if old.get(each) != new.get(each)}
+                    old, new = [await self._read_digests(holder, level, moved) for holder in (cube, heir)]
+                    found |= {member for member in moved if old.get(member) != new.get(member)}
                 except (*_UNKNOWN, QueryTimeoutError):
                     found |= moved
         return frozenset(found)
 
     async def _warn_of_whole_cube(self, cube: Contribution, owners: Sequence[Contribution]) -> list[ResultWarning]:
-        """Return the mark for a data cube whose rows cannot be told apart by members."""
+        """Return the warning for a data cube whose rows cannot be told apart by members."""
         try:
-            lacking, moving = await self._compare(cube, "", _WHOLE, [(each, _WHOLE) for each in owners])
+            lacking, moving = await self._compare(cube, "", _WHOLE, [(owner, _WHOLE) for owner in owners])
         except _UNKNOWN:
             lacking = moving = _WHOLE
         more = {"reason": REFUSED} if lacking else _MOVING
@@ -121,7 +123,7 @@ class UncountedRows:
         except _UNKNOWN:
             return routed, frozenset()
         # These members have readable rows, so the filters of a restricted user reveal nothing about others.
-        needed = frozenset[object]().union(*(select_members(level, routed, each) for each in filters))
+        needed = frozenset[object]().union(*(select_members(level, routed, restrictions) for restrictions in filters))
         return lacking & needed, moving & needed
 
     async def _compare(
@@ -134,8 +136,8 @@ class UncountedRows:
         for owner, members in owners:
             if both := lacking & members:
                 theirs = await self._read_digests(owner, level, both)
-                lacking -= {each for each in both if own[each] == theirs.get(each)}
-                fewer = frozenset(each for each in both if each in theirs and own[each][0] < theirs[each][0])
+                lacking -= {member for member in both if own[member] == theirs.get(member)}
+                fewer = frozenset(member for member in both if member in theirs and own[member][0] < theirs[member][0])
                 if fewer and await self._is_subset(cube, owner, _restrict(level, fewer)):
                     lacking = lacking - fewer
                     moving = moving | fewer

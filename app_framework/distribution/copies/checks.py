@@ -27,7 +27,7 @@ def check_copied_tables(
 ) -> Iterator[ModelProblem]:
     """Yield a problem for each cube over whole copies that no single node could answer."""
     merged = {*data_cubes, *(model.name for model in models if model.joins.base.parts)}
-    merged |= {each.name for each in query_cubes if not each.cubes}
+    merged |= {cube.name for cube in query_cubes if not cube.cubes}
     for cube, own in _list_tables(models, query_cubes).items():
         copied = {
             name: copy for name, table in database.tables.items() if name in own and (copy := whole_copy_of(table))
@@ -35,7 +35,7 @@ def check_copied_tables(
         if copied and cube in merged:
             reason = f"several nodes compute cube {cube!r} together, and each needs its own rows. Remove this placement"
             yield refuse_table(min(copied), reason)
-        elif copied and not list_common_nodes(each.nodes for each in copied.values()):
+        elif copied and not list_common_nodes(table_copy.nodes for table_copy in copied.values()):
             reason = f"no node has all tables of cube {cube!r} ({', '.join(copied)}). Give them the same `nodes`"
             yield refuse_table(min(copied), reason, "nodes")
 
@@ -64,7 +64,7 @@ def _list_tables(
 ) -> Mapping[str, Collection[str]]:
     """Return the tables of this node that each cube reads."""
     tables: dict[str, Collection[str]] = {model.name: tables_behind(model, {}) for model in models}
-    for each in query_cubes:
-        looked_up = list_lookup_tables(own_measures(each.measures, (), []))
-        tables[each.name] = {*looked_up, *(name for cube in each.cubes for name in tables.get(cube, ()))}
+    for query_cube in query_cubes:
+        looked_up = list_lookup_tables(own_measures(query_cube.measures, (), []))
+        tables[query_cube.name] = {*looked_up, *(name for cube in query_cube.cubes for name in tables.get(cube, ()))}
     return tables

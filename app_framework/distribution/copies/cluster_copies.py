@@ -92,13 +92,13 @@ class ClusterCopies:
             elif facts and (copies := CubeCopies(local, facts, self)).copied:
                 proxies[local.name] = CopiedCube(local, copies)
         self.proxies = proxies
-        self.cubes = {name: each._copies for name, each in proxies.items()}
+        self.cubes = {name: proxy._copies for name, proxy in proxies.items()}
         return cast("Mapping[str, Queryable]", proxies)
 
     # -- announcements -------------------------------------------------------------------------------------------------
 
     async def open(self, cluster: str, store: ConsensusStore) -> None:
-        """Begin to announce the copies of this node, and to answer for them."""
+        """Begin to announce the copies of this node, and to serve them."""
         subjects = SubjectNames(f"{cluster}/{SERVICE}")
         messenger = self.messenger
         context = QueryCubeContext(SERVICE, self.node, subjects, messenger, store, self.limits, AGGREGATIONS)
@@ -117,7 +117,7 @@ class ClusterCopies:
         self.is_open = True
 
     async def close(self) -> None:
-        """Tell the other nodes that this one stops, and finish their running requests."""
+        """Notify the other nodes that this one is stopping, and finish their running requests."""
         await self._running.aclose()
         self.statuses = {}
         self.is_open = False
@@ -125,7 +125,7 @@ class ClusterCopies:
     def read_status(self) -> NodeStatus:
         """Return the status of this node."""
         versions = {MASTER: self.database.version} | {name: b.version for name, b in self.database.branches.items()}
-        cubes = {name: each.read_status() for name, each in self.cubes.items()}
+        cubes = {name: cube.read_status() for name, cube in self.cubes.items()}
         return NodeStatus(self.node, self._incarnation, next(self._numbers), versions, cubes)
 
     async def _announce_commits(self, listener: CommitListener) -> None:
@@ -165,7 +165,7 @@ class ClusterCopies:
         return known is None
 
     def _remove(self, node: str) -> None:
-        self.statuses = {name: each for name, each in self.statuses.items() if name != node}
+        self.statuses = {name: status for name, status in self.statuses.items() if name != node}
         self._notify_listeners()
 
     def _abandon(self, node: str) -> None:
@@ -175,7 +175,7 @@ class ClusterCopies:
         self._client.fail_queries(str(DataCubeId(node, SERVICE)))
 
     def add_listener(self, cube: str, listener: CommitListener) -> None:
-        """Tell a listener when another node answers for a cube, and when that node commits."""
+        """Notify a listener when another node serves a cube, and when that node commits."""
         self._listeners = {**self._listeners, cube: WeakSet([*self._listeners.get(cube, ()), listener])}
 
     def _notify_listeners(self) -> None:
@@ -184,21 +184,21 @@ class ClusterCopies:
             state, versions = ((status.node, status.cubes[name]), status.versions) if status else (is_here, {})
             (old_state, old), self._reported[name] = self._reported.get(name, (None, {})), (state, versions)
             branches = sorted({MASTER, *self.database.branches, *old, *versions})
-            changed = [each for each in branches if state != old_state or old.get(each) != versions.get(each)]
+            changed = [branch for branch in branches if state != old_state or old.get(branch) != versions.get(branch)]
             if changed:
                 for listener in self._listeners.get(name, ()):
                     if not listener._closed:
                         listener.tell(
-                            CommitNews(each, versions.get(each, self.database.version), None) for each in changed
+                            CommitNews(branch, versions.get(branch, self.database.version), None) for branch in changed
                         )
 
     # -- forwarding ----------------------------------------------------------------------------------------------------
 
     async def forward(self, copies: CubeCopies, request: Request, read: Read) -> tuple[Mapping[str, Any], bytes]:
-        """Return the answer of one node with a copy. If that node fails, the next one is tried.
+        """Return the response from one node with a copy. If that node fails, the next one is tried.
 
         Raises:
-            NoCopyError: no node answers.
+            NoCopyError: no node responds.
             UserError: the node has refused the request, or the time is over.
         """
         copies.choose(read)

@@ -28,7 +28,7 @@ class CopiedCube(CubeProxy):
 
     Args:
         local: the cube, or its readable part.
-        copies: the nodes that can answer for the cube.
+        copies: the nodes that can serve the cube.
         part: the part that `local` shows.
     """
 
@@ -88,7 +88,7 @@ class CopiedCube(CubeProxy):
     def _route(self, method: str, read: Read | None, /, *args: Any, **kwargs: Any) -> Any:
         """Call a method of the cube that can answer a query or a drillthrough."""
         copies = self._copies
-        # A marked answer is better than none, if this thread cannot wait for a current copy.
+        # A result with a warning is better than none, if this thread cannot wait for a current copy.
         must_stay = method.endswith("_sync") and not copies.cluster.can_block and copies.is_caught_up
         if copies.serves_here(read) or (must_stay and copies.node in copies.list_allowed(read)):
             return getattr(self._local, method)(read and keep_own_version(read, copies.node), *args, **kwargs)

@@ -35,7 +35,7 @@ STATES = ("current", "behind", "old")
 """The states of a copy that can answer, the best one first. Its other states are `loading` and `unlisted`.
 
 A copy that is behind has caught up once, and cannot follow its source now. An old one has only the rows of its last
-run, because the source does not answer. The answers of both are marked.
+run, because the source does not respond. The results of both have a warning.
 """
 OTHER_RULES = "has another model and other `security.cube-rules`"
 FILES_SHOWN_MAX = 3
@@ -63,7 +63,7 @@ class CopyHost(Protocol):
         """Return the status of this node."""
 
     def add_listener(self, cube: str, listener: CommitListener) -> None:
-        """Notify a listener when another node answers for a cube, and when that node commits."""
+        """Notify a listener when another node serves a cube, and when that node commits."""
 
     async def forward(self, copies: CubeCopies, request: Request, read: Read) -> tuple[Mapping[str, Any], bytes]:
         """Return the response of one node with a copy."""
@@ -73,7 +73,7 @@ class CopyHost(Protocol):
 
 
 class CubeCopies:
-    """Knows which nodes can answer for a cube. Any thread may use it.
+    """Knows which nodes can serve a cube. Any thread may use it.
 
     Args:
         local: the cube of this node.
@@ -94,11 +94,11 @@ class CubeCopies:
         self.database = facts[0].database
         self.rules = cluster.rules.digest(local.name)
         self._query_cube = local if isinstance(local, QueryCube) else None
-        tables = {name for each in facts for name in tables_behind(each.model, {})}
+        tables = {name for fact in facts for name in tables_behind(fact.model, {})}
         tables |= self._query_cube._looked_up & self.database.tables.keys() if self._query_cube else set()
         self._tables = sorted(tables)
         self.copied = {name: copy for name in self._tables if (copy := whole_copy_of(self.database.tables[name]))}
-        self.nodes = list_common_nodes(each.nodes for each in self.copied.values())
+        self.nodes = list_common_nodes(table_copy.nodes for table_copy in self.copied.values())
         if self._query_cube is not None:
             self._query_cube._is_copied = bool(self.copied)
         self._last = ""
@@ -108,7 +108,7 @@ class CubeCopies:
     def model(self) -> str:
         """A digest of the model, which is the same on all nodes with this model."""
         own = self._query_cube and (self._query_cube.measures, self._query_cube.dimensions)
-        return _digest([digest_model(each.model, own) for each in self.facts])
+        return _digest([digest_model(fact.model, own) for fact in self.facts])
 
     @property
     def is_caught_up(self) -> bool:
@@ -131,7 +131,7 @@ class CubeCopies:
 
     def read_status(self) -> CubeStatus:
         """Return the state of the cube on this node."""
-        tables = {name: each.digest for name, each in self.copied.items()}
+        tables = {name: copy.digest for name, copy in self.copied.items()}
         sources = _digest(*tables.values())
         condition = _digest(read_state(self.local))
         return CubeStatus(self._find_state(), self.model, self.rules, sources, condition, tables)
@@ -168,7 +168,7 @@ class CubeCopies:
         if read:
             for versions in (read.version, read.min_version):
                 if versions and isinstance(versions, Mapping):
-                    has_copy = {*self.nodes, *(node for node, each in statuses.items() if self._can_serve(each))}
+                    has_copy = {*self.nodes, *(node for node, status in statuses.items() if self._can_serve(status))}
                     if named := sorted(has_copy.intersection(versions)):
                         return named
         return (*self.nodes, *statuses)  # a new node answers before all others list it
@@ -177,9 +177,9 @@ class CubeCopies:
         """Return the node for a forwarded request. It stays the same while it is healthy, so totals do not flicker."""
         allowed = self.list_allowed(read)
         able = [
-            each
-            for node, each in self.cluster.statuses.items()
-            if node in allowed and node not in failed and self._can_serve(each)
+            status
+            for node, status in self.cluster.statuses.items()
+            if node in allowed and node not in failed and self._can_serve(status)
         ]
         best = min(able, key=self._rank, default=None)
         if best is not None and not failed and not (read and (read.version or read.min_version)):
@@ -233,20 +233,20 @@ class CubeCopies:
         return {n: f"Table {n!r} has {count - len(faults)} of {count} copies: {reasons}." for n in self.copied}
 
     def list_differences(self) -> list[str]:
-        """Return sentences about copies that may give other answers, as they do during a rolling change."""
+        """Return sentences about copies that may give other results, as they do during a rolling change."""
         cubes = {
             node: cube
-            for node, each in self.cluster.statuses.items()
-            if (cube := each.cubes.get(self.name)) and cube.state in STATES
+            for node, status in self.cluster.statuses.items()
+            if (cube := status.cubes.get(self.name)) and cube.state in STATES
         }
         sentences = []
-        if nodes := _name_groups({node: each.model for node, each in cubes.items()}):
+        if nodes := _name_groups({node: status.model for node, status in cubes.items()}):
             sentences.append(f"Cube {self.name!r} has different models on {nodes}.")
         records = self.cluster.read_records()
         groups = {table: _name_groups(self._collect_digests(table, cubes, records)) for table in self._tables}
         sentences += [self._describe_difference(table, nodes) for table, nodes in groups.items() if nodes]
-        has_older_node = not all(each.tables for each in cubes.values())
-        if has_older_node and (nodes := _name_groups({node: each.sources for node, each in cubes.items()})):
+        has_older_node = not all(status.tables for status in cubes.values())
+        if has_older_node and (nodes := _name_groups({node: status.sources for node, status in cubes.items()})):
             sentences.append(f"Cube {self.name!r} has different files or sources on {nodes}.")
         return sentences
 
@@ -255,17 +255,17 @@ class CubeCopies:
     ) -> Mapping[str, str]:
         """Return, by node, a digest of what has been loaded into a table."""
         if table in self.copied:
-            return {node: each.tables[table] for node, each in cubes.items() if table in each.tables}
-        if any(table in each.written for each in records.values()):  # `CopyComparison` reports these
+            return {node: status.tables[table] for node, status in cubes.items() if table in status.tables}
+        if any(table in record.written for record in records.values()):  # `CopyComparison` reports these
             return {}
         found = {node: records[node].tables.get(table) for node in cubes.keys() & records.keys()}
-        return {node: _digest(each) for node, each in found.items() if each}
+        return {node: _digest(digests) for node, digests in found.items() if digests}
 
     def _describe_difference(self, table: str, nodes: str) -> str:
         if (source := core_of(self.database).file_sources.get(table)) is None:
             return f"Table {table!r} has different sources on {nodes}."
         # Without folders and parameters, because an address may have a password or a signature.
-        names = [PureWindowsPath(each.partition("?")[0] if is_remote(each) else each).name for each in source.files]
+        names = [PureWindowsPath(file.partition("?")[0] if is_remote(file) else file).name for file in source.files]
         files = ", ".join([*names[:FILES_SHOWN_MAX], *(["…"] if len(names) > FILES_SHOWN_MAX else [])])
         return (
             f"Table {table!r} was loaded from different files ({files}) on {nodes}: restart the nodes that have the"
@@ -276,7 +276,7 @@ class CubeCopies:
         """Return the nodes with a copy, and those that have lost it."""
         faults = self.find_faults()
         warning = " ".join([*self.list_warnings().values(), *self.list_differences()])
-        logged = [name for name, each in self.copied.items() if each.is_logged]  # clients may repeat writes to these
+        logged = [name for name, copy in self.copied.items() if copy.is_logged]  # clients may retry writes to these
         return {
             "table": ", ".join(self.copied),
             "copies": "all",
@@ -289,7 +289,7 @@ class CubeCopies:
 
 def list_common_nodes(groups: Iterable[Collection[str]]) -> tuple[str, ...]:
     """Return the nodes that are in all groups; none without groups."""
-    sets = [set(each) for each in groups]
+    sets = [set(group) for group in groups]
     return tuple(sorted(set.intersection(*sets))) if sets else ()
 
 
@@ -302,7 +302,7 @@ def _name_groups(digests: Mapping[str, str]) -> str:
     groups: dict[str, list[str]] = {}
     for node, digest in sorted(digests.items()):
         groups.setdefault(digest, []).append(node)
-    return " and on ".join(", ".join(each) for each in groups.values()) if len(groups) > 1 else ""
+    return " and on ".join(", ".join(group) for group in groups.values()) if len(groups) > 1 else ""
 
 
 def _is_assembling(cube: QueryCube) -> bool:
@@ -311,8 +311,9 @@ def _is_assembling(cube: QueryCube) -> bool:
         return cube.state != "stopped"
     view = registry.view.newest
     return any(
-        each.is_waiting or not (each.trouble or str(each.id) in view.published or str(each.id) in view.refused)
-        for each in cube._own.list_cubes()
+        data_cube.is_waiting
+        or not (data_cube.trouble or str(data_cube.id) in view.published or str(data_cube.id) in view.refused)
+        for data_cube in cube._own.list_cubes()
     )
 
 

@@ -1,4 +1,4 @@
-"""The messages between nodes with whole copies. An answer is a line of JSON, followed by its rows as Arrow."""
+"""The messages between nodes with whole copies. A response is a line of JSON, followed by its rows as Arrow."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class CubeStatus:
     model: str  # the fingerprint of its model
     rules: str  # the digest of its cube rules
     sources: str  # the digest of the sources of its copied tables
-    condition: str  # changes whenever the same versions give other answers or marks
+    condition: str  # changes whenever the same versions give other results or warnings
     tables: Mapping[str, str] = field(default_factory=dict)  # the digests in `sources` by table
 
 
@@ -90,7 +90,7 @@ def keep_own_version(read: R, node: str) -> R:
 
 
 def write_cells(cells: CellSet) -> list[bytes]:
-    """Return the pieces of an answer with cells."""
+    """Return the pieces of a response with cells."""
     columns = [*map(astuple, cells.columns)]
     head = write_line(columns=columns, versions=cells.versions, missing=cells.missing, periods=cells.periods)
     return [head, write_ipc(to_table(cells))]
@@ -98,7 +98,7 @@ def write_cells(cells: CellSet) -> list[bytes]:
 
 def read_cells(cube: str, head: Mapping[str, Any], body: bytes, elapsed_ms: float) -> CellSet:
     """Return the cells that `write_cells` wrote."""
-    columns = [CellColumn(*each) for each in head["columns"]]
+    columns = [CellColumn(*column) for column in head["columns"]]
     versions = head["versions"]
     cells = ArrowCellSet(cube, columns, read_table(body), grouped=True, versions=versions, elapsed_ms=elapsed_ms)
     cells.missing = tuple(head["missing"])
@@ -108,7 +108,7 @@ def read_cells(cube: str, head: Mapping[str, Any], body: bytes, elapsed_ms: floa
 
 
 def write_rows(rows: RowSet, check_size: Callable[[int], None]) -> list[bytes]:
-    """Return the pieces of an answer with the rows of a cell. `check_size` is called with the bytes so far."""
+    """Return the pieces of a response with the rows of a cell. `check_size` is called with the bytes so far."""
     pieces = [write_line(missing=rows.missing)]
     size = 0
     for piece in row_pieces(rows):
@@ -132,15 +132,15 @@ def write_line(**fields: object) -> bytes:
 
 
 def write_problems(error: QueryError) -> bytes:
-    """Return the answer to a request with mistakes. An error of the messenger would lose fields and suggestions."""
+    """Return the response to a request with errors. An error of the messenger would lose fields and suggestions."""
     return write_line(problems=[*map(astuple, error.problems)])
 
 
 def read_answer(data: bytes) -> tuple[Mapping[str, Any], bytes]:
-    """Return the fields and the rows of an answer.
+    """Return the fields and the rows of a response.
 
     Raises:
-        QueryError: the request has mistakes.
+        QueryError: the request has errors.
     """
     line, _, body = data.partition(b"\n")
     head = _decode(json.loads(line))
@@ -154,7 +154,7 @@ def _encode(value: object) -> object:
     if value is None or isinstance(value, str | int | float):
         return value
     if isinstance(value, Mapping):
-        return {name: _encode(each) for name, each in value.items()}
+        return {name: _encode(item) for name, item in value.items()}
     if isinstance(value, list | tuple | set | frozenset):
         return ["list", *map(_encode, value)]
     if isinstance(value, UserValues):
@@ -166,7 +166,7 @@ def _encode(value: object) -> object:
 
 def _decode(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _decode(each) for name, each in value.items()}
+        return {name: _decode(item) for name, item in value.items()}
     if not isinstance(value, list):
         return value
     kind, *items = map(_decode, value)

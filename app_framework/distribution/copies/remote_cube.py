@@ -75,13 +75,13 @@ class RemoteCube:
         return attach_warnings(head["members"], head["missing"])
 
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return the mistakes that this node can find. The other one knows its branches and versions."""
+        """Return the errors that this node can find. The other one knows its branches and versions."""
         with suppress(ServiceUnavailableError):
             return self.local.check(_without_state(query), known)
         return tuple(known)
 
     def check_drillthrough(self, cell: Drillthrough, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return the mistakes in a drillthrough; see `check`."""
+        """Return the errors in a drillthrough; see `check`."""
         with suppress(ServiceUnavailableError):
             return self.local.check_drillthrough(cell._with_filters(_without_state(cell.query)), known)
         return tuple(known)
@@ -98,11 +98,11 @@ class RemoteCube:
         return {status.node: version or status.versions.get(branch, 0)}
 
     def tables(self, query: CubeQuery) -> frozenset[str]:
-        """Return all tables, so that no commit of this node counts as a newer version of an answer."""
+        """Return all tables, so that no commit of this node counts as a newer version of a result."""
         return frozenset(self.copies.database.tables)
 
     async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> None:
-        """Return None: only another query shows whether an answer has changed."""
+        """Return None: only another query shows whether a result has changed."""
 
     @property
     def base(self) -> BaseCube:

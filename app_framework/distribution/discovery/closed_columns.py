@@ -49,7 +49,7 @@ class ClosedColumnsRegistry:
     def _close_columns(self, view: View) -> View:
         if self._seen is None or self._seen[0] is not view:
             # A column is closed for all applications, or a measure would silently leave one of them out.
-            closed = {name for each in view.published.values() for name in self._list_closed(each.contribution)}
+            closed = {name for entry in view.published.values() for name in self._list_closed(entry.contribution)}
             federated = copy(view.federated)
             model = federated.model
             offered = federated.defined.columns or {}

@@ -107,7 +107,7 @@ class DataCubeRegistry:
         topology: the topology without data cubes.
         federated: the federated model of that topology. The registry closes it.
         make_model: makes the federated model of a topology.
-        required: by application, the nodes that must have joined before the first answer.
+        required: by application, the nodes that must have joined before the first result.
 
     Attributes:
         context: the query cube.
@@ -279,10 +279,14 @@ class DataCubeRegistry:
     def list_data_cubes(self, applications: Collection[str]) -> set[DataCubeId]:
         """Return the data cubes of some applications, also those that have left and may return."""
         known: list[CubeRecord | RequirementRecord] = [*self._requirements.list_cubes(), *self.view.required.values()]
-        return {DataCubeId(each.node, each.cube) for each in known if each.cube and each.application in applications}
+        return {
+            DataCubeId(record.node, record.cube)
+            for record in known
+            if record.cube and record.application in applications
+        }
 
     def knows_version(self, node: str, branch: str, version: int) -> bool:
-        """Return whether answers have the rows of a version of a node, or say that they lack them."""
+        """Return whether results have the rows of a version of a node, or warn that they lack them."""
         applications = self.view.topology.gate.applications
         records = [record for record in self._requirements.cubes.values() if record.node == node]
         joined = {record.id for record in records if record.state == "joined" and record.application in applications}
@@ -294,7 +298,7 @@ class DataCubeRegistry:
 
     def has_reached(self, data_cube: str, branch: str, version: int) -> bool:
         """Return the same as `knows_version` for one data cube."""
-        if data_cube in self.view.unread:  # answers say that they lack its commits
+        if data_cube in self.view.unread:  # results warn that they lack its commits
             return True
         known = self.view.refused.get(data_cube) or _find_contribution(self.view, data_cube)
         if known is None:
@@ -352,7 +356,7 @@ class DataCubeRegistry:
         self._tasks.start(self._requirements.forget(node, cube, turn), "leaving")
 
     def _note_unread(self, id_: str) -> None:
-        """Let answers say if a data cube may have commits that they lack, because its contribution cannot be read."""
+        """Let results warn that they may lack commits of a data cube, because its contribution cannot be read."""
         unread = self._find_unread(id_)
         if unread != self.view.unread.get(id_):
             all_unread = _without(self.view.unread, [id_])
@@ -538,7 +542,7 @@ class DataCubeRegistry:
         if self.peers.get(id_, Peer()).refused != reason:
             _logger.error("%s", reason)
         if self.view.refused.get(id_) != published.contribution:
-            # Masked members may have moved to it, so answers and other refusals depend on it.
+            # Masked members may have moved to it, so queries and other refusals depend on it.
             self.show(
                 refused={**self.view.refused, id_: published.contribution},
                 branch_members={**self.view.branch_members, **branch_members},
@@ -550,7 +554,7 @@ class DataCubeRegistry:
         if record is not None and record.turn < published.turn:
             # It had left, has returned, and does not fit any more. The other data cubes continue to answer without it.
             self._forget_requirement(record.node, record.cube, record.turn)
-        # While an earlier contribution is in use, the data cube is told that its newest masks are not.
+        # While an earlier contribution is in use, the data cube is notified that its newest masks are not.
         used = {"masks_version": published.masks_version, "not_masked": reason} if self.peers[id_].known else {}
         self._tasks.start(self.client.report(published.contribution.id, refused=reason, **used), f"refusal of '{id_}'")
 
@@ -612,7 +616,7 @@ class DataCubeRegistry:
         return True
 
     def _list_changed_branches(self, admitted: Admitted) -> set[str]:
-        """Return the branches, including master, in which a new contribution may change answers."""
+        """Return the branches, including master, in which a new contribution may change results."""
         after = admitted.published.contribution
         all_branches = {MASTER, *self.view.topology.branches}
         if admitted.before is None:
@@ -714,9 +718,9 @@ class Admitted:
 class Admission:
     """Admits contributions of data cubes to one query cube.
 
-    A contribution that fits is recorded in the consensus store and only then used for answers. One that does not fit
+    A contribution that fits is recorded in the consensus store and only then used for queries. One that does not fit
     waits, and the earlier one of its data cube stays in use. Rows that move are on two data cubes for a while, and the
-    new one only fits when the old one gives them up. So both are admitted together, and no answer lacks the rows.
+    new one only fits when the old one gives them up. So both are admitted together, and no result lacks the rows.
     """
 
     def __init__(self, registry: DataCubeRegistry, make_model: MakeModel) -> None:

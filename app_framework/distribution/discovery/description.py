@@ -53,7 +53,7 @@ def _read_node(registry: DataCubeRegistry, view: View, id_: str, now_s: float | 
         peer.phase if peer else "required",
         id_ in view.required,
         known.version if known else None,
-        {each.label: len(known.held(each.name)) for each in view.table(known.application).levels}
+        {level.label: len(known.held(level.name)) for level in view.table(known.application).levels}
         if known and not known.edition
         else None,
         None if heard_s is None or now_s is None else round(now_s - heard_s, 3),
@@ -68,13 +68,13 @@ def describe_node(node: DataNode) -> dict[str, object]:
 
 
 def list_unchecked_tables(view: View) -> list[str]:
-    """Return the joined tables that may differ between nodes without a mark."""
+    """Return the joined tables that may differ between nodes without a warning."""
     found = set()
     for application in view.topology.applications.values():
-        known = [each.joined for each in application.cubes]
-        for path in {path for each in known for path in each}:
-            copies = [each[path] for each in known if path in each]
-            if len(copies) > 1 and any(each.is_large for each in copies) and not started_equal(copies):
+        known = [cube.joined for cube in application.cubes]
+        for path in {path for joined in known for path in joined}:
+            copies = [joined[path] for joined in known if path in joined]
+            if len(copies) > 1 and any(copy.is_large for copy in copies) and not started_equal(copies):
                 found.add(copies[0].table)
     return sorted(found)
 
@@ -87,4 +87,6 @@ def without_members(document: Mapping[str, Any]) -> dict[str, Any]:
             return without_members(part)
         return [*map(strip, part)] if isinstance(part, list) else part
 
-    return {key: strip(each) for key, each in document.items() if key not in ("masks", "members", "refused", "trouble")}
+    return {
+        key: strip(value) for key, value in document.items() if key not in ("masks", "members", "refused", "trouble")
+    }

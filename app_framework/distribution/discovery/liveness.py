@@ -31,7 +31,7 @@ class Peer:
 
     phase: Phase = "required"  # the phase; see the diagram above
     announced: ContributionVersion | None = None  # the newest contribution that it announced
-    # the contribution that is used for answers; None if there is none of this incarnation
+    # the contribution that is used for queries; None if there is none of this incarnation
     known: ContributionVersion | None = None
     fetching: ContributionVersion | None = None  # the contribution that is being fetched
     refused: str | None = None  # the reason why its newest contribution was refused
@@ -88,7 +88,7 @@ class Fetch:
 
 @dataclass(frozen=True, slots=True)
 class FailQueries:
-    """Expect no answers from it any more: queries that wait for one fail."""
+    """Expect no responses from it any more: queries that wait for one fail."""
 
 
 Effect = Fetch | FailQueries
@@ -119,7 +119,7 @@ def _is_later(stamp: ContributionVersion, announced: ContributionVersion | None)
 def _heard(peer: Peer, stamp: ContributionVersion) -> tuple[Peer, tuple[Effect, ...]]:
     effects: tuple[Effect, ...] = ()
     if peer.known is not None and peer.known.incarnation != stamp.incarnation:
-        # The known contribution belongs to a process that has ended, which will not answer any more.
+        # The known contribution belongs to a process that has ended, which will not respond any more.
         effects = (FailQueries(),) if peer.phase == "active" else ()
         peer = replace(peer, phase="discovering", known=None)
     elif peer.phase == "suspect":

@@ -65,7 +65,7 @@ class ReadableRegistry:
         return self._readable(self._whole.view.newest)
 
     def routed_by(self, where: Sequence[Restriction]) -> Sequence[Restriction]:
-        """Return the filter of the readable rows, so that the nodes that answer tell nothing about other members."""
+        """Return the filter of the readable rows, so that the nodes that respond reveal nothing about other members."""
         return () if self.rule is None else restrictions([self.rule])
 
     def why_not(self, data_cube: str) -> str:
@@ -80,11 +80,11 @@ class ReadableRegistry:
         levels = [known[name] for name in cuboid.levels]
         # A filter on another level of the hierarchy joins its table. Paths and alternatives may name any of them.
         filtered = {one.name for one in cuboid.where} - {TIME_ZONE}
-        beside = [each for each in known.values() if place_of(each) == place_of(levels[0])]
-        levels += [each for each in beside if each.full_name in filtered or filtered - known.keys()]
+        beside = [level for level in known.values() if place_of(level) == place_of(levels[0])]
+        levels += [level for level in beside if level.full_name in filtered or filtered - known.keys()]
         # A calendar table that is joined by date also has the date of the facts.
         dates = {level.date for level in levels if level.role == "listed"}
-        levels = [each for each in levels if not is_date(each) or each.date not in dates or each.order.key]
+        levels = [level for level in levels if not is_date(level) or level.date not in dates or level.order.key]
         return is_left_whole(levels, self.rule)
 
     @contextmanager
@@ -116,7 +116,9 @@ class ReadableRegistry:
         model = federated.model
         hide = self._part.hide
         levels = {level.full_name for name in hide for level in model.find_levels(name)}
-        levels |= {one.full_name for name in hide for each in model.find_hierarchies(name) for one in each.levels}
+        levels |= {
+            one.full_name for name in hide for hierarchy in model.find_hierarchies(name) for one in hierarchy.levels
+        }
         known = [pair for outline in federated.applications.values() for pair in outline.alike.items()]
         return hide | {name for name, others in known if not (hide | levels).isdisjoint(others)}
 
@@ -133,11 +135,11 @@ class _ReadableClient:
         return getattr(self._whole, name)
 
     async def query(self, contribution: Contribution, query: PartialQuery, deadline_s: float) -> PartialAnswer:
-        """Return the partial answer of a data cube over the readable rows."""
+        """Return the partial result of a data cube over the readable rows."""
         rule = self._rule(contribution)
         cuboids = tuple(
-            replace(each, where=(*each.where, *rule), members=each.members and self._registry.is_calendar(each))
-            for each in query.cuboids
+            replace(cuboid, where=(*cuboid.where, *rule), members=cuboid.members and self._registry.is_calendar(cuboid))
+            for cuboid in query.cuboids
         )
         return await self._whole.query(contribution, replace(query, cuboids=cuboids), deadline_s)
 

@@ -1,4 +1,4 @@
-"""Required data cubes, recorded in the consensus store, so that a crash never makes an answer silently smaller.
+"""Required data cubes, recorded in the consensus store, so that a crash never makes a result silently smaller.
 
 A query cube writes a record of each data cube that it admits, before it answers from it. A data cube writes whether it
 takes part. The record of a query cube is valid while the data cube takes part. `stop_distribution` and the removal of
@@ -196,11 +196,11 @@ def awaited(
         admitted: the required data cubes that were admitted.
         cubes: the records that data cubes wrote of themselves.
     """
-    joined = {(each.application, each.node) for each in admitted.values()}
+    joined = {(record.application, record.node) for record in admitted.values()}
     taking_part = {
-        (each.application, each.node) for each in cubes.values() if each.state == "joined" or each.is_expected
+        (record.application, record.node) for record in cubes.values() if record.state == "joined" or record.is_expected
     }
-    left = {(each.application, each.node) for each in cubes.values()} - taking_part
+    left = {(record.application, record.node) for record in cubes.values()} - taking_part
     records = (
         RequirementRecord(node, "", application, turn=0, incarnation="", version=0, members=None)
         for application, nodes in required.items()
@@ -220,7 +220,7 @@ def cubes_of(entries: Iterable[Entry], subjects: SubjectNames) -> dict[str, Cube
 def masked_by(entries: Iterable[Entry], application: str) -> list[str]:
     """Return the query cubes that have to know the masks of a data cube of an application. A pure function."""
     records = (QueryCubeRecord.parse(entry.value) for entry in entries)
-    return [each.id for each in records if each.state == "started" and application in each.applications]
+    return [record.id for record in records if record.state == "started" and application in record.applications]
 
 
 def _stored(record: CubeRecord | QueryCubeRecord) -> dict[str, object]:
@@ -250,12 +250,16 @@ def uneven_rules(
         is_restricted: whether its rules show some users only a part. Then its data cubes need rules.
     """
     listed = list(entries)
-    records = [QueryCubeRecord.parse(each.value) for each in listed if each.key.startswith(f"{subjects.query_cubes}.")]
-    records = [each for each in records if (each.name, each.state) == (query_cube, "started")]
-    found = [(each.name, each.node, each.rules) for each in records]
-    data_cubes = [each for each in cubes_of(listed, subjects).values() if each.application in applications]
-    data_cubes = [each for each in data_cubes if each.state == "joined"]
-    found += [(each.cube, each.node, each.rules) for each in data_cubes]
+    records = [
+        QueryCubeRecord.parse(entry.value) for entry in listed if entry.key.startswith(f"{subjects.query_cubes}.")
+    ]
+    records = [record for record in records if (record.name, record.state) == (query_cube, "started")]
+    found = [(record.name, record.node, record.rules) for record in records]
+    data_cubes = [
+        data_cube for data_cube in cubes_of(listed, subjects).values() if data_cube.application in applications
+    ]
+    data_cubes = [data_cube for data_cube in data_cubes if data_cube.state == "joined"]
+    found += [(data_cube.cube, data_cube.node, data_cube.rules) for data_cube in data_cubes]
     nodes: dict[str, dict[str, list[str]]] = {}
     for cube, node, rules in sorted(found):
         nodes.setdefault(cube, {}).setdefault(rules, []).append(repr(node))
@@ -266,10 +270,10 @@ def uneven_rules(
         if len(by_rules) > 1
     )
     missing = tuple(
-        f"cube {each.cube!r} of node {each.node!r} has no rules in security.cube-rules, but those of query cube"
+        f"cube {record.cube!r} of node {record.node!r} has no rules in security.cube-rules, but those of query cube"
         f" {query_cube!r} show only a part of its rows. Configure the same rules on all nodes."
-        for each in data_cubes
-        if is_restricted and not each.rules
+        for record in data_cubes
+        if is_restricted and not record.rules
     )
     return (*uneven, *missing)
 
@@ -389,7 +393,7 @@ class RequirementsWatch:
     Args:
         context: the query cube.
         applications: the applications that the query cube lists. Data cubes of others are not required.
-        required: by application, the nodes that must have joined before the first answer.
+        required: by application, the nodes that must have joined before the first result.
         listener: called with the required data cubes and with the records that data cubes wrote of themselves.
         on_write_record: called with the entry of each write record, and again when it changes.
 
@@ -452,8 +456,8 @@ class RequirementsWatch:
 
     def list_peers(self) -> list[QueryCubeRecord]:
         """Return the records of this query cube on all nodes."""
-        entries = (each for key, each in self._entries.items() if key.startswith(f"{self._keys.query_cubes}."))
-        return [record for each in entries if (record := QueryCubeRecord.parse(each.value)).name == self._query_cube]
+        entries = (entry for key, entry in self._entries.items() if key.startswith(f"{self._keys.query_cubes}."))
+        return [record for entry in entries if (record := QueryCubeRecord.parse(entry.value)).name == self._query_cube]
 
     def note_announced(self, cube: CubeRecord) -> None:
         """Record the state that a data cube announces.
@@ -495,11 +499,15 @@ class RequirementsWatch:
         self.cubes = cubes_of(self._entries.values(), self._keys)
         self._compare_rules()
         found = required_by(self._entries.values(), self._keys, self._query_cube)
-        admitted = {id_: each for id_, each in found.items() if each.application in self._applications}
+        admitted = {id_: record for id_, record in found.items() if record.application in self._applications}
         restored: dict[str, list[str]] = {}
-        for each in self.cubes.values():
-            if each.is_required and each.application in self._applications and not self._required.get(each.application):
-                restored.setdefault(each.application, []).append(each.node)
+        for record in self.cubes.values():
+            if (
+                record.is_required
+                and record.application in self._applications
+                and not self._required.get(record.application)
+            ):
+                restored.setdefault(record.application, []).append(record.node)
         missing = awaited({**self._required, **restored}, admitted, {**self._stopped, **self.cubes})
         self._listener({**admitted, **missing}, self.cubes)
 

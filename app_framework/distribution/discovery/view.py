@@ -1,7 +1,7 @@
 """The data cubes of a query cube as one query sees them: their versions, merged models and members.
 
 A `Topology` never changes. When a data cube joins, commits or leaves, there is a new one. A `View` adds the data
-cubes that do not answer. A query has the same one from beginning to end.
+cubes that do not respond. A query has the same one from beginning to end.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class UnreadCube:
 
     node: str
     application: str
-    reason: str  # that of the mark
+    reason: str  # that of the warning
 
 
 @dataclass(frozen=True, eq=False)
@@ -75,7 +75,7 @@ class View:
     # The newest contributions of the data cubes that were refused, by id.
     refused: Mapping[str, Contribution] = field(default_factory=dict)
     unread: Mapping[str, UnreadCube] = field(default_factory=dict)  # by id
-    # In `newest`, the members of refused commits for which another data cube answers, by id and level.
+    # In `newest`, the members of refused commits that another data cube serves, by id and level.
     foreign: Mapping[str, Mapping[str, Members]] = field(default_factory=dict)
     lacking: Mapping[str, WriteRecord] = field(default_factory=dict)  # those with lost or missed writes, by id
     differences: Differences = field(default_factory=dict)
@@ -108,32 +108,34 @@ class View:
         for id_, new in later.items():
             levels = gate.levels(new)
             masks = dict(new.masks)
-            others = [each.id for each in cubes.values() if each.id != id_ and each.application == new.application]
+            others = [cube.id for cube in cubes.values() if cube.id != id_ and cube.application == new.application]
             for level in levels:
                 held = new.answered(level, levels)
-                owned[id_, level] = held.difference(*(owned[each, level] for each in others if not gate.data_overlap))
+                owned[id_, level] = held.difference(
+                    *(owned[other_id, level] for other_id in others if not gate.data_overlap)
+                )
                 foreign[str(id_)][level] = held - owned[id_, level]
                 masks[level] = masks.get(level, frozenset()) | foreign[str(id_)][level]
-            cubes[id_] = replace(new, masks={level: each for level, each in masks.items() if each})
+            cubes[id_] = replace(new, masks={level: masked for level, masked in masks.items() if masked})
             published[str(id_)] = replace(published[str(id_)], contribution=cubes[id_])
         return replace(self, topology=replace(self.topology, contributions=cubes), published=published, foreign=foreign)
 
     @cached_property
     def condition(self) -> str:
-        """A digest of all that may change an answer or its marks on nodes that the query does not read."""
+        """A digest of all that may change a result or its warnings on nodes that the query does not read."""
         cubes = self.topology.contributions.values()
         outlines = self.topology.outlines.values()
         # Default members, and those along which values repeat, come from all nodes.
-        has_default = any(one.slicing and one.default is None for each in outlines for one in each.hierarchies)
+        has_default = any(one.slicing and one.default is None for outline in outlines for one in outline.hierarchies)
         watched = [*self.refused.values(), *cubes] if self.refused or has_default or len(outlines) > 1 else []
         parts: list[object] = [
-            sorted((str(each.id), each.unchanged_since or each.version, *each.branches.values()) for each in watched)
+            sorted((str(cube.id), cube.unchanged_since or cube.version, *cube.branches.values()) for cube in watched)
         ]
-        parts += [sorted(self.unread.items()), [sorted(map(len, each.masks.values())) for each in watched]]
-        parts += [self.differences, sorted((id_, each.reason) for id_, each in self.lacking.items())]
-        for each in cubes:
-            tables = [(table.at_start, table.changed) for table in each.joined.values()]
-            parts.append((each.incarnation, each.behind, each._left_out, tables, tables and each.branches))
+        parts += [sorted(self.unread.items()), [sorted(map(len, cube.masks.values())) for cube in watched]]
+        parts += [self.differences, sorted((id_, record.reason) for id_, record in self.lacking.items())]
+        for cube in cubes:
+            tables = [(table.at_start, table.changed) for table in cube.joined.values()]
+            parts.append((cube.incarnation, cube.behind, cube._left_out, tables, tables and cube.branches))
         return blake2b(repr(parts).encode(), digest_size=8).hexdigest()
 
     def table_for(
@@ -155,7 +157,7 @@ class View:
         if not table.overlap or (branch == MASTER and not any(named)):
             return table.avoid(self._incomplete)
         cubes = self.topology.applications[application].cubes
-        groups = [{str(each.id) for each in cubes if branch in each.branches}]
+        groups = [{str(cube.id) for cube in cubes if branch in cube.branches}]
         groups += [{id_ for id_, holder in table.holders.items() if holder.node in nodes} for nodes in named]
         return table.prefer(groups, self.table(application)).avoid(self._incomplete)
 
@@ -173,7 +175,11 @@ class View:
         self, placement: Placement, branch: str = MASTER, named: Sequence[Collection[str]] = ()
     ) -> PartRoutingTable:
         """Return the routing table of a placed table. A copy without the branch may have lost it with its disk."""
-        cubes = [each for each in self.topology.contributions.values() if branch in (MASTER, *each.branches)]
+        cubes = [
+            contribution
+            for contribution in self.topology.contributions.values()
+            if branch in (MASTER, *contribution.branches)
+        ]
         return PartRoutingTable(placement, cubes, {*self.unread, *(str(e.id) for e in cubes if e.behind)}, named)
 
     def branch_of(self, data_cube: str, branch: str) -> str:
@@ -201,15 +207,15 @@ class View:
         contributions = known.cubes if known else ()
         holders = [
             Holder(
-                str(each.id),
-                each.id.node,
-                other[str(each.id)]
-                if str(each.id) in other
-                else self._held(each, branch, [level.name for level in levels]),
-                each.masks,
-                each.priority,
+                str(contribution.id),
+                contribution.id.node,
+                other[str(contribution.id)]
+                if str(contribution.id) in other
+                else self._held(contribution, branch, [level.name for level in levels]),
+                contribution.masks,
+                contribution.priority,
             )
-            for each in contributions
+            for contribution in contributions
         ]
         listed = {holder.id for holder in holders}
         holders += [
@@ -221,9 +227,9 @@ class View:
         ]
         names = [level.name for level in levels]
         refused = [
-            Holder(id_, each.id.node, {name: each.answered(name, names) for name in names})
-            for id_, each in self.refused.items()
-            if each.application == application
+            Holder(id_, contribution.id.node, {name: contribution.answered(name, names) for name in names})
+            for id_, contribution in self.refused.items()
+            if contribution.application == application
         ]
         return RoutingTable(levels, holders, overlap=self.topology.gate.data_overlap, refused=refused)
 
@@ -254,7 +260,9 @@ class View:
             application = self.topology.applications.get(record.application)
             known = None if application is None else application.outline.hierarchy
             asked = known is None and (not measures or any(map(record.may_know, measures)))
-            if asked or any(record.may_have(each) if known is None else each in known for each in hierarchies):
+            if asked or any(
+                record.may_have(hierarchy) if known is None else hierarchy in known for hierarchy in hierarchies
+            ):
                 found.append(MissingDataCube(record.id, record.node, _labelled(record)))
         return found
 
@@ -281,9 +289,9 @@ def distributing_levels(application: ApplicationCubes, labels: Sequence[str]) ->
 
 
 def missing_of(node: str, members: Mapping[str, Sequence[object] | Members]) -> dict[str, object]:
-    """Return the entry for a missing data cube in an answer or an error. Long lists of members are cut."""
-    listed = {label: sorted(each, key=lambda m: (m is None, str(m))) for label, each in members.items()}
-    return {"node": node, "members": {label: each[:MEMBERS_LISTED_MAX] for label, each in listed.items()}}
+    """Return the entry for a missing data cube in a result or an error. Long lists of members are cut."""
+    listed = {label: sorted(values, key=lambda m: (m is None, str(m))) for label, values in members.items()}
+    return {"node": node, "members": {label: values[:MEMBERS_LISTED_MAX] for label, values in listed.items()}}
 
 
 def missing_record(record: RequirementRecord) -> dict[str, object]:
@@ -303,12 +311,12 @@ def check_discovered(needed: Iterable[RequirementRecord]) -> None:
 
 def why_undiscovered(records: Iterable[RequirementRecord]) -> str:
     """Return the reason why required data cubes have no known contribution."""
-    return NOT_JOINED_YET if any(each.is_awaited for each in records) else NOT_DISCOVERED_YET
+    return NOT_JOINED_YET if any(record.is_awaited for record in records) else NOT_DISCOVERED_YET
 
 
 def _labelled(record: RequirementRecord) -> dict[str, Members]:
     members = record.members or {}
-    return {record.labels.get(level, level): frozenset(each) for level, each in members.items()}
+    return {record.labels.get(level, level): frozenset(values) for level, values in members.items()}
 
 
 def _undiscovered_holder(
@@ -393,7 +401,7 @@ class Topology:
         if (refusal := self.gate.refused(newcomer)) is not None:
             return refusal
         before = self.contributions.get(newcomer.id)
-        others = [each for each in self.contributions.values() if each.id != newcomer.id]
+        others = [contribution for contribution in self.contributions.values() if contribution.id != newcomer.id]
         if before is None or not self._unchanged(before, newcomer):
             for known in others:
                 if (refusal := self.gate.conflict(newcomer, known, required=required)) is not None:
@@ -403,13 +411,17 @@ class Topology:
 
     def left(self, data_cube: DataCubeId) -> Topology:
         """Return the topology without a data cube."""
-        kept = {known: each for known, each in self.contributions.items() if known != data_cube}
-        return self if len(kept) == len(self.contributions) else replace(self, contributions=MappingProxyType(kept))
+        remaining = {known: contribution for known, contribution in self.contributions.items() if known != data_cube}
+        return (
+            self
+            if len(remaining) == len(self.contributions)
+            else replace(self, contributions=MappingProxyType(remaining))
+        )
 
     def lost(self, before: Topology, waiting: Iterable[Contribution]) -> Refusal | None:
         """Return the refusal of a change after which rows that have moved would be left out; None if there are none.
 
-        Rows have moved if a data cube gave up their member, no other one answers for it, and one that waits has it. If
+        Rows have moved if a data cube gave up their member, no other one serves it, and one that waits has it. If
         the waiting one was never admitted, only masked members count: those of deleted rows may be gone for good.
 
         Args:
@@ -425,7 +437,7 @@ class Topology:
             changed = [(old, now) for old, now in pairs if (old.members, old.masks) != (now.members, now.masks)]
             for level, (old, now) in product(levels, changed):
                 moved = old.answered(level, levels) & heir.answered(level, levels)
-                moved = moved.difference(*(each.answered(level, levels) for each in cubes))
+                moved = moved.difference(*(cube.answered(level, levels) for cube in cubes))
                 if heir.id not in before.contributions:
                     moved &= now.masks.get(level, frozenset())
                 if moved:
@@ -437,10 +449,10 @@ class Topology:
         """The applications that have a data cube, in the order in which the query cube lists them."""
         found = {}
         known = [*self.contributions.values()]
-        outlines = in_common_types([each.outline for each in known])
-        known = [each.cast(outline) for each, outline in zip(known, outlines, strict=True)]
+        outlines = in_common_types([contribution.outline for contribution in known])
+        known = [contribution.cast(outline) for contribution, outline in zip(known, outlines, strict=True)]
         for name in self.gate.applications:
-            cubes = tuple(each for each in known if each.application == name)
+            cubes = tuple(contribution for contribution in known if contribution.application == name)
             if cubes:
                 found[name] = ApplicationCubes(name, cubes, self.gate.levels(cubes[0]))
         return found
@@ -458,12 +470,16 @@ class Topology:
     @cached_property
     def differences(self) -> Mapping[str, str]:
         """The names that data cubes of one application do not define in the same way, each with the reason."""
-        return {name: why for each in self.applications.values() for name, why in each.shared.differences.items()}
+        return {
+            name: why
+            for application in self.applications.values()
+            for name, why in application.shared.differences.items()
+        }
 
     @property
     def branches(self) -> frozenset[str]:
         """The branches of all data cubes together."""
-        return frozenset(branch for each in self.contributions.values() for branch in each.branches)
+        return frozenset(branch for contribution in self.contributions.values() for branch in contribution.branches)
 
     def members(self, level: str, prefix: str | None = None, limit: int | None = None) -> tuple[object, ...]:
         """Return the members of a level, given by its full name, in order and each once. The missing member is last.
@@ -486,8 +502,10 @@ class Topology:
         from app_framework.olap.partial.paths import together
 
         if hierarchy not in self._together:
-            having = [each.hierarchy[hierarchy] for each in self.outlines.values() if hierarchy in each.hierarchy]
-            known = [[full for full, _ in each.full_names()] for each in having]
+            having = [
+                outline.hierarchy[hierarchy] for outline in self.outlines.values() if hierarchy in outline.hierarchy
+            ]
+            known = [[full for full, _ in found_hierarchy.full_names()] for found_hierarchy in having]
             self._together[hierarchy] = together(self._paths(max(known, key=len)[-1]))
         return self._together[hierarchy]
 
@@ -497,11 +515,11 @@ class Topology:
 
     def _paths(self, level: str) -> list[Paths]:
         """Return the paths with a level in each data cube, except those with a masked member."""
-        having = [each for each in self.applications.values() if level in each.outline.levels]
+        having = [application for application in self.applications.values() if level in application.outline.levels]
         return [
-            cube.members[each.outline.hierarchy_of(level).full_name].without(cube.masks, each.levels)
-            for each in having
-            for cube in each.cubes
+            cube.members[application.outline.hierarchy_of(level).full_name].without(cube.masks, application.levels)
+            for application in having
+            for cube in application.cubes
         ]
 
     def _unchanged(self, before: Contribution, now: Contribution) -> bool:

@@ -1,6 +1,6 @@
 """The record of how far a data cube has been written, and of the writes that it may lack. It is pure.
 
-Every change can be repeated, because several query cubes make the same ones.
+Every change is idempotent, because several query cubes make the same ones.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class MissedWrites:
 
     receivers: tuple[str, ...] = ()  # the data cubes that got facts
     deletes: tuple[tuple[str, str], ...] = ()  # each with its table, and its filters as JSON
-    needs_decision: bool = False  # whether no check can tell any more, as after too many deletes to keep them
+    needs_decision: bool = False  # whether no check can decide any more, as after too many deletes to keep them
 
     def __bool__(self) -> bool:
         return bool(self.receivers or self.deletes or self.needs_decision)
@@ -59,14 +59,14 @@ class WriteRecord:
 
     @property
     def reason(self) -> str:
-        """The reason of the mark for the data cube; empty if it needs none."""
+        """The reason of the warning for the data cube; empty if it needs none."""
         return LOST if self.lost else MISSED if self.missed else ""
 
     def merge(self, announced: Iterable[StoredVersions], missed: MissedWrites) -> WriteRecord:
         """Return the record with what one query cube has seen."""
         record = replace(self, missed=self.missed | missed)
-        for each in announced:
-            record = record._advance(each)
+        for versions in announced:
+            record = record._advance(versions)
         return record
 
     def accept(self) -> WriteRecord:

@@ -1,4 +1,4 @@
-"""Keeps the write records of data cubes, so that one with lost or missed writes is not used without a mark.
+"""Keeps the write records of data cubes, so that one with lost or missed writes is not used without a warning.
 
 What a query cube sees counts for it at once. It reaches the consensus store in the background, so commits need no
 decision of the cluster, and go on without a majority.
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("app_framework.distribution.write_tracker")
 
 SAVE_EVERY_S = 5.0
-"""The time between two decisions on how far a data cube has been written."""
+"""The time between two records of how far a data cube has been written."""
 SAVE_S = 1.0
 """The time for which a write or a stop waits for the consensus store."""
 STARTS_RETAINED = 8
@@ -55,7 +55,7 @@ class WriteTracker:
 
     context: QueryCubeContext
     tasks: BackgroundTasks
-    on_change: Callable[[Mapping[str, WriteRecord]], None]  # gets the records that need a mark, by id
+    on_change: Callable[[Mapping[str, WriteRecord]], None]  # gets the records that need a warning, by id
     _cubes: dict[DataCubeId, _TrackedCube] = field(default_factory=dict)
 
     def note_entry(self, entry: Entry) -> None:
@@ -84,7 +84,7 @@ class WriteTracker:
 
     async def note_missed(self, ids: Iterable[DataCubeId], missed: MissedWrites) -> None:
         """Record that a write is made without some data cubes."""
-        if cubes := [each for each in map(self._find, ids) if each.record.missed | missed != each.record.missed]:
+        if cubes := [cube for cube in map(self._find, ids) if cube.record.missed | missed != cube.record.missed]:
             for cube in cubes:
                 cube.unsaved |= missed
             self._report()
@@ -115,7 +115,7 @@ class WriteTracker:
         ]
 
     async def close(self) -> None:
-        """Store all changes, if the consensus store answers quickly."""
+        """Store all changes, if the consensus store responds quickly."""
         if saving := self.save_due(lambda _: False):
             await asyncio.wait(saving, timeout=SAVE_S)
 

@@ -149,7 +149,7 @@ def _add_states(router: APIRouter, find: Find) -> None:
     @router.post("/cubes/{cube}/distribution/accept")
     @answers(CubeDistribution, *_CODES)
     async def accept_rows(cube: CubeName, body: JsonBody[AcceptedNode], manager: Autowired[Manager]) -> Response:
-        """Accept the present rows of a node, so that answers of a query cube lose its marks `lost` and `missed`."""
+        """Accept the present rows of a node, so that results of a query cube lose its warnings `lost` and `missed`."""
         found = _distribution_of(cube, manager, find)
         query_cube = manager.cube(cube)
         if not isinstance(query_cube, QueryCube):
@@ -192,7 +192,7 @@ def _distribution_of(cube: str, manager: Manager, find: Find) -> Distribution:
 
 
 def _state(cube: str, manager: Manager, distribution: Distribution) -> Response:
-    """Answer with the state of a cube. Users who see only a part of it do not learn of members."""
+    """Respond with the state of a cube. Users who see only a part of it do not learn of members."""
     described = distribution.describe(cube)
     return _json(without_members(described) if manager.restricts(cube) else described)
 

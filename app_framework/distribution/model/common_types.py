@@ -30,11 +30,11 @@ def in_common_types(models: Sequence[PublishedModel]) -> list[PublishedModel]:
 
     Models without such differences stay the same objects.
     """
-    if all(each is models[0] or each == models[0] for each in models):
+    if all(model is models[0] or model == models[0] for model in models):
         return [*models]
     found: dict[TypedName, str] = {}
     differing: set[TypedName] = set()
-    for place, kind in (each for model in models for each in _types(model)):
+    for place, kind in (pair for model in models for pair in _types(model)):
         known = found.setdefault(place, kind)
         if known != kind:
             differing.add(place)
@@ -61,7 +61,7 @@ def widen_type(one: DataType, other: DataType) -> DataType | None:
 def widen_columns(models: Iterable[PublishedModel]) -> dict[str, str]:
     """Return the columns with a type for all models. One with numbers here and texts there is left out."""
     types: dict[str, DataType | None] = {}
-    for column, kind in (each for model in models for each in (model.columns or {}).items()):
+    for column, kind in (pair for model in models for pair in (model.columns or {}).items()):
         own = DataType.parse(kind)
         known = types.setdefault(column, own)
         types[column] = known and widen_type(known, own)
@@ -102,7 +102,7 @@ def _converted(model: PublishedModel, common: Mapping[TypedName, str]) -> Publis
         return replace(known, type=common.get((full,), known.type), order=order)
 
     def hierarchy(known: PublishedHierarchy) -> PublishedHierarchy:
-        return replace(known, levels=tuple(level(full, each) for full, each in known.full_names()))
+        return replace(known, levels=tuple(level(full, known_level) for full, known_level in known.full_names()))
 
     def measure(known: PublishedMeasure) -> PublishedMeasure:
         place = known.name, known.kind

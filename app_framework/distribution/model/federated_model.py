@@ -48,13 +48,13 @@ from app_framework.security.cube_rules import CubeRule
 
 
 class FederatedModel:
-    """The model on which a query cube plans queries, with the database that merges partial answers.
+    """The model on which a query cube plans queries, with the database that merges partial results.
 
     Attributes:
         model: a cube model with all levels and measures of all applications, and the query cube's own measures.
         database: an in-memory database with the empty table of the model.
         applications: the published model of each application.
-        problems: the mistakes in the query cube's own measures. The model does not have these measures.
+        problems: the errors in the query cube's own measures. The model does not have these measures.
         defined: the measures that queries define.
     """
 
@@ -101,7 +101,7 @@ class FederatedModel:
             inline: whether statements run in the calling thread.
             aggregations: the aggregations that measures of the applications may use.
             differences: the names that an application lacks because its data cubes differ, each with the reason.
-            rules: the cube rules of the query cube. Mistakes in them are problems of the model.
+            rules: the cube rules of the query cube. Errors in them are problems of the model.
             inherited: the lookups and Python measures of the data cubes on its node, and those built on them.
             inherited_dimensions: the dimensions with levels from measures of a cube over a placed table.
             tables: the tables of its node that lookups read, without rows.
@@ -119,14 +119,14 @@ class FederatedModel:
         cube.own += inherited_dimensions
         cube.definition()
         database = Database.open(tables=[cube.table, *tables], limits=limits, inline=inline)
-        refused = {*(measures or {})} - {each.name for each in own}
+        refused = {*(measures or {})} - {measure.name for measure in own}
         taken = {*(measures or {}), *cube.merged.measures}
-        own[:0] = {each.name: each for each in inherited if each.name not in taken}.values()
-        absent = {name for each in applications.values() for name in each.merged_measures} - taken
+        own[:0] = {measure.name: measure for measure in inherited if measure.name not in taken}.values()
+        absent = {name for application in applications.values() for name in application.merged_measures} - taken
         unavailable = {
             name: f"measure {name!r} needs a table or a Python function on the node of the query cube. Define it in"
             " the `measures` of the query cube, or query a node that has the data cube."
-            for name in absent - {each.name for each in own}
+            for name in absent - {measure.name for measure in own}
         }
         try:
             model = _built(cube, own, refused, database, problems, unavailable | dict(differences or {}))
@@ -172,7 +172,7 @@ def _dicts(document: Mapping[str, object], key: str) -> list[dict[str, object]]:
 def _read(
     measures: Mapping[str, object], path: ConfigurationPath, merged: MergedModel, problems: list[ModelProblem]
 ) -> list[MeasureDefinition]:
-    """Read the query cube's own measures. Those with mistakes are left out and reported as problems."""
+    """Read the query cube's own measures. Those with errors are left out and reported as problems."""
     found = []
     levels = {level.name for hierarchy in merged.hierarchies.values() for level in hierarchy.levels}
     for definition in own_measures(measures, path, problems):
@@ -196,7 +196,7 @@ def _built(
 ) -> CubeModel:
     """Build the model. Measures that cannot be built are left out one after the other.
 
-    They are measures of the query cube with mistakes, and measures of applications that use a name which is concealed
+    They are measures of the query cube with errors, and measures of applications that use a name which is concealed
     or unavailable.
     """
     while True:
@@ -208,7 +208,10 @@ def _built(
         if cube.without_own(builder.problems, problems, unavailable):
             continue
         mistaken = [
-            (each.name, found) for found in builder.problems for each in definition.measures if _is_of(found, each)
+            (measure.name, found)
+            for found in builder.problems
+            for measure in definition.measures
+            if _is_of(found, measure)
         ]
         known = cube.merged.measures
         for name, problem in mistaken:
@@ -220,7 +223,7 @@ def _built(
             elif problem.word not in cube.merged.concealed:
                 raise ModelError(builder.problems)
             if name not in known:
-                own = [each for each in own if each.name != name]
+                own = [measure for measure in own if measure.name != name]
                 problems.append(problem if reason is None else replace(problem, message=reason, near=()))
                 first = problem.sentence.partition("\n")[0]
                 unavailable.setdefault(name, f"measure {name!r} of the query cube has a mistake: {first}")
@@ -257,7 +260,9 @@ def _completed(model: CubeModel, merged: MergedModel, applications: Mapping[str,
         lacks = frozenset().union(*(levels - applications[name].levels.keys() for name in having))
         return replace(measure, text=outline.text, applications=having, lacks=lacks)
 
-    return replace(model, measures=MappingProxyType({name: defined(each) for name, each in model.measures.items()}))
+    return replace(
+        model, measures=MappingProxyType({name: defined(measure) for name, measure in model.measures.items()})
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,10 +298,12 @@ class MergedModel:
         concealed: set[str] = set()
         outlines = tuple(outlines)
         for outline in outlines:
-            dimensions |= {each.name: each for each in outline.dimensions if each.name not in dimensions}
-            for name, each in outline.hierarchy.items():
-                hierarchies[name] = max(hierarchies.get(name, each), each, key=lambda one: len(one.levels))
-            measures |= {each.name: each for each in outline.measures if each.name not in measures}
+            dimensions |= {
+                dimension.name: dimension for dimension in outline.dimensions if dimension.name not in dimensions
+            }
+            for name, hierarchy in outline.hierarchy.items():
+                hierarchies[name] = max(hierarchies.get(name, hierarchy), hierarchy, key=lambda one: len(one.levels))
+            measures |= {measure.name: measure for measure in outline.measures if measure.name not in measures}
             concealed |= {*outline.concealed_measures, *outline.concealed_hierarchies}
             concealed |= {
                 f"{name}.{level}" for name, levels in outline.concealed_hierarchies.items() for level in levels
@@ -309,8 +316,8 @@ class MergedModel:
 
     def without(self, measure: str) -> MergedModel:
         """Return the merged model with a measure concealed."""
-        kept = {name: each for name, each in self.measures.items() if name != measure}
-        return replace(self, measures=kept, concealed=self.concealed | {measure})
+        remaining = {name: other for name, other in self.measures.items() if name != measure}
+        return replace(self, measures=remaining, concealed=self.concealed | {measure})
 
 
 @dataclass(slots=True)
@@ -337,24 +344,26 @@ class RowlessCube:
 
         Args:
             own: the query cube's own measures.
-            refused: the names of own measures that have mistakes and are left out.
+            refused: the names of own measures that have errors and are left out.
         """
         self.columns.clear()
         self._taken.clear()
         for column, kind in self.merged.columns.items():
             self._column(column, kind)
-        dimensions = [self._dimension(each) for each in self.merged.dimensions.values()]
-        for each in self.own:  # only some hierarchies of a dimension may come from measures
-            same = next((i for i, known in enumerate(dimensions) if known.name == each.name), None)
+        dimensions = [self._dimension(dimension) for dimension in self.merged.dimensions.values()]
+        for own_dimension in self.own:  # only some hierarchies of a dimension may come from measures
+            same = next((i for i, known in enumerate(dimensions) if known.name == own_dimension.name), None)
             if same is None:
-                dimensions.append(each)
+                dimensions.append(own_dimension)
             else:
-                dimensions[same] = replace(each, hierarchies=(*dimensions[same].hierarchies, *each.hierarchies))
+                dimensions[same] = replace(
+                    own_dimension, hierarchies=(*dimensions[same].hierarchies, *own_dimension.hierarchies)
+                )
         return CubeDefinition(
             self.name,
             self.base,
             tuple(dimensions),
-            (*(self._measure(each) for each in self.merged.measures.values()), *own),
+            (*(self._measure(measure) for measure in self.merged.measures.values()), *own),
             self.path,
             self.path,
             refused=refused,
@@ -364,14 +373,23 @@ class RowlessCube:
     def without_own(
         self, found: Iterable[ModelProblem], problems: list[ModelProblem], unavailable: dict[str, str]
     ) -> bool:
-        """Leave out own dimensions with mistakes, whose levels become unavailable. Return whether there were any."""
-        mistaken = [(each, one) for each in self.own for one in found if one.path[: len(each.path)] == each.path]
+        """Leave out own dimensions with errors, whose levels become unavailable. Return whether there were any."""
+        mistaken = [
+            (own_dimension, one)
+            for own_dimension in self.own
+            for one in found
+            if one.path[: len(own_dimension.path)] == own_dimension.path
+        ]
         for dimension, problem in mistaken:
             problems.append(problem)
             for name in (level.name for hierarchy in dimension.hierarchies for level in hierarchy.levels):
                 first = problem.sentence.partition("\n")[0]
                 unavailable.setdefault(name, f"level {name!r} of the query cube has a mistake: {first}")
-        self.own = [each for each in self.own if all(each is not dimension for dimension, _ in mistaken)]
+        self.own = [
+            own_dimension
+            for own_dimension in self.own
+            if all(own_dimension is not dimension for dimension, _ in mistaken)
+        ]
         return bool(mistaken)
 
     @property
@@ -380,7 +398,9 @@ class RowlessCube:
         return Table(self.base, columns=self.columns or {"nothing": "INTEGER"})
 
     def _dimension(self, dimension: PublishedDimension) -> DimensionDefinition:
-        hierarchies = [each for each in self.merged.hierarchies.values() if each.dimension == dimension.name]
+        hierarchies = [
+            hierarchy for hierarchy in self.merged.hierarchies.values() if hierarchy.dimension == dimension.name
+        ]
         return DimensionDefinition(
             dimension.name,
             tuple(map(self._hierarchy, hierarchies)),
@@ -422,7 +442,7 @@ class RowlessCube:
         )
 
     def _measure(self, measure: PublishedMeasure) -> MeasureDefinition:
-        levels = {full for each in self.merged.hierarchies.values() for full, _ in each.full_names()}
+        levels = {full for hierarchy in self.merged.hierarchies.values() for full, _ in hierarchy.full_names()}
         argument = measure.argument
         options = dict(measure.over(levels).options)
         if measure.types:

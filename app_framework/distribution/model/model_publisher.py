@@ -79,8 +79,8 @@ def outline_of(model: CubeModel, concealment: Concealment | None = None) -> Publ
         raise ModelError(problems)
     concealed = conceal_parts(concealed)
     outline = _ModelPublisher(model, model.definition, concealed).outline()
-    merged = (each for each in model.definition.measures if each.name in concealed.measures - named.measures)
-    return replace(outline, merged_measures={each.name: _digest(each) for each in merged})
+    merged = (measure for measure in model.definition.measures if measure.name in concealed.measures - named.measures)
+    return replace(outline, merged_measures={measure.name: _digest(measure) for measure in merged})
 
 
 def add_calendars(outline: PublishedModel, levels: list[Level]) -> PublishedModel:
@@ -99,9 +99,9 @@ def list_merged_measures(model: CubeModel, outline: PublishedModel) -> list[Meas
     assert model.definition is not None, "every model that was built has its definition"
     publisher = _ModelPublisher(model, model.definition, Concealment(tuple(outline.concealed_hierarchies)).of(model))
     return [
-        replace(each, options=publisher.name_options(each, model.measures[each.name]))
-        for each in model.definition.measures
-        if each.name in outline.merged_measures
+        replace(measure, options=publisher.name_options(measure, model.measures[measure.name]))
+        for measure in model.definition.measures
+        if measure.name in outline.merged_measures
     ]
 
 
@@ -125,7 +125,7 @@ class _ModelPublisher:
         self._model = model
         self._definition = definition
         self._concealed = concealed
-        self._measures = {each.name: each for each in definition.measures}
+        self._measures = {measure.name: measure for measure in definition.measures}
 
     def outline(self) -> PublishedModel:
         visible = self._concealed.visible(self._model)
@@ -135,13 +135,13 @@ class _ModelPublisher:
             for hierarchy in dimension.hierarchies
         }
         outline = PublishedModel(
-            tuple(_dimension(each) for each in visible.dimensions),
-            tuple(_hierarchy(each, hierarchies[each.full_name]) for each in visible.hierarchies),
+            tuple(_dimension(dimension) for dimension in visible.dimensions),
+            tuple(_hierarchy(hierarchy, hierarchies[hierarchy.full_name]) for hierarchy in visible.hierarchies),
             tuple(self._measure(self._measures[name], visible.measures[name]) for name in visible.measure_names),
             {
-                each.full_name: tuple(level.name for level in each.levels)
-                for each in self._model.hierarchies
-                if each.full_name in self._concealed.hierarchies
+                hierarchy.full_name: tuple(level.name for level in hierarchy.levels)
+                for hierarchy in self._model.hierarchies
+                if hierarchy.full_name in self._concealed.hierarchies
             },
             self._concealed.measures,
             {name: _type(column.type) for name, column in self._columns.items() if column.type.family != "other"},
@@ -208,9 +208,9 @@ def _dimension(dimension: Dimension) -> PublishedDimension:
 
 
 def _hierarchy(hierarchy: Hierarchy, definition: HierarchyDefinition) -> PublishedHierarchy:
-    levels = {each.name: each for each in definition.levels}
+    levels = {level.name: level for level in definition.levels}
     return PublishedHierarchy(
-        hierarchy.dimension, hierarchy.name, tuple(_level(each, levels[each.name]) for each in hierarchy.levels),
+        hierarchy.dimension, hierarchy.name, tuple(_level(level, levels[level.name]) for level in hierarchy.levels),
         hierarchy.slicing, _json(hierarchy.default), hierarchy.caption, hierarchy.description, hierarchy.folder,
         hierarchy.visible, PublishedTree(hierarchy.tree.is_named, hierarchy.tree.nodes) if hierarchy.tree else None,
     )  # fmt: skip
@@ -262,9 +262,9 @@ def _conditions(written: Mapping[object, object], conditions: Sequence[Condition
 def _json(value: object) -> Json:
     """Return a member, or a value of a filter, for a JSON document."""
     if isinstance(value, Mapping):
-        return {str(key): _json(each) for key, each in value.items()}
+        return {str(key): _json(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_json(each) for each in value]
+        return [_json(item) for item in value]
     return member_json(value)
 
 
@@ -308,7 +308,9 @@ class Concealment:
         branches = [reader.branch(i, name) for i, name in enumerate(self.branches)]
         if reader.problems:
             raise ModelError(reader.problems)
-        hierarchies += [each.full_name for each in model.hierarchies if any(level.measured for level in each.levels)]
+        hierarchies += [
+            hierarchy.full_name for hierarchy in model.hierarchies if any(level.measured for level in hierarchy.levels)
+        ]
         reasons = revealing(model, set(hierarchies), set(measures))
         return Concealed(frozenset(hierarchies), frozenset([*measures, *reasons]), frozenset(branches), reasons)
 
@@ -328,11 +330,13 @@ class _ConcealmentReader:
             self._refuse_slicing(place, found[0])
             return found[0].full_name
         if found:
-            choices = [each.full_name for each in found]
+            choices = [hierarchy.full_name for hierarchy in found]
             text = f"hierarchy {name!r} is ambiguous: it may be {', '.join(choices)}."
             self._add(place, "AMBIGUOUS_HIERARCHY", text, choices, name)
         else:
-            known = [spelling for each in self._model.hierarchies for spelling in (each.name, each.full_name)]
+            known = [
+                spelling for hierarchy in self._model.hierarchies for spelling in (hierarchy.name, hierarchy.full_name)
+            ]
             text = f"cube {self._model.name!r} has no hierarchy {name!r}."
             self._add(place, "UNKNOWN_HIERARCHY", text, near_matches(name, known), name)
         return name

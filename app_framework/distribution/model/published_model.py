@@ -135,7 +135,7 @@ class PublishedMeasure:
     name: Text
     kind: Text  # the aggregation, ``formula``, or the calculation
     argument: Text  # the aggregated or computed expression as it is configured, or the measure that a calculation uses
-    result: TypeName  # the type of its values in answers
+    result: TypeName  # the type of its values in results
     # The other parts of the definition, with full names of levels and hierarchies.
     options: Mapping[str, Json] = field(default_factory=dict)
     types: tuple[TypeName, ...] = ()  # the types of the aggregated values; none for ``count(*)`` and computed measures
@@ -208,7 +208,7 @@ class PublishedModel:
     )
 
     def __post_init__(self) -> None:
-        if apart := sorted([*self.of_trees, *self.with_keep], key=lambda each: each[0]):
+        if apart := sorted([*self.of_trees, *self.with_keep], key=lambda entry: entry[0]):
             measures = [*self.measures]
             for position, measure in apart:
                 measures.insert(position, measure)
@@ -220,17 +220,17 @@ class PublishedModel:
     @cached_property
     def trees(self) -> frozenset[str]:
         """The full names of the hierarchies that are trees."""
-        return frozenset(each.full_name for each in self.hierarchies if each.tree)
+        return frozenset(hierarchy.full_name for hierarchy in self.hierarchies if hierarchy.tree)
 
     @cached_property
     def hierarchy(self) -> Mapping[str, PublishedHierarchy]:
         """The hierarchies by full name."""
-        return {each.full_name: each for each in self.hierarchies}
+        return {hierarchy.full_name: hierarchy for hierarchy in self.hierarchies}
 
     @cached_property
     def measure(self) -> Mapping[str, PublishedMeasure]:
         """The measures by name."""
-        return {each.name: each for each in self.measures}
+        return {measure.name: measure for measure in self.measures}
 
     @cached_property
     def levels(self) -> Mapping[str, PublishedLevel]:
@@ -261,13 +261,15 @@ class PublishedModel:
     @deprecated("concealed_hierarchies and concealed_measures of DataCubeDefinition")
     def without(self, hierarchies: frozenset[str], measures: frozenset[str]) -> PublishedModel:
         """Return the model with more parts concealed."""
-        kept = tuple(each for each in self.hierarchies if each.full_name not in hierarchies)
-        concealed = dict(each.concealed for each in self.hierarchies if each.full_name in hierarchies)
+        remaining = tuple(hierarchy for hierarchy in self.hierarchies if hierarchy.full_name not in hierarchies)
+        concealed = dict(hierarchy.concealed for hierarchy in self.hierarchies if hierarchy.full_name in hierarchies)
         return replace(
             self,
-            dimensions=tuple(each for each in self.dimensions if any(each.name == one.dimension for one in kept)),
-            hierarchies=kept,
-            measures=tuple(each for each in self.measures if each.name not in measures),
+            dimensions=tuple(
+                dimension for dimension in self.dimensions if any(dimension.name == one.dimension for one in remaining)
+            ),
+            hierarchies=remaining,
+            measures=tuple(measure for measure in self.measures if measure.name not in measures),
             concealed_hierarchies={**self.concealed_hierarchies, **concealed},
             concealed_measures=self.concealed_measures | measures,
             columns=None,  # a column could show what is concealed now
@@ -275,7 +277,7 @@ class PublishedModel:
 
     def hierarchy_of(self, level: str) -> PublishedHierarchy:
         """Return the hierarchy of a level, given by its full name."""
-        return next(each for each in self.hierarchies if level in dict(each.full_names()))
+        return next(hierarchy for hierarchy in self.hierarchies if level in dict(hierarchy.full_names()))
 
     @cached_property
     def digest(self) -> str:
@@ -287,9 +289,11 @@ class PublishedModel:
         """Return the published model as a JSON document."""
         hierarchies = map(asdict, self.hierarchies)
         return {
-            "dimensions": [asdict(each) for each in self.dimensions],
-            "hierarchies": [{key: one for key, one in each.items() if key != "tree" or one} for each in hierarchies],
-            "measures": [asdict(each) for each in self.measures],
+            "dimensions": [asdict(dimension) for dimension in self.dimensions],
+            "hierarchies": [
+                {key: one for key, one in hierarchy.items() if key != "tree" or one} for hierarchy in hierarchies
+            ],
+            "measures": [asdict(measure) for measure in self.measures],
             "concealed-hierarchies": {name: list(levels) for name, levels in self.concealed_hierarchies.items()},
             "concealed-measures": sorted(self.concealed_measures),
             "columns": None if self.columns is None else dict(self.columns),
@@ -297,7 +301,7 @@ class PublishedModel:
             **({"calendars": dict(self.calendars)} if self.calendars else {}),
             **({"listed": list(self.listed)} if self.calendars and self.listed is not None else {}),
             **({"merged-measures": dict(self.merged_measures)} if self.merged_measures else {}),
-            **({"periods": {name: asdict(each) for name, each in self.periods.items()}} if self.periods else {}),
+            **({"periods": {name: asdict(traits) for name, traits in self.periods.items()}} if self.periods else {}),
         }
 
     @staticmethod
@@ -316,7 +320,7 @@ class PublishedModel:
 
 
 def _name_result_type(kind: str) -> str:
-    """Return the name of a type in answers."""
+    """Return the name of a type in results."""
     return DataType.parse(kind).name
 
 
@@ -331,7 +335,7 @@ COMPUTED = frozenset({FORMULA, *FORMS} - {LOOKUP, PYTHON})
 def own_dimensions(
     dimensions: Mapping[str, object], path: ConfigurationPath, problems: list[ModelProblem]
 ) -> list[DimensionDefinition]:
-    """Return a query cube's own dimensions, whose levels come from measures. Mistakes are added to `problems`."""
+    """Return a query cube's own dimensions, whose levels come from measures. Errors are added to `problems`."""
     reader = DimensionReader(problems)
     read = [reader.dimension(name, document, (*path, name)) for name, document in dimensions.items()]
     found = []
@@ -347,7 +351,7 @@ def own_dimensions(
 def own_measures(
     measures: Mapping[str, object], path: ConfigurationPath, problems: list[ModelProblem]
 ) -> Iterator[MeasureDefinition]:
-    """Yield the definitions of a query cube's own measures. Those with mistakes are reported as problems instead."""
+    """Yield the definitions of a query cube's own measures. Those with errors are reported as problems instead."""
     reader = MeasureReader(problems, AGGREGATIONS)
     for name, document in measures.items():
         definition = reader.measure(name, document, (*path, name))
@@ -362,7 +366,7 @@ def own_measures(
 
 def list_lookup_tables(measures: Iterable[MeasureDefinition]) -> set[str]:
     """Return the names of the tables that some measures look up."""
-    return {each.argument.partition(".")[0] for each in measures if each.kind == LOOKUP}
+    return {measure.argument.partition(".")[0] for measure in measures if measure.kind == LOOKUP}
 
 
 def check_model(model: PublishedModel, aggregations: Aggregations) -> None:

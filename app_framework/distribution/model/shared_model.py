@@ -34,7 +34,7 @@ class SharedModel:
         The columns behind a level may differ between data cubes, unless they hold the parts of a placed table.
         """
         first, *others = models.values()
-        texts = {id_: _list_expressions(each) if is_placed else {} for id_, each in models.items()}
+        texts = {id_: _list_expressions(model) if is_placed else {} for id_, model in models.items()}
         if all(other == first for other in others) and all(a == b for a, b in pairwise(texts.values())):
             return SharedModel(first)
         comparison = _Comparison(application, models, texts)
@@ -63,30 +63,32 @@ class _Comparison:
 
     def shared(self) -> PublishedModel:
         models = list(self._models.values())
-        concealed = {name: levels for each in models for name, levels in each.concealed_hierarchies.items()}
-        hidden = frozenset(name for each in models for name in each.concealed_measures)
-        visible = {name: each for model in models for name, each in model.hierarchy.items() if name not in concealed}
-        levels = {full for each in visible.values() for full in self._levels(each.full_name)}
+        concealed = {name: levels for model in models for name, levels in model.concealed_hierarchies.items()}
+        hidden = frozenset(name for model in models for name in model.concealed_measures)
+        visible = {
+            name: hierarchy for model in models for name, hierarchy in model.hierarchy.items() if name not in concealed
+        }
+        levels = {full for hierarchy in visible.values() for full in self._levels(hierarchy.full_name)}
         hierarchies = tuple(
-            replace(each, levels=kept)
-            for each in models[0].hierarchies
-            if (kept := tuple(level for full, level in each.full_names() if full in levels))
+            replace(hierarchy, levels=shared_levels)
+            for hierarchy in models[0].hierarchies
+            if (shared_levels := tuple(level for full, level in hierarchy.full_names() if full in levels))
         )
-        names = dict.fromkeys(name for each in models for name in each.measure if name not in hidden)
-        dimensions = {each.dimension for each in hierarchies}
+        names = dict.fromkeys(name for model in models for name in model.measure if name not in hidden)
+        dimensions = {hierarchy.dimension for hierarchy in hierarchies}
         # A data cube that lacks one of these columns refuses it.
         columns = widen_columns(models)
         return PublishedModel(
-            tuple(each for each in models[0].dimensions if each.name in dimensions),
+            tuple(dimension for dimension in models[0].dimensions if dimension.name in dimensions),
             hierarchies,
             tuple(models[0].measure[name] for name in names if self._has_measure(name, levels)),
             concealed,
             hidden,
-            None if any(each.columns is None for each in models) else columns,
-            {name: others for each in models for name, others in each.alike.items()},
+            None if any(model.columns is None for model in models) else columns,
+            {name: others for model in models for name, others in model.alike.items()},
             {name: dates for name, dates in models[0].calendars.items() if {name, dates} <= levels},
             listed=models[0].listed,
-            periods={name: traits for each in reversed(models) for name, traits in each.periods.items()},
+            periods={name: traits for model in reversed(models) for name, traits in model.periods.items()},
             merged_measures=self._share_merged(),
         )
 
@@ -94,9 +96,9 @@ class _Comparison:
         """Return the measures that follow the merge, and that all data cubes define in the same way."""
         models = self._models
         shared = {}
-        hidden = {name for each in models.values() for name in each.concealed_measures - each.merged_measures.keys()}
-        for name in sorted({name for each in models.values() for name in each.merged_measures} - hidden):
-            found = {id_: each.merged_measures.get(name) for id_, each in models.items()}
+        hidden = {name for model in models.values() for name in model.concealed_measures - model.merged_measures.keys()}
+        for name in sorted({name for model in models.values() for name in model.merged_measures} - hidden):
+            found = {id_: model.merged_measures.get(name) for id_, model in models.items()}
             if reason := self._difference(f"measure {name!r}", found):
                 self._note(reason, name)
             else:
@@ -107,17 +109,17 @@ class _Comparison:
         """Return the full names of the levels of a hierarchy that all data cubes define in the same way."""
         name = hierarchy.partition(".")[2]
         known = [model.hierarchy[hierarchy] for model in self._models.values() if hierarchy in model.hierarchy]
-        levels = {full: level for each in known for full, level in each.full_names()}
+        levels = {full: level for definition in known for full, level in definition.full_names()}
         shared = []
         whole = ""
-        if any(each.tree for each in known):  # some of its levels are not a tree
+        if any(definition.tree for definition in known):  # some of its levels are not a tree
             whole = self._difference(
                 f"tree {hierarchy!r}", {i: m.hierarchy.get(hierarchy) for i, m in self._models.items()}
             )
         for full, level in levels.items():
             found = {id_: model.levels.get(full) for id_, model in self._models.items()}
             what = f"level {full!r}"
-            texts = {id_: each.get(full, "") for id_, each in self._expressions.items()}
+            texts = {id_: expressions.get(full, "") for id_, expressions in self._expressions.items()}
             if reason := whole or self._difference(what, found) or self._difference(what, texts):
                 self._note(reason, level.name, f"{name}.{level.name}", full)
             else:
@@ -129,7 +131,9 @@ class _Comparison:
     def _has_measure(self, name: str, levels: Set[str]) -> bool:
         """Return whether all data cubes define a measure in the same way, given the full names of the shared levels."""
         found = {id_: model.measure.get(name) for id_, model in self._models.items()}
-        reason = self._difference(f"measure {name!r}", {id_: each and each.over(levels) for id_, each in found.items()})
+        reason = self._difference(
+            f"measure {name!r}", {id_: definition and definition.over(levels) for id_, definition in found.items()}
+        )
         if reason:
             self._note(reason, name)
         return not reason
@@ -137,16 +141,19 @@ class _Comparison:
     def _difference(self, what: str, found: Mapping[str, object]) -> str:
         """Return why queries cannot use a level or measure, given its definition in each data cube; "" if they can."""
         first = next(iter(found.values()))
-        if missing := [f"'{id_}'" for id_, each in found.items() if each is None]:
+        if missing := [f"'{id_}'" for id_, definition in found.items() if definition is None]:
             more = len(missing) - DATA_CUBES_SHOWN_MAX
             listed = ", ".join(missing[:DATA_CUBES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
             return (
                 f"{what} is missing in {listed}, and can be queried when all data cubes of application"
                 f" {self._application!r} have it."
             )
-        if all(each == first for each in found.values()):
+        if all(definition == first for definition in found.values()):
             return ""
-        texts = {each.typed if isinstance(each, PublishedMeasure) else str(each): id_ for id_, each in found.items()}
+        texts = {
+            definition.typed if isinstance(definition, PublishedMeasure) else str(definition): id_
+            for id_, definition in found.items()
+        }
         listed = ", ".join(f"'{id_}' has {text}" for text, id_ in texts.items())
         return (
             f"{what} has several definitions, and can be queried when all data cubes of application"
@@ -163,15 +170,17 @@ def fitted(cuboid: PartialCuboid, shared: PublishedModel, own: PublishedModel) -
     Paths have a member of each level from the first one down, so they are replaced by conditions on the levels.
     """
     levels = {
-        name: [full for full, _ in each.full_names()]
-        for name, each in shared.hierarchy.items()
-        if own.hierarchy[name].levels[: len(each.levels)] != each.levels
+        name: [full for full, _ in hierarchy.full_names()]
+        for name, hierarchy in shared.hierarchy.items()
+        if own.hierarchy[name].levels[: len(hierarchy.levels)] != hierarchy.levels
     }
 
     def by_level(restriction: Restriction) -> Restriction:
         filter_ = restriction.filter
         if isinstance(filter_, AnyRestriction):
-            return Restriction(ANY, AnyRestriction(tuple(tuple(map(by_level, each)) for each in filter_.alternatives)))
+            return Restriction(
+                ANY, AnyRestriction(tuple(tuple(map(by_level, alternative)) for alternative in filter_.alternatives))
+            )
         if not isinstance(filter_, AtPath) or restriction.name not in levels:
             return restriction
         paths = (zip(levels[restriction.name], path, strict=False) for path in filter_.paths)

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 class PlacedCube(QueryCube):
-    """Answers for all rows of a placed table, with the model of the cube over the parts of this node.
+    """Serves all rows of a placed table, with the model of the cube over the parts of this node.
 
     Args:
         local: that cube. It is replaced when the model changes.
@@ -88,7 +88,7 @@ class PlacedCube(QueryCube):
 
 
 def check_model(model: CubeModel, database: Database, aggregations: Aggregations) -> Iterator[ModelProblem]:
-    """Yield the reasons why a cube could not answer for all rows of placed tables."""
+    """Yield the reasons why a cube could not serve all rows of placed tables."""
     whole = {join.table.name for path, join in model.joins.joins.items() if path}
     for name in sorted(whole | list_looked_up(model.measures.values())):
         if name in database.tables and database.tables[name].parts:
@@ -113,10 +113,14 @@ def _federate(
     outline = outline_of(model)
     assert definition is not None, "every model that was built has its definition"
     dimensions = [
-        replace(each, hierarchies=hierarchies)
-        for each in definition.dimensions
-        if each.name != PART
-        if (hierarchies := tuple(h for h in each.hierarchies if f"{each.name}.{h.name}" not in outline.hierarchy))
+        replace(dimension, hierarchies=hierarchies)
+        for dimension in definition.dimensions
+        if dimension.name != PART
+        if (
+            hierarchies := tuple(
+                h for h in dimension.hierarchies if f"{dimension.name}.{h.name}" not in outline.hierarchy
+            )
+        )
     ]
     federated = FederatedModel.of(
         model.name,
@@ -126,10 +130,10 @@ def _federate(
         aggregations=aggregations,
         differences=topology.differences,
         rules=rules,
-        inherited=[each for each in definition.measures if each.name not in outline.measure],
+        inherited=[measure for measure in definition.measures if measure.name not in outline.measure],
         inherited_dimensions=dimensions,
         tables=[
-            Table(name, columns={each.name: each.type.sql for each in database.tables[name].columns.values()})
+            Table(name, columns={column.name: column.type.sql for column in database.tables[name].columns.values()})
             for name in sorted(list_looked_up(model.measures.values()))
         ],
     )

@@ -1,4 +1,4 @@
-"""Tells the planner which levels show the columns that divide the rows of a placed table. It is pure."""
+"""Finds for the planner the levels that show the columns that divide the rows of a placed table. It is pure."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ class Division:
         self._table = table
         self._parts = table.parts
         # In a time zone, two moments may be one member.
-        names = [each for each in (*table.parts.by, *table.key) if table.columns[each].type.family != "zoned"]
+        names = [column for column in (*table.parts.by, *table.key) if table.columns[column].type.family != "zoned"]
         by_sql = {f"{alias}.{quote(name)}": name for name in names}
-        levels = [each for each in model.levels if each.sql in by_sql]
-        self._columns = {each.full_name: by_sql[each.sql] for each in levels}
-        self._texts = {each.full_name: each.expression.text for each in levels}
+        levels = [level for level in model.levels if level.sql in by_sql]
+        self._columns = {level.full_name: by_sql[level.sql] for level in levels}
+        self._texts = {level.full_name: level.expression.text for level in levels}
 
     def describes(self, outline: PublishedModel) -> bool:
         """Return whether these levels show the same columns in the model of another node."""
@@ -42,17 +42,17 @@ class Division:
 
     def has_whole_cells(self, levels: Iterable[str]) -> bool:
         """Return whether all rows with the same members of some levels are in one part."""
-        shown = {self._columns.get(each) for each in levels}
+        shown = {self._columns.get(level) for level in levels}
         return any(columns and shown.issuperset(columns) for columns in (self._parts.by, self._table.key))
 
     def select_parts(self, where: Iterable[NamedFilter]) -> list[int] | None:
         """Return the parts that can have rows which pass some conditions; None if any part can."""
         listed = {}
-        for each in where:
-            if (name := self._columns.get(each.name, "")) in self._parts.by and isinstance(each.filter, In):
+        for condition in where:
+            if (name := self._columns.get(condition.name, "")) in self._parts.by and isinstance(condition.filter, In):
                 kind = _HASHED_TYPES.get(self._table.columns[name].type.family)
-                if all(member is None or type(member) is kind for member in each.filter.members):
-                    listed[name] = each.filter.members
+                if all(member is None or type(member) is kind for member in condition.filter.members):
+                    listed[name] = condition.filter.members
         if not listed or listed.keys() != {*self._parts.by} or prod(map(len, listed.values())) > HASHED_MAX:
             return None
         rows = (dict(zip(listed, values, strict=True)) for values in product(*listed.values()))

@@ -1,4 +1,4 @@
-"""Describes where the rows of a node come from, in enough detail to tell an added column from other rows."""
+"""Describes where the rows of a node come from, in enough detail to distinguish an added column from other rows."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class FollowedSource:
         source = self.declared
         rest, columns = split_query(source.sql, [name for name in table.columns if name != PART])
         rows = [rest, source.database, source.documents, source.table, source.where, source.rows]
-        return hash_document(rows), {name: hash_document(each) for name, each in columns.items()}
+        return hash_document(rows), {name: hash_document(expression) for name, expression in columns.items()}
 
 
 def find_edition(model: CubeModel, followed: Mapping[str, FollowedSource]) -> Edition | None:
@@ -50,7 +50,7 @@ def find_edition(model: CubeModel, followed: Mapping[str, FollowedSource]) -> Ed
 
 
 def _list_traits(model: CubeModel, followed: Mapping[str, FollowedSource]) -> Iterator[tuple[str, str]]:
-    """Yield the definitions on which all answers depend. Joined tables that follow no source are compared by rows."""
+    """Yield the definitions on which all results depend. Joined tables that follow no source are compared by rows."""
     for path, join in model.joins.joins.items():
         name = join.table.name
         if (link := join.reference) and not join.flat:
@@ -61,8 +61,8 @@ def _list_traits(model: CubeModel, followed: Mapping[str, FollowedSource]) -> It
         if source and path:
             rows, expressions = source.describe(join.table)
             yield f"source for table {name!r}", rows
-            yield from ((f"expression for column '{name}.{each}'", text) for each, text in expressions.items())
-    for level in (each for each in model.levels if each.slicing):
+            yield from ((f"expression for column '{name}.{column}'", text) for column, text in expressions.items())
+    for level in (candidate for candidate in model.levels if candidate.slicing):
         yield f"expression for level {level.full_name!r}", hash_document(level.expression.text.split())
 
 
@@ -74,7 +74,7 @@ def split_query(sql: str, columns: Collection[str]) -> tuple[list[str], dict[str
     >>> split_query("select id, round(net, 2) as amount from orders", ["id", "amount"])
     (['select', 'from', 'orders'], {'id': ['id'], 'amount': ['round', '(', 'net', ',', '2', ')', 'as', 'amount']})
     """
-    tokens = [each for each in _TOKEN.findall(sql) if not each.startswith(("--", "/*"))]
+    tokens = [token for token in _TOKEN.findall(sql) if not token.startswith(("--", "/*"))]
     found = {name: [name] for name in columns}
     outer = dict[int, str]()
     depth = 0
@@ -82,15 +82,15 @@ def split_query(sql: str, columns: Collection[str]) -> tuple[list[str], dict[str
         depth += (token in ("(", "[")) - (token in (")", "]"))
         if not depth:
             outer[at] = token.lower()
-    begin, end = (next((at for at, each in outer.items() if each == word), -1) for word in ("select", "from"))
+    begin, end = (next((at for at, token in outer.items() if token == word), -1) for word in ("select", "from"))
     if not 0 <= begin < end or not _COMBINING.isdisjoint(outer.values()):
         return tokens, found
-    commas = [at for at, each in outer.items() if each == "," and begin < at < end]
+    commas = [at for at, symbol in outer.items() if symbol == "," and begin < at < end]
     rest = tokens[: begin + 1]
     for first, last in zip([begin, *commas], [*commas, end], strict=True):
         item = tokens[first + 1 : last]
         written = "".join(item[-1:]).strip('"`')
-        if name := next((each for each in (written, written.lower()) if each in found), None):
+        if name := next((spelling for spelling in (written, written.lower()) if spelling in found), None):
             found[name] = item if len(item) > 1 else [name]
         elif item != ["*"]:
             rest += item

@@ -27,7 +27,7 @@ from app_framework.olap.query import In
 
 _LEVEL = DistributingLevel(PART_LEVEL, PART_HIERARCHY, 0, "part")
 _Choice = Mapping[int, str | None]
-"""The data cube that answers for each part; None if there is none."""
+"""The data cube that serves each part; None if there is none."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -47,11 +47,11 @@ class Placement:
         """Return whether `division` also describes some data cubes. It does not while they get another `by`."""
         own = self.edition
         return all(
-            each.edition is not None
-            and each.edition.layout == own.layout
-            and (each.edition.digest == own.digest or each.edition.rows == own.rows != "")
-            and self.division.describes(each.outline)
-            for each in cubes
+            cube.edition is not None
+            and cube.edition.layout == own.layout
+            and (cube.edition.digest == own.digest or cube.edition.rows == own.rows != "")
+            and self.division.describes(cube.outline)
+            for cube in cubes
         )
 
 
@@ -99,9 +99,9 @@ class PartRoutingTable(RoutingTable):
     ) -> Routing:
         edition = self._editions[failed.id]
         parts = [part for part in edition.layout.parts if part in failed.members[PART_LEVEL]]
-        # The substitute must also fit the copies that answer for the other parts.
-        beside = {each for id_, each in self._editions.items() if id_ in usable and each.fits(edition)}
-        able = {id_ for id_, each in self._editions.items() if id_ in usable and all(map(each.fits, beside))}
+        # The substitute must also fit the copies that serve the other parts.
+        beside = {other for id_, other in self._editions.items() if id_ in usable and other.fits(edition)}
+        able = {id_ for id_, other in self._editions.items() if id_ in usable and all(map(other.fits, beside))}
         return self._assign(edition, parts, able - {failed.id})
 
     def choose_edition(self, usable: Set[str]) -> Edition:
@@ -122,9 +122,9 @@ class PartRoutingTable(RoutingTable):
         """Return usable copies that fit an edition and each other. Two may have added a column in different ways."""
         if (key := (edition, frozenset(usable))) not in self._fitting:
             found = {"": edition}
-            for id_, each in self._editions.items():
-                if id_ in usable and all(map(each.fits, found.values())):
-                    found[id_] = each
+            for id_, other in self._editions.items():
+                if id_ in usable and all(map(other.fits, found.values())):
+                    found[id_] = other
             self._fitting[key] = found.keys() - {""}
         return self._fitting[key]
 

@@ -46,5 +46,5 @@ class PlacementState:
         return [*self.shared.logs.list_obstacles()] if self.shared and self.shared.logs else []
 
     def list_differences(self) -> list[str]:
-        """Return a sentence for each whole copy that may give other answers."""
+        """Return a sentence for each whole copy that may give other results."""
         return [*dict.fromkeys(text for copies in self.copied.values() for text in copies.list_differences())]

@@ -1,4 +1,4 @@
-"""Turns `distribution.placement` into the parts that this node stores, and finds its mistakes."""
+"""Turns `distribution.placement` into the parts that this node stores, and validates it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 SECTION = ("distribution", "placement")
 LOGGED = "log"
-"""The digest of a table with a log. It differs from that of any rows, so nodes without the log mark their answers."""
+"""The digest of a table with a log. It differs from that of any rows, so nodes without the log add a warning."""
 
 
 def refuse_table(table: str, reason: str, *keys: str) -> ModelProblem:
@@ -44,10 +44,10 @@ class DeclaredPlacement(TablePlacer):
     def place(self, tables: Sequence[Table]) -> Sequence[Table]:
         if problems := [*self.find_problems(tables)]:
             raise ModelError(problems)
-        return [self._place_table(each) if each.name in self.placement else each for each in tables]
+        return [self._place_table(table) if table.name in self.placement else table for table in tables]
 
     def find_problems(self, tables: Sequence[Table]) -> Iterator[ModelProblem]:
-        """Yield the mistakes that can be found without reading rows."""
+        """Yield the errors that can be found without reading rows."""
         by_name = {table.name: table for table in tables}
         for name in self.placement:
             if name in by_name:

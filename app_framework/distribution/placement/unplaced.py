@@ -75,7 +75,7 @@ class UnplacedTables:
         core = self._core
         others = {*self.use.exempt, *self._followed}
         self._tables = sorted(
-            name for name, each in core.tables.items() if not placement_of(each) and name not in others
+            name for name, table in core.tables.items() if not placement_of(table) and name not in others
         )
         self._unsourced = {*self._tables}.intersection(behind_cubes).difference(core.file_sources, self._fed)
         self._written |= self._unsourced & core.written  # in earlier runs, perhaps on a single node
@@ -96,10 +96,10 @@ class UnplacedTables:
 
     def _read_records(self) -> tuple[Mapping[str, list[str]], set[str]]:
         """Return the tables that other nodes have too, each with all its nodes, and the written ones."""
-        records = [json.loads(each.value) for each in self._store.known(PREFIX)]
-        others = [each for each in records if each["node"] in self._members and each["node"] != self._node.name]
-        holders = {name: [each["node"] for each in others if name in each["tables"]] for name in self._tables}
-        written = self._written.union(*(each["written"] for each in others))
+        records = [json.loads(entry.value) for entry in self._store.known(PREFIX)]
+        others = [record for record in records if record["node"] in self._members and record["node"] != self._node.name]
+        holders = {name: [record["node"] for record in others if name in record["tables"]] for name in self._tables}
+        written = self._written.union(*(record["written"] for record in others))
         return {name: sorted([self._node.name, *nodes]) for name, nodes in holders.items() if nodes}, written
 
     def _describe(self, table: str, nodes: list[str]) -> str:
@@ -109,13 +109,13 @@ class UnplacedTables:
         else:
             state = f"each of the nodes {names} has its own rows, and a write reaches only one of them"
         if table in self.use.beside_parts:
-            cure = "Beside divided rows it cannot have `copies: all`, so keep its rows in a source such as `source.sql`"
+            hint = "Beside divided rows it cannot have `copies: all`, so keep its rows in a source such as `source.sql`"
         elif table in self._fed:
-            cure = "With a feed it cannot have `copies: all`. To accept this, list it in `distribution.local-tables`"
+            hint = "With a feed it cannot have `copies: all`. To accept this, list it in `distribution.local-tables`"
         else:
             first = "Replace its `source` by `columns`, and give" if table in self._core.file_sources else "Give"
-            cure = f"{first} it `copies: all` in `distribution.placement`, or list it in `distribution.local-tables`"
-        return f"Table {table!r} has no placement: {state}. {cure}."
+            hint = f"{first} it `copies: all` in `distribution.placement`, or list it in `distribution.local-tables`"
+        return f"Table {table!r} has no placement: {state}. {hint}."
 
     def _log_warnings(self) -> None:
         """Warn when a table without a source turns out to be on several nodes, and again when it has written rows."""
@@ -132,7 +132,7 @@ class UnplacedTables:
             self._log_warnings()
 
     def _note_view(self, view: ClusterView) -> None:
-        self._members = {each.id for each in view.nodes}
+        self._members = {node.id for node in view.nodes}
         if len(self._members) < 2:  # a single node needs no record
             return
         if not self._tasks:

@@ -72,12 +72,12 @@ class Edition:
         """Return whether both divide the same rows by the same columns."""
         if self.digest == other.digest:
             return True
-        is_alike = all(other.columns.get(name, each) == each for name, each in self.columns.items())
+        is_alike = all(other.columns.get(name, digest) == digest for name, digest in self.columns.items())
         return bool(self.rows) and self.rows == other.rows and is_alike
 
     def find_other_trait(self, other: Edition) -> str:
         """Return the name of a trait that the two define differently; empty if there is none."""
-        return next((name for name, each in self.traits.items() if other.traits.get(name, each) != each), "")
+        return next((name for name, trait in self.traits.items() if other.traits.get(name, trait) != trait), "")
 
     def fits(self, other: Edition) -> bool:
         """Return whether their parts can be combined."""
@@ -140,13 +140,13 @@ class Contribution:
         return self.members[self.outline.hierarchy_of(level).full_name].held(level)
 
     def answered(self, level: str, levels: Iterable[str]) -> frozenset[object]:
-        """Return the members of a distributing level for which the data cube answers: those that are not masked.
+        """Return the members of a distributing level that the data cube serves: those that are not masked.
 
         `levels` are the full names of all distributing levels. Masks of others are not used.
         """
         if level not in self.outline.levels:
             return frozenset()
-        masks = {each: self.masks[each] for each in levels if each in self.masks}
+        masks = {name: self.masks[name] for name in levels if name in self.masks}
         return self.members[self.outline.hierarchy_of(level).full_name].unmasked(level, masks)
 
     def _masks_at_most(self, masks: Mapping[str, frozenset[object]]) -> bool:
@@ -155,7 +155,7 @@ class Contribution:
 
     def to_json(self) -> dict[str, object]:
         """Return everything except the members, as a JSON document."""
-        left_out = {branch: [*map(asdict, each)] for branch, each in self._left_out.items()}
+        left_out = {branch: [*map(asdict, gaps)] for branch, gaps in self._left_out.items()}
         return {
             "node": self.id.node,
             "cube": self.id.cube,
@@ -167,7 +167,7 @@ class Contribution:
             "masks": masks_json(self.masks),
             "priority": self.priority,
             "sources": list(self.sources),
-            "joined": {path: asdict(each) for path, each in self.joined.items()},
+            "joined": {path: asdict(table) for path, table in self.joined.items()},
             **({"tables": dict(self.tables)} if self.tables else {}),
             **({"unchanged_since": self.unchanged_since} if self.unchanged_since else {}),
             **({"edition": asdict(self.edition)} if self.edition else {}),
@@ -277,7 +277,7 @@ def typed_masks(masks: Mapping[str, Iterable[object]], outline: PublishedModel) 
     for name in masks.keys() & outline.levels.keys():
         kind = DataType.parse(outline.levels[name].type)
         try:
-            found[name] = frozenset(None if each is None else parse_member(each, kind) for each in masks[name])
+            found[name] = frozenset(None if member is None else parse_member(member, kind) for member in masks[name])
         except MemberError as error:
             raise InvalidContributionError(str(error)) from error
     return found
@@ -323,9 +323,9 @@ class ContributionValidator:
     def refused(self, newcomer: Contribution) -> Refusal | None:
         """Return the refusal of a data cube that does not fit on its own."""
         if newcomer.application not in self.applications:
-            near = did_you_mean(near_matches(newcomer.application, self.applications))
+            suggestion = did_you_mean(near_matches(newcomer.application, self.applications))
             reason = f"it is a part of application {newcomer.application!r}, which is not listed."
-            return self._refuse(newcomer, "UNKNOWN_APPLICATION", reason, f"{near}?" if near else "List it.")
+            return self._refuse(newcomer, "UNKNOWN_APPLICATION", reason, f"{suggestion}?" if suggestion else "List it.")
         for name in self.applications[newcomer.application]:
             if (refusal := self._wrong_level(newcomer, name)) is not None:
                 return refusal
@@ -357,7 +357,7 @@ class ContributionValidator:
         only that name cannot be queried until the others have the same.
         """
         outlines = in_common_types([newcomer.outline, known.outline])
-        newcomer, known = (replace(each, outline=o) for each, o in zip((newcomer, known), outlines, strict=True))
+        newcomer, known = (replace(cube, outline=o) for cube, o in zip((newcomer, known), outlines, strict=True))
         if newcomer.application != known.application:
             return self._other_meaning(newcomer, known) or self._case(newcomer, known)
         if self.placement is not None:
@@ -378,9 +378,13 @@ class ContributionValidator:
             reason = f"it conceals {name!r}, the level that distributes the rows of application {application!r}."
             action = f"Remove its hierarchy from `concealed-hierarchies` on node {newcomer.id.node!r}."
             return self._refuse(newcomer, "CONCEALED_LEVEL", reason, action)
-        near = did_you_mean(near_matches(name, [*outline.levels, *(level.name for level in outline.levels.values())]))
+        suggestion = did_you_mean(
+            near_matches(name, [*outline.levels, *(level.name for level in outline.levels.values())])
+        )
         reason = f"it has no level {name!r}, which distributes the rows of application {application!r}."
-        return self._refuse(newcomer, "UNKNOWN_LEVEL", reason, f"{near}?" if near else "Use one that it has.")
+        return self._refuse(
+            newcomer, "UNKNOWN_LEVEL", reason, f"{suggestion}?" if suggestion else "Use one that it has."
+        )
 
     def _other_topology(self, newcomer: Contribution, known: Contribution, *, required: bool) -> Refusal | None:
         """Return the refusal of a data cube whose model contradicts another one of its application.
@@ -402,7 +406,7 @@ class ContributionValidator:
         """Return the refusal of a data cube whose names have another definition in another application."""
         a = newcomer.outline
         b = known.outline
-        both = [(each, b.hierarchy[name]) for name, each in a.hierarchy.items() if name in b.hierarchy]
+        both = [(hierarchy, b.hierarchy[name]) for name, hierarchy in a.hierarchy.items() if name in b.hierarchy]
         hierarchies = [one.full_name for one, other in both if not (one.begins_with(other) or other.begins_with(one))]
         measures = _different(a.measure, b.measure, a.measure.keys() ^ b.measure.keys())
         part = f"application {known.application!r} has another definition for some of its names"
@@ -427,7 +431,7 @@ class ContributionValidator:
         b = known.outline.levels
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()):
             action += " A level has one type: convert it in one of the models, as `CAST(sold_at AS DATE)` does."
-        typed = [{(one.name, str(one)): one.types for one in each.outline.measures} for each in (newcomer, known)]
+        typed = [{(one.name, str(one)): one.types for one in cube.outline.measures} for cube in (newcomer, known)]
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()) or any(
             typed[0][name] != typed[1][name] for name in typed[0].keys() & typed[1].keys()
         ):
@@ -478,7 +482,7 @@ def _fit(a: PublishedModel, b: PublishedModel, *, required: bool) -> bool:
     A slicing hierarchy is the same everywhere: where it is unknown, its members would be added up. Other definitions
     may differ if both data cubes are `required`. If they have no measure in common, they are different cubes.
     """
-    slicing = [{n: (h.default, h.levels[0]) for n, h in each.hierarchy.items() if h.slicing} for each in (a, b)]
+    slicing = [{n: (h.default, h.levels[0]) for n, h in outline.hierarchy.items() if h.slicing} for outline in (a, b)]
     both = a.measure.keys() & b.measure.keys()
     if slicing[0] != slicing[1] or required:
         return slicing[0] == slicing[1]
@@ -493,7 +497,7 @@ def _fit(a: PublishedModel, b: PublishedModel, *, required: bool) -> bool:
 
 
 def _hierarchy_line(mine: Contribution, theirs: Contribution, name: str) -> str:
-    own, other = (each.outline.hierarchy.get(name, "none") for each in (mine, theirs))
+    own, other = (cube.outline.hierarchy.get(name, "none") for cube in (mine, theirs))
     return f"hierarchy {name!r}: '{mine.id}' has {own}, '{theirs.id}' has {other}"
 
 
@@ -501,7 +505,7 @@ def _measure_line(mine: Contribution, theirs: Contribution, name: str) -> str:
     a = mine.outline.measure.get(name)
     b = theirs.outline.measure.get(name)
     alike = a is not None and b is not None and str(a) == str(b)
-    own, other = (each.typed if each and alike else each or "none" for each in (a, b))
+    own, other = (measure.typed if measure and alike else measure or "none" for measure in (a, b))
     return f"measure {name!r}: '{mine.id}' has {own}, '{theirs.id}' has {other}"
 
 
@@ -513,7 +517,7 @@ def _lines(differences: Sequence[str]) -> str:
 
 
 def _members(members: frozenset[object]) -> str:
-    named = sorted("the missing member" if each is None else repr(member_json(each)) for each in members)
+    named = sorted("the missing member" if member is None else repr(member_json(member)) for member in members)
     shown = named[:MEMBERS_SHOWN_MAX]
     more = len(named) - MEMBERS_SHOWN_MAX
     text = ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
@@ -561,7 +565,7 @@ class Announcement:
     def to_bytes(self) -> bytes:
         """Return the announcement as it is sent."""
         optional = ("unchanged_since", "stored")
-        return write_json({name: each for name, each in fields_of(self).items() if each or name not in optional})
+        return write_json({name: value for name, value in fields_of(self).items() if value or name not in optional})
 
     @staticmethod
     def parse(data: bytes) -> Announcement:

@@ -62,7 +62,7 @@ QUERY_ERRORS = (INVALID_QUERY, UNKNOWN_MEASURE, UNKNOWN_LEVEL)
 
 @dataclass(eq=False)
 class DataCubeFailedError(Exception):
-    """Raised when a data cube did not answer."""
+    """Raised when a data cube did not respond."""
 
     node: str  # the node of the data cube
     reason: str  # the reason, as far as it is known
@@ -115,12 +115,12 @@ class DataCubeClient:
     # -- queries -------------------------------------------------------------------------------------------------------
 
     async def query(self, contribution: Contribution, query: PartialQuery, deadline_s: float) -> PartialAnswer:
-        """Return the partial answer of a data cube.
+        """Return the partial result of a data cube.
 
         Raises:
-            DataCubeFailedError: it did not answer.
+            DataCubeFailedError: it did not respond.
             VersionMovedError: it has another version.
-            QueryError, PartTooLargeError, QueryTimeoutError: it refused the query, the answer is too large, or the time
+            QueryError, PartTooLargeError, QueryTimeoutError: it refused the query, the result is too large, or the time
                 is over.
         """
         left_s = deadline_s - asyncio.get_running_loop().time()
@@ -131,13 +131,13 @@ class DataCubeClient:
             data = await run_off_loop(bounded.to_bytes, if_long=query.is_long)
             pieces = await self._fetch_answer(contribution, "partial", data, left_s)
             try:
-                answer = PartialAnswer.read(pieces)
+                response = PartialAnswer.read(pieces)
             except PartialAnswerError as error:
                 raise DataCubeFailedError(contribution.id.node, str(error)) from error
-            if len(answer.tables) != len(query.cuboids) or answer.version != query.version:
+            if len(response.tables) != len(query.cuboids) or response.version != query.version:
                 raise DataCubeFailedError(contribution.id.node, "it sent an invalid answer")
-            span.note({**answer_attributes(answer), BYTES: answer.bytes})
-        return answer
+            span.note({**answer_attributes(response), BYTES: response.bytes})
+        return response
 
     async def rows(self, contribution: Contribution, query: RowsQuery) -> ArrowRows:
         """Return rows of a data cube. Raises the same errors as `query`."""
@@ -166,7 +166,7 @@ class DataCubeClient:
             raise DataCubeFailedError(contribution.id.node, "it has not read its sources in time") from error
 
     def fail_queries(self, data_cube: str) -> None:
-        """Let the running queries to a data cube fail, because no answer can be expected any more."""
+        """Let the running queries to a data cube fail, because no response can be expected any more."""
         for lost in self._lost.get(data_cube, ()):
             if not lost.done():
                 lost.set_result(None)
@@ -204,12 +204,12 @@ class DataCubeClient:
             cuboids, branch, version, self._limits.discovery_timeout_s, rows_max=self._limits.members_max
         )
         headers = {INCARNATION: contribution.incarnation}
-        answer = PartialAnswer.read(await self._discover(contribution.id, "partial", query.to_bytes(), headers))
+        response = PartialAnswer.read(await self._discover(contribution.id, "partial", query.to_bytes(), headers))
         held = {}
         try:
-            for level, table in zip(levels, answer.tables, strict=True):
+            for level, table in zip(levels, response.tables, strict=True):
                 known = path_levels(contribution.outline.hierarchy_of(level))
-                own = [each for each in known if each.name == level]
+                own = [path_level for path_level in known if path_level.name == level]
                 held[level] = Paths.read(own, [table]).held(level)
         except (ValueError, WrongPathsError) as error:
             raise InvalidContributionError(str(error)) from error
@@ -221,8 +221,8 @@ class DataCubeClient:
         """Fetch members as `members` does, for a query that requests this version.
 
         Raises:
-            VersionMovedError: the version is no longer kept.
-            DataCubeFailedError: the data cube did not answer.
+            VersionMovedError: the version is no longer retained.
+            DataCubeFailedError: the data cube did not respond.
         """
         try:
             return await self.members(contribution, levels, branch, version)
@@ -251,7 +251,7 @@ class DataCubeClient:
     async def _fetch_answer(
         self, contribution: Contribution, endpoint: str, data: bytes, timeout_s: float
     ) -> list[bytes]:
-        """Return the answer to a query, unless the data cube is lost before."""
+        """Return the response to a query, unless the data cube is lost before."""
         try:
             return await self.send(contribution.id, endpoint, data, timeout_s, {INCARNATION: contribution.incarnation})
         except RemoteError as error:
@@ -266,10 +266,10 @@ class DataCubeClient:
     async def send(
         self, cube: DataCubeId, endpoint: str, data: bytes, timeout_s: float, headers: Mapping[str, str] | None = None
     ) -> list[bytes]:
-        """Return the answer to any request.
+        """Return the response to any request.
 
         Raises:
-            DataCubeFailedError: the data cube was lost before it answered.
+            DataCubeFailedError: the data cube was lost before it responded.
             MessengerError, RemoteError: the request failed.
         """
         with self._counted(str(cube)) as lost:
@@ -318,7 +318,7 @@ class DataCubeClient:
         timeout_s: float,
         headers: Mapping[str, str] | None,
     ) -> list[bytes]:
-        """Return the answer to a request, after `reply_s` at most for the reply and `timeout_s` for its download."""
+        """Return the response to a request, after `reply_s` at most for the reply and `timeout_s` for its download."""
         reply = await self._request(data_cube, endpoint, data, reply_s, headers)
         if reply[:1] not in (REPLIES.inline, REPLIES.ticket):
             raise InvalidContributionError("a reply begins with neither 0 nor 1")

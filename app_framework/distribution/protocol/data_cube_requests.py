@@ -1,6 +1,6 @@
-"""The requests of query cubes to data cubes, and the form of the answers.
+"""The requests of query cubes to data cubes, and the form of the responses.
 
-Small answers are sent in the reply, large ones are downloaded. The first byte of a reply is 0 if the answer follows,
+Small results are sent in the reply, large ones are downloaded. The first byte of a reply is 0 if the result follows,
 and 1 if a ticket for the download follows.
 """
 
@@ -19,7 +19,7 @@ HAS_RULES = "Af-Cube-Rules"
 REPLIES = Packing(ticket=b"\1", inline=b"\0")
 ENDPOINTS = ("contribution", "partial", "rows", "told")
 REFRESH = "refresh"
-"""The endpoint that reads the sources of a data cube, and answers with its version."""
+"""The endpoint that reads the sources of a data cube, and responds with its version."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,9 +45,9 @@ def read_json(kind: type[T], data: bytes | str, what: str) -> T:
         adapter: TypeAdapter[T] = _adapter(kind)  # type: ignore[arg-type]  # every class is hashable
         return adapter.validate_json(data, strict=True)
     except ValidationError as error:
-        mistake = error.errors(include_url=False)[0]
-        place = ".".join(map(str, mistake["loc"]))
-        raise InvalidContributionError(f"{f'{place!r} of ' if place else ''}{what}: {mistake['msg']}") from error
+        first_error = error.errors(include_url=False)[0]
+        place = ".".join(map(str, first_error["loc"]))
+        raise InvalidContributionError(f"{f'{place!r} of ' if place else ''}{what}: {first_error['msg']}") from error
 
 
 def write_json(document: object) -> bytes:

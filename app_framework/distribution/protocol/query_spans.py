@@ -1,6 +1,6 @@
 """Spans of distributed queries, for OpenTelemetry.
 
-Each partial query and each answer is a span of its query. Attributes have the names of OpenTelemetry's conventions for
+Each partial query and each response is a span of its query. Attribute names follow OpenTelemetry's conventions for
 databases. Names that these do not define begin with ``app_framework.``.
 """
 
@@ -41,13 +41,13 @@ def request_span(contribution: Contribution, operation: Operation) -> AbstractCo
 
 
 def answer_span(id_: DataCubeId, operation: Operation, caller: str | None) -> AbstractContextManager[Span]:
-    """Begin the span of the answer of a data cube, as a part of its caller's trace."""
+    """Begin the span of the response of a data cube, as a part of its caller's trace."""
     attributes = {**_database(id_.cube, operation), NODE: id_.node}
     return _SPANS.begin(f"{operation} {id_.cube}", "server", attributes, caller=caller)
 
 
 def answer_attributes(answer: PartialAnswer) -> Attributes:
-    """Return the attributes of a partial answer."""
+    """Return the attributes of a partial result."""
     return {ROWS: answer.rows, VERSION: answer.version, ELAPSED_MS: answer.elapsed_ms}
 
 

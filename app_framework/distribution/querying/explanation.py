@@ -1,4 +1,4 @@
-"""The answer of a query cube, with the way in which it came about."""
+"""The result of a query cube, with the plan and the work behind it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MEMBERS_SHOWN_MAX = 20
 
 @dataclass(frozen=True, slots=True)
 class MergedAnswer:
-    """Cells, and the partial answers from which they were merged."""
+    """Cells, and the partial results from which they were merged."""
 
     cells: CellSet
     query: CubeQuery
@@ -36,16 +36,16 @@ class MergedAnswer:
     def explain(self) -> dict[str, object]:
         """Return plan and SQL, and for each node members, rewrites, rows, bytes, time and round trips."""
         labels = labels_of(self.view)
-        work = [each for _, each in sorted(self.gathered.work.items())]
+        work = [node_work for _, node_work in sorted(self.gathered.work.items())]
         explained: dict[str, object] = {
             "cube": self.cells.cube,
             "plan": repr(self.split.plan),
-            "rewrites": [*dict.fromkeys(name for each in work for name in each.rewrites)],
+            "rewrites": [*dict.fromkeys(name for node_work in work for name in node_work.rewrites)],
             "sql": ";\n\n".join(text for text, _ in self.statements),
             "parameters": [value for _, parameters in self.statements for value in parameters],
-            "nodes": [self._describe(each, labels) for each in work],
-            "bytes": sum(each.bytes for each in work),
-            "round_trips": max((each.round_trips for each in work), default=0),
+            "nodes": [self._describe(node_work, labels) for node_work in work],
+            "bytes": sum(node_work.bytes for node_work in work),
+            "round_trips": max((node_work.round_trips for node_work in work), default=0),
             "partial": False,
             **write_warnings(self.cells.missing),
             "elapsed_ms": round(self.cells.elapsed_ms, 3),

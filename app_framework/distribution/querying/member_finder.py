@@ -37,7 +37,7 @@ class MemberFinder:
         return next(iter(members_of([paths for _, paths in found], level, limit=1)), None)
 
     async def find_paths(self, view: View, level: str, query: CubeQuery, deadline_s: float) -> list[tuple[str, Paths]]:
-        """Return the data cubes that answer for a level, each with its members.
+        """Return the data cubes that serve a level, each with its members.
 
         Raises:
             DataNodeUnavailableError: the members of a data cube are not known, and no replica has them.
@@ -45,7 +45,7 @@ class MemberFinder:
         """
         applications = view.topology.applications
         check_discovered(
-            each for each in view.undiscovered if each.application not in applications and each.may_know(level)
+            record for record in view.undiscovered if record.application not in applications and record.may_know(level)
         )
         pinned = await self.gatherer.read_pinned(view, query, deadline_s)
         found = []
@@ -70,9 +70,9 @@ class _MemberSearch:
     _usable: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
-        self._cubes = {str(each.id): each for each in self.application.cubes}
+        self._cubes = {str(cube.id): cube for cube in self.application.cubes}
         self._hierarchy = self.application.outline.hierarchy_of(self.level)
-        self._published = {id_ for id_, each in self._cubes.items() if self._is_published(each)}
+        self._published = {id_ for id_, cube in self._cubes.items() if self._is_published(cube)}
 
     async def run(self) -> list[tuple[str, Paths]]:
         registry = self.gatherer.registry
@@ -82,13 +82,13 @@ class _MemberSearch:
         return await self._follow(self.table.route(registry.routed_by(()), self._usable) if routes.missing else routes)
 
     def _is_published(self, cube: Contribution) -> bool:
-        """Return whether the published paths of a data cube tell its members for this query."""
+        """Return whether the published paths of a data cube list its members for this query."""
         if self.gatherer.registry.is_restricted or cube.edition or not self._is_newest(cube):
             return False
         if self.table.overlap and not all(map(self._is_newest, self._cubes.values())):
             return False
         others = {*self.application.levels} - dict(self._hierarchy.full_names()).keys()
-        return all(cube.held(each).isdisjoint(cube.masks.get(each, ())) for each in others)
+        return all(cube.held(level).isdisjoint(cube.masks.get(level, ())) for level in others)
 
     def _is_newest(self, cube: Contribution) -> bool:
         version = requested_versions(self.query).get(cube.id.node, cube.version)
@@ -96,22 +96,22 @@ class _MemberSearch:
 
     async def _follow(self, routes: Routing, reason: str = "") -> list[tuple[str, Paths]]:
         if routes.missing:
-            missing = [missing_in(self.view, each) for each in routes.missing]
+            missing = [missing_in(self.view, cube) for cube in routes.missing]
             raise DataNodeUnavailableError(missing, reason or self.gatherer.registry.why_not(routes.missing[0].id))
-        known = [self._cubes[each.id] for each in routes.queried if each.id in self._published]
+        known = [self._cubes[routed.id] for routed in routes.queried if routed.id in self._published]
         name = self._hierarchy.full_name
         levels = self.application.levels
-        found = [(str(each.id), each.members[name].without(each.masks, levels)) for each in known]
-        asked = await all_of(self._request(each) for each in routes.queried if each.id not in self._published)
-        return found + [each for several in asked for each in several]
+        found = [(str(cube.id), cube.members[name].without(cube.masks, levels)) for cube in known]
+        asked = await all_of(self._request(routed) for routed in routes.queried if routed.id not in self._published)
+        return found + [entry for several in asked for entry in several]
 
     async def _request(self, routed: RoutedDataCube) -> Sequence[tuple[str, Paths]]:
         share = Share(0, PartialCuboid((self.level,)), routed)
         request = self.gatherer.write_request(self.view, routed.id, [share], self.query)
         try:
-            answer = await self.gatherer.registry.client.query(self._cubes[routed.id], request, self.deadline_s)
-            levels = [each for each in path_levels(self._hierarchy) if each.name == self.level]
-            return [(routed.id, Paths.read(levels, answer.tables))]
+            response = await self.gatherer.registry.client.query(self._cubes[routed.id], request, self.deadline_s)
+            levels = [level for level in path_levels(self._hierarchy) if level.name == self.level]
+            return [(routed.id, Paths.read(levels, response.tables))]
         except DataCubeFailedError as error:
             self._usable.discard(routed.id)
             return await self._follow(self.table.reroute(routed, self._usable), error.reason)

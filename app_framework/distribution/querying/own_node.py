@@ -65,13 +65,13 @@ class OwnNode:
     async def serve_lookups(
         self, registry: DataCubeRegistry, tables: Set[str], guard: WriteGuard
     ) -> AsyncIterator[None]:
-        """Accept writes to the tables of a query cube's own lookups, and tell its continuous queries of changes."""
+        """Accept writes to the tables of a query cube's own lookups, and notify its continuous queries of changes."""
         tables = tables & self.database.tables.keys()
         await self.describe({*tables, *(name for cube in self.list_cubes() for name in cube._looked_up)})
 
         async def follow(listener: CommitListener) -> None:
             while news := await listener.wait():
-                if any(each.tables is None or each.tables & tables for each in news):
+                if any(commit.tables is None or commit.tables & tables for commit in news):
                     registry.report_change()
 
         async with AsyncExitStack() as stack:
@@ -79,9 +79,9 @@ class OwnNode:
                 context = registry.context
                 service = TableService(self.database, tables, context.messenger, guard, context.limits)
                 branches = BranchService(self.database, context.messenger, guard)
-                for endpoint, answer in ((WRITE, service.handle), (BRANCH, branches.handle)):
+                for endpoint, handler in ((WRITE, service.handle), (BRANCH, branches.handle)):
                     subject = context.subjects.of_data(self.name, context.name, endpoint)
-                    stack.push_async_callback((await context.messenger.serve(subject, answer)).unsubscribe)
+                    stack.push_async_callback((await context.messenger.serve(subject, handler)).unsubscribe)
             if tables or self.copies:
                 tasks = BackgroundTasks(f"lookups of {registry.context.name!r}")
                 stack.push_async_callback(tasks.stop)
@@ -100,9 +100,10 @@ class OwnNode:
 
     def define_tables(self, tables: Collection[str]) -> list[TableDefinition]:
         """Return the definitions of those tables that exist, for a database without rows."""
-        schemas = [each for name, each in self.database.tables.items() if name in tables]
+        schemas = [table for name, table in self.database.tables.items() if name in tables]
         return [
-            TableDefinition(each.name, columns={c.name: c.type.sql for c in each.columns.values()}) for each in schemas
+            TableDefinition(schema.name, columns={c.name: c.type.sql for c in schema.columns.values()})
+            for schema in schemas
         ]
 
     async def describe(self, tables: Iterable[str]) -> Mapping[str, JoinedTable]:
@@ -114,7 +115,7 @@ class OwnNode:
         """Return the branch and the version in which lookups read. They are those of the facts on this node."""
         branch = self.database.branches.get(query.branch)
         state = (MASTER, self.database.version) if branch is None else (branch.name, branch.version)
-        for id_ in (str(each.id) for each in self.list_cubes() if str(each.id) in view.published):
+        for id_ in (str(cube.id) for cube in self.list_cubes() if str(cube.id) in view.published):
             state = view.branch_of(id_, query.branch), view.version_of(id_, query.branch)
         return state[0], requested_versions(query).get(self.name, state[1])
 

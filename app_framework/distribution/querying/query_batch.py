@@ -33,7 +33,7 @@ class QueryBatch:
     def __init__(self, runner: QueryRunner, queries: Sequence[CubeQuery]) -> None:
         self._runner = runner
         self._given = queries  # keeps their ids in use
-        self._queries = {id(each): runner.with_timeout(each) for each in queries}
+        self._queries = {id(query): runner.with_timeout(query) for query in queries}
         self._routed: dict[int, tuple[View, RoutedQuery, CubeQuery]] = {}
         self._errors: dict[int, BaseException] = {}
         self._reading = ExitStack()
@@ -73,7 +73,7 @@ class QueryBatch:
 
     async def _share(self) -> None:
         runner = self._runner
-        deadline_s = asyncio.get_running_loop().time() + min(each.timeout_s for each in self._queries.values())
+        deadline_s = asyncio.get_running_loop().time() + min(query.timeout_s for query in self._queries.values())
         prepared = await asyncio.gather(*map(runner.prepare, self._queries.values()), return_exceptions=True)
         view = self._reading.enter_context(runner.registry.reading())
         for key, query in zip(self._queries, prepared, strict=True):
@@ -89,16 +89,18 @@ class QueryBatch:
                 request = runner.gatherer.write_request(view, id_, shares, routed.query)
                 data = request.branch, request.version, query.time_zone, repr(request.define)
                 groups.setdefault((id_, data), []).append((routed, request))
-        await all_of(self._send(view, id_, each, deadline_s) for (id_, _), each in groups.items() if len(each) > 1)
+        await all_of(self._send(view, id_, group, deadline_s) for (id_, _), group in groups.items() if len(group) > 1)
 
     async def _send(
         self, view: View, id_: str, requests: Sequence[tuple[RoutedQuery, PartialQuery]], deadline_s: float
     ) -> None:
-        """Send several requests as one, and give each query its part of the answer."""
-        together = replace(requests[0][1], cuboids=tuple(one for _, each in requests for one in each.cuboids))
+        """Send several requests as one, and give each query its part of the result."""
+        together = replace(requests[0][1], cuboids=tuple(one for _, request in requests for one in request.cuboids))
         with suppress(UserError, FrameworkError, *RETRYABLE):
-            answer = await self._runner.registry.client.query(view.published[id_].contribution, together, deadline_s)
+            response = await self._runner.registry.client.query(view.published[id_].contribution, together, deadline_s)
             own = slice(0)
             for routed, request in requests:
                 own = slice(own.stop, own.stop + len(request.cuboids))
-                routed.received[id_] = replace(answer, tables=answer.tables[own], rewrites=answer.rewrites[own], size=0)
+                routed.received[id_] = replace(
+                    response, tables=response.tables[own], rewrites=response.rewrites[own], size=0
+                )

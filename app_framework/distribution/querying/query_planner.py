@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from app_framework.olap.query import CubeQuery
 
 LONG_PLANS_MAX = 4
-"""The number of plans of long queries that are kept, because a query needs its plan several times."""
+"""The number of plans of long queries that are cached, because a query needs its plan several times."""
 
 
 class QueryPlanner:
@@ -52,7 +52,7 @@ class QueryPlanner:
         """Return the plan of a query.
 
         Raises:
-            QueryError: the query has mistakes, or `known` lists some.
+            QueryError: the query has errors, or `known` lists some.
             DataNodeUnavailableError: a data cube without a known contribution may have an unknown name.
         """
         if known or not is_long(query):
@@ -61,9 +61,9 @@ class QueryPlanner:
         return (self._long.get(key) or self._long.keep(key, (view, query, self._plan(view, query, ()))))[2]
 
     def _plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem]) -> QueryPlan:
-        model, mistakes = view.federated.defined.model_for(query)
+        model, errors = view.federated.defined.model_for(query)
         try:
-            problems = (*known, *mistakes, *self._state_problems(view, query))
+            problems = (*known, *errors, *self._state_problems(view, query))
             return plan_query(model, query, problems)
         except QueryError as error:
             self._check_undiscovered(view, error)
@@ -94,13 +94,15 @@ class QueryPlanner:
         try:
             return plan_members(view.federated.model, level, prefix, known).keys[0].level.full_name
         except QueryError:
-            check_discovered(each for each in view.undiscovered if each.application not in view.topology.applications)
+            check_discovered(
+                record for record in view.undiscovered if record.application not in view.topology.applications
+            )
             raise
 
     async def split(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> Split:
         """Return the requests for a plan, with a limit if the nodes can apply it."""
         found = split(await self.with_defaults(view, plan, query, deadline_s))
-        names = {name for each in plan.aggregates for name in each.applications}
+        names = {name for aggregate in plan.aggregates for name in aggregate.applications}
         if plan.limit is None or len(names) != 1:
             return found
         application = view.topology.applications[names.pop()]
@@ -123,7 +125,7 @@ class QueryPlanner:
     def _check_undiscovered(self, view: View, error: QueryError) -> None:
         """Raise an error if a data cube without a known contribution may have the unknown name or column."""
         names = {UNKNOWN_MEASURE, UNKNOWN_LEVEL}
-        undiscovered = [each for each in view.undiscovered if each.application not in view.topology.applications]
+        undiscovered = [record for record in view.undiscovered if record.application not in view.topology.applications]
         if any(problem.code in names or problem.field.startswith("define.") for problem in error.problems):
             check_discovered(undiscovered)
             if arriving := self._registry.arriving(view):
@@ -134,16 +136,16 @@ class QueryPlanner:
         if isinstance(query.version, int):
             problems.append(no_number("version"))
         elif query.version is not None:
-            nodes = sorted({each.contribution.id.node for each in view.published.values()})
+            nodes = sorted({entry.contribution.id.node for entry in view.published.values()})
             own = [self._registry.context.node] if list_looked_up(view.federated.model.measures.values()) else []
-            check_discovered(each for each in view.undiscovered if each.node in query.version)
+            check_discovered(record for record in view.undiscovered if record.node in query.version)
             for node in sorted(query.version.keys() - {*nodes, *own}):
                 text = f"there is no data of a node {node!r}; there is: {', '.join(nodes) or 'none'}."
                 problems.append(QueryProblem(UNKNOWN_VERSION, f"version.{node}", text, near_matches(node, nodes)))
         return problems
 
     def branch_problems(self, view: View, branch: str) -> list[QueryProblem]:
-        """Return the mistake if no data cube has a branch."""
+        """Return the error if no data cube has a branch."""
         if branch == MASTER or branch in view.topology.branches:
             return []
         check_discovered(view.undiscovered)
@@ -152,6 +154,6 @@ class QueryPlanner:
 
 
 def no_number(field: str) -> QueryProblem:
-    """Return the mistake of a version that is a number."""
+    """Return the error of a version that is a number."""
     text = "every node counts its own versions; write `version` as {node: number}."
     return QueryProblem(INVALID_QUERY, field, text)

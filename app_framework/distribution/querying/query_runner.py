@@ -72,7 +72,7 @@ class QueryRunner:
     trees: TreeCheck
     replication: Replication
     on_incomplete: OnIncomplete
-    rows_max: int  # of an answer
+    rows_max: int  # of a result
 
     def __post_init__(self) -> None:
         self.gatherer = ScatterGather(self.registry, self.replication)
@@ -115,16 +115,18 @@ class QueryRunner:
     def _plan_versions(self, view: View, query: CubeQuery) -> dict[str, int]:
         wanted = [self.plan(query, view=view)]
         ids = set()
-        for each in wanted:  # grows during the loop
-            wanted += [members for _, members in each.measured]
-            split_plan = split(resolve_defaults(each, lambda level: view.topology.first(level.full_name)))
+        for pending in wanted:  # grows during the loop
+            wanted += [members for _, members in pending.measured]
+            split_plan = split(resolve_defaults(pending, lambda level: view.topology.first(level.full_name)))
             plans = self.gatherer.plans(view, split_plan, query, {})
             if query.unavailable == "fail":
                 self.gatherer.check_complete(view, split_plan, plans)
             ids |= {share.data_cube.id for plan in plans for share in plan.shares}
         found = {view.published[id_].contribution.id.node: view.version_of(id_, query.branch) for id_ in ids}
         looked_up = self._find_own_version(view, wanted[0], query)
-        found = {node: requested_versions(query).get(node, each) for node, each in sorted((looked_up | found).items())}
+        found = {
+            node: requested_versions(query).get(node, version) for node, version in sorted((looked_up | found).items())
+        }
         # The next query may use another replica, and long ones would fill the memory.
         if not (looked_up or view.topology.gate.data_overlap or is_long(query)):
             self._versions[query] = found
@@ -151,7 +153,7 @@ class QueryRunner:
     async def _refresh(self, query: CubeQuery) -> CubeQuery:
         """Let all nodes read their sources, this one also those of the tables that it looks up after the merge."""
         cubes = self.registry.view.newest.topology.contributions.values()
-        if any(query.branch in each.branches and query.branch not in each.following for each in cubes):
+        if any(query.branch in cube.branches and query.branch not in cube.following for cube in cubes):
             raise refuse_fresh(query.branch)
         if self.own and (tables := list_looked_up(self.registry.view.federated.model.measures.values())):
             deadline_s = loop_time_s() + query.timeout_s
@@ -211,15 +213,15 @@ class QueryRunner:
         return RoutedQuery(split_plan, query, await self.gatherer.route(view, split_plan, query, deadline_s))
 
     async def _gather(self, view: View, routed: RoutedQuery, deadline_s: float) -> tuple[Split, GatheredAnswer]:
-        """Return a split plan with the answers of the nodes, also to the plans of levels from measures."""
+        """Return a split plan with the results of the nodes, also to the plans of levels from measures."""
         gathered = await self.gatherer.gather(view, routed, deadline_s)
         plan = await self._resolve_trees(view, routed.split.plan, routed.query, gathered.work, deadline_s)
         measured = []
         for _, members in routed.split.plan.measured:
             inner = await self._route_plan(view, members, routed.query, deadline_s)
-            own, answer = await self._gather(view, inner, deadline_s)
-            measured.append((own, answer.parts))
-            gathered.add(answer)
+            own, gathered_parts = await self._gather(view, inner, deadline_s)
+            measured.append((own, gathered_parts.parts))
+            gathered.add(gathered_parts)
         return replace(routed.split, plan=plan, measured=tuple(measured)), gathered
 
     async def _resolve_trees(
@@ -241,10 +243,10 @@ class QueryRunner:
             plain = cell._with_filters(self.dates.expand(cell.query).query)
             routed = await self._route_plan(view, plan, plain.query, deadline_s)
             self.gatherer.check_complete(view, routed.split, routed.plans)
-            ids = {share.data_cube.id for each in routed.plans for share in each.shares}
+            ids = {share.data_cube.id for application_plan in routed.plans for share in application_plan.shares}
             await self._resolve_trees(view, routed.split.plan, plain.query, ids, deadline_s)
             reads = {
-                application: [replace(each, levels=(*cell.columns, *cell._sorted_by)) for each in cuboids]
+                application: [replace(cuboid, levels=(*cell.columns, *cell._sorted_by)) for cuboid in cuboids]
                 for application, cuboids in list_reads(routed.plans).items()
             }
             missing = self._accept(await self._check(view, cell.query, reads, ids, deadline_s))
@@ -260,7 +262,7 @@ class QueryRunner:
         """Return the members of a level."""
         with self.hiding():
             levels = self.registry.view.federated.model.find_levels(level)
-        for measured in (each.measured for each in levels if each.measured is not None):
+        for measured in (found_level.measured for found_level in levels if found_level.measured is not None):
             filters = {} if prefix is None else {level: {"prefix": prefix}}
             cells = (await self.answer(CubeQuery((measured.of,), levels=(level,), where=filters, branch=branch))).cells
             return attach_warnings((row[0] for row in cells.rows[:limit]), cells.missing)
@@ -269,7 +271,7 @@ class QueryRunner:
         async def work(view: View, deadline_s: float) -> tuple[object, ...]:
             name = self._planner.find_level(view, level, prefix, limit, branch)
             found = await self._members.find_paths(view, name, query, deadline_s)
-            reads = {each: [PartialCuboid((name,))] for each in view.federated.knowing(name)}
+            reads = {application: [PartialCuboid((name,))] for application in view.federated.knowing(name)}
             check = await self._check(view, query, reads, {id_ for id_, _ in found} & self.registry.usable, deadline_s)
             return attach_warnings(members_of([paths for _, paths in found], name, prefix, limit), self._accept(check))
 
@@ -282,10 +284,10 @@ class QueryRunner:
                 lambda view, until_s: self.trees.list_nodes(self.registry, view, tree, query, until_s), query
             )
 
-    # -- marks ---------------------------------------------------------------------------------------------------------
+    # -- warnings ------------------------------------------------------------------------------------------------------
 
     async def list_result_warnings(self, timeout_s: float) -> list[ResultWarning]:
-        """Return the marks of a query for all levels and measures, without reading its cells."""
+        """Return the warnings of a query for all levels and measures, without reading its cells."""
         query = CubeQuery(("-",), unavailable="partial", timeout=timeout_s)
 
         async def work(view: View, deadline_s: float) -> list[ResultWarning]:
@@ -327,13 +329,13 @@ class QueryRunner:
         return found
 
     def _accept(self, check: AnswerCheck, unavailable: Sequence[ResultWarning] = ()) -> tuple[ResultWarning, ...]:
-        """Return the `missing` of an answer, unless the query cube refuses marked ones."""
+        """Return the `missing` of a result, unless the query cube refuses results with warnings."""
         if has_faults(check.warnings) and check.is_strict and self.on_incomplete == "refuse":
             action = "The query cube refuses it (`on-incomplete`), unless the query requests a partial answer."
             raise IncompleteAnswerError(check.warnings, action)
         missing = (
             *unavailable,
-            *(each for each in check.warnings if not any(_covers(one, each) for one in unavailable)),
+            *(warning for warning in check.warnings if not any(_covers(one, warning) for one in unavailable)),
         )
         return without_names(missing) if self.registry.is_restricted else missing
 
@@ -365,18 +367,18 @@ def _find_all_versions(view: View, usable: frozenset[str]) -> dict[str, int]:
     if placement := view.topology.gate.placement:
         routes = view.table(placement.cube).route((), usable)
         if routes.missing:
-            raise DataNodeUnavailableError([missing_of(each.node, {}) for each in routes.missing])
-        cubes = (view.published[each.id].contribution for each in routes.queried)
-        return {each.id.node: each.version for each in cubes}
-    missing = [missing_of(each.contribution.id.node, {}) for id_, each in view.published.items() if id_ not in usable]
+            raise DataNodeUnavailableError([missing_of(cube.node, {}) for cube in routes.missing])
+        cubes = (view.published[holder.id].contribution for holder in routes.queried)
+        return {cube.id.node: cube.version for cube in cubes}
+    missing = [missing_of(entry.contribution.id.node, {}) for id_, entry in view.published.items() if id_ not in usable]
     missing += map(missing_record, view.undiscovered)
     if missing:
         raise DataNodeUnavailableError(missing, why_undiscovered(view.undiscovered) if view.undiscovered else "")
-    return {each.contribution.id.node: each.contribution.version for each in view.published.values()}
+    return {entry.contribution.id.node: entry.contribution.version for entry in view.published.values()}
 
 
 def _covers(unavailable: ResultWarning, warning: ResultWarning) -> bool:
-    """Return whether the entry for a node that does not answer names all members of a mark."""
+    """Return whether the entry for a node that does not respond names all members of a warning."""
     named = unavailable["members"]
     # It may have members that nobody knows.
     if any(named.values()) and not warning["members"] and "table" not in warning:

@@ -63,15 +63,15 @@ class RoutedDataCube:
     """A data cube that is queried."""
 
     id: str
-    # The members that it answers for, by level; empty if the application has no distributing level.
+    # The members that it serves, by level; empty if the application has no distributing level.
     members: Mapping[str, Members] = field(default_factory=dict)
-    # Names of levels with filters that keep it from answering for other members.
+    # Names of levels with filters that keep it from serving other members.
     conditions: tuple[tuple[str, Filter], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class MissingDataCube:
-    """A data cube that is needed and cannot be queried, with the members for which no other one answers."""
+    """A data cube that is needed and cannot be queried, with the members that no other one serves."""
 
     id: str
     node: str
@@ -145,11 +145,11 @@ class RoutingTable:
             return Routing(missing=(MissingDataCube(holder.id, holder.node, failed.members),))
         level = self.levels[0]
         wanted = failed.members[level.name]
-        shares = {ids: kept for ids, share in self._shares.items() if (kept := share & wanted)}
+        shares = {ids: remaining for ids, share in self._shares.items() if (remaining := share & wanted)}
         return self._assigned(level, shares, usable - {failed.id}, loads or {}, turn)
 
     def prefer(self, groups: Iterable[Set[str]], now: RoutingTable) -> RoutingTable:
-        """Return the table in which only the replicas of a group answer for their members. The first group wins.
+        """Return the table in which only the replicas of a group serve their members. The first group wins.
 
         They also decide on the members that they hold `now`, but not in the branch or version of this table.
         """
@@ -167,7 +167,7 @@ class RoutingTable:
         return table
 
     def avoid(self, incomplete: Mapping[str, Set[object]]) -> RoutingTable:
-        """Return the table in which replicas do not answer for some members, unless no other one holds them."""
+        """Return the table in which replicas do not serve some members, unless no other one holds them."""
         if not incomplete:
             return self
         shares: dict[tuple[str, ...], set[object]] = {}
@@ -184,14 +184,14 @@ class RoutingTable:
         return (self.holders[id_].members or {}).get(level, frozenset())
 
     def list_served_members(self, id_: str, level: str) -> Members:
-        """Return the members for which a data cube answers."""
+        """Return the members that a data cube serves."""
         return _list_served_members(self.holders[id_], level)
 
     def owns_all(self, where: Sequence[NamedFilter], without: str) -> bool:
-        """Return whether conditions list members of a distributing level for which other data cubes answer."""
+        """Return whether conditions list members of a distributing level that other data cubes serve."""
         others = [holder for holder in self.holders.values() if holder.id != without]
         return any(
-            not frozenset(test.members).difference(*(_list_served_members(each, level.name) for each in others))
+            not frozenset(test.members).difference(*(_list_served_members(holder, level.name) for holder in others))
             for level in self.levels
             for test in _filters(level, where)
             if isinstance(test, In | _Paths)
@@ -199,7 +199,7 @@ class RoutingTable:
 
     @cached_property
     def doubly_held(self) -> tuple[DistributingLevel, object, tuple[Holder, Holder]] | None:
-        """A member that two data cubes would answer for although overlap is not allowed; None if there is none."""
+        """A member that two data cubes would serve although overlap is not allowed; None if there is none."""
         if not self.overlap:
             for level in self.levels:
                 first: dict[object, Holder] = {}
@@ -210,18 +210,18 @@ class RoutingTable:
         return None
 
     def left_out(self, now: RoutingTable) -> tuple[DistributingLevel, object, Holder] | None:
-        """Return a masked member for which a data cube answers now, and none in this table; None if there is none."""
+        """Return a masked member that a data cube serves now, and none in this table; None if there is none."""
         for level, holder in product(self.levels, self.holders.values()):
             hidden = holder.masked.get(level.name, frozenset()) & (holder.members or {}).get(level.name, frozenset())
             for member in hidden.difference(
-                *(_list_served_members(each, level.name) for each in self.holders.values())
+                *(_list_served_members(other, level.name) for other in self.holders.values())
             ):
-                if any(member in _list_served_members(each, level.name) for each in now.holders.values()):
+                if any(member in _list_served_members(other, level.name) for other in now.holders.values()):
                     return level, member, holder
         return None
 
     def moved(self, where: Sequence[NamedFilter], usable: Set[str]) -> Iterator[MissingDataCube]:
-        """Yield the data cubes to which the rows of masked members have moved, or may have, and that do not answer.
+        """Yield the data cubes to which the rows of masked members have moved, or may have, and that do not respond.
 
         A refused data cube has some of these members. One that cannot be queried may have received all of them since it
         sent its own. `route` describes the parameters.
@@ -229,9 +229,12 @@ class RoutingTable:
         if not any(self._hidden.values()):
             return
         filters = {level.name: _filters(level, where) for level in self.levels}
-        found = [(each, self._hidden) for each in self.holders.values() if each.members and each.id not in usable]
+        found = [
+            (holder, self._hidden) for holder in self.holders.values() if holder.members and holder.id not in usable
+        ]
         found += [
-            (each, {name: self._hidden[name] & held for name, held in _known(each).items()}) for each in self._refused
+            (holder, {name: self._hidden[name] & held for name, held in _known(holder).items()})
+            for holder in self._refused
         ]
         for holder, hidden in found:
             members = {name: hidden[name] or held for name, held in _known(holder).items()}
@@ -240,7 +243,7 @@ class RoutingTable:
 
     @cached_property
     def _hidden(self) -> Mapping[str, Members]:
-        """The masked members for which no data cube answers, by level."""
+        """The masked members that no data cube serves, by level."""
         found = {}
         for level in self.levels:
             masked = [holder.masked.get(level.name, frozenset()) for holder in self.holders.values()]
@@ -279,7 +282,7 @@ class RoutingTable:
         loads: Mapping[str, int],
         turn: int,
     ) -> Routing:
-        passing = {ids: kept for ids, share in self._shares.items() if (kept := _passing(share, tests))}
+        passing = {ids: remaining for ids, share in self._shares.items() if (remaining := _passing(share, tests))}
         routes = self._assigned(level, passing, usable, loads, turn)
         # A data cube with unknown members may hold any member, so it is always needed.
         unknown = [MissingDataCube(h.id, h.node) for h in self.holders.values() if h.members is None]
@@ -338,7 +341,7 @@ def _known(holder: Holder) -> Mapping[str, Members]:
 
 
 def _list_served_members(holder: Holder, level: str) -> Members:
-    """Return the members of a level for which a data cube answers."""
+    """Return the members of a level that a data cube serves."""
     held = (holder.members or {}).get(level, frozenset())
     masked = holder.masked.get(level)
     return held - masked if masked else held

@@ -75,7 +75,7 @@ class RowGatherer:
             for plan in plans
             for share in plan.shares
         ]
-        came = [each for several in await all_of(coming) for each in several]
+        came = [node_rows for several in await all_of(coming) for node_rows in several]
         came = came or await self._fetch_columns(view, plans, drillthrough, deadline_s)
         is_long = bool(drillthrough.order) and sum(len(rows) for _, _, rows in came) > SORTED_IN_LOOP_MAX
         return await run_off_loop(lambda: self._merged(name, came, drillthrough), if_long=is_long)
@@ -83,7 +83,7 @@ class RowGatherer:
     async def _fetch_columns(
         self, view: View, plans: Sequence[ApplicationPlan], drillthrough: Drillthrough, deadline_s: float
     ) -> list[NodeRows]:
-        """Return the empty answer of any data cube for a cell that none holds. Only data cubes know the columns."""
+        """Return the empty result of any data cube for a cell that none holds. Only data cubes know the columns."""
         usable = self._registry.usable & view.published.keys()
         for plan in plans:
             for cuboid, data_cube in product(filter(None, plan.cuboids), plan.table.route((), usable).queried):
@@ -107,11 +107,11 @@ class RowGatherer:
             failed.add(share.data_cube.id)
             routes = self._gatherer.reroute(view, plan, share, failed)
             if routes.missing:
-                missing = [missing_in(view, each) for each in routes.missing]
+                missing = [missing_in(view, cube) for cube in routes.missing]
                 raise (error.refused or DataNodeUnavailableError(missing, error.reason)) from error
             others = [replace(share, data_cube=data_cube) for data_cube in routes.queried]
             found = [await self._rows_of(view, plan, other, drillthrough, deadline_s, failed) for other in others]
-            return [each for several in found for each in several]
+            return [node_rows for several in found for node_rows in several]
 
     async def _request(self, view: View, share: Share, drillthrough: Drillthrough, deadline_s: float) -> NodeRows:
         contribution = view.published[share.data_cube.id].contribution
@@ -130,7 +130,7 @@ class RowGatherer:
         return contribution.id.node, rows.versions.get("", 0), rows
 
     def _merged(self, name: str, came: list[NodeRows], drillthrough: Drillthrough) -> RowSet:
-        came.sort(key=lambda each: each[0])
+        came.sort(key=lambda node_rows: node_rows[0])
         limit = drillthrough.query.limit
         columns = came[0][2].columns if came else ()
         for node, _, rows in came:
@@ -141,7 +141,7 @@ class RowGatherer:
                 text = f"{other}. List columns in `columns` that all nodes have."
                 raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", text)])
             columns = wider
-        parts = [each.cast(columns) for _, _, each in came]
+        parts = [row_set.cast(columns) for _, _, row_set in came]
         rows = ArrowRows.together(parts, limit)
         if len(rows) > self._rows_max:
             raise TooLargeError(self._rows_max)
@@ -151,7 +151,7 @@ class RowGatherer:
         return RowSet(
             name,
             rows.columns,
-            count=sum(each.count for _, _, each in came),
+            count=sum(row_set.count for _, _, row_set in came),
             versions=versions,
             stream=rows,
             statement=Statement("", (), grouped=False),
@@ -163,7 +163,7 @@ class RowGatherer:
 
 def _widen(known: Sequence[RowSetColumn], others: Sequence[RowSetColumn]) -> tuple[RowSetColumn, ...] | None:
     """Return the columns for the rows of two nodes, None if they differ in more than the width of their types."""
-    if [each.name for each in known] != [each.name for each in others]:
+    if [column.name for column in known] != [column.name for column in others]:
         return None
     found = []
     for one, other in zip(known, others, strict=True):

@@ -57,7 +57,7 @@ class Share:
 
     position: int  # the position of the cuboid in the split query
     cuboid: PartialCuboid  # the cuboid for the whole application
-    data_cube: RoutedDataCube  # the data cube, with the members that it answers for
+    data_cube: RoutedDataCube  # the data cube, with the members that it serves
 
     @property
     def restricted(self) -> PartialCuboid:
@@ -85,21 +85,21 @@ class NodeWork:
 
 @dataclass(slots=True)
 class GatheredAnswer:
-    """The partial answers to a query."""
+    """The partial results to a query."""
 
-    parts: list[ApplicationPart] = field(default_factory=list)  # the partial answers by application
-    versions: dict[str, int] = field(default_factory=dict)  # the versions of the nodes that answered
-    # The missing nodes and members, as an answer lists them.
+    parts: list[ApplicationPart] = field(default_factory=list)  # the partial results by application
+    versions: dict[str, int] = field(default_factory=dict)  # the versions of the nodes that responded
+    # The missing nodes and members, as a result lists them.
     missing: list[Mapping[str, object]] = field(default_factory=list)
     reads: dict[str, list[PartialCuboid]] = field(default_factory=dict)  # the requested cuboids by application
     reason: str = ""  # the reason why the first of them is missing
-    left_out: dict[str, Sequence[LeftOut]] = field(default_factory=dict)  # as each data cube has answered, by id
+    left_out: dict[str, Sequence[LeftOut]] = field(default_factory=dict)  # as each data cube has reported, by id
     work: dict[str, NodeWork] = field(default_factory=dict)  # the work of each data cube, by id
 
     def add(self, other: GatheredAnswer) -> None:
-        """Add what an answer to another part of the query says of the nodes."""
+        """Add what a result to another part of the query says of the nodes."""
         self.versions |= other.versions
-        self.missing += [each for each in other.missing if each not in self.missing]
+        self.missing += [entry for entry in other.missing if entry not in self.missing]
         self.reason = self.reason or other.reason
         self.left_out |= other.left_out
         for application, cuboids in other.reads.items():
@@ -135,7 +135,7 @@ class RoutedQuery:
     split: Split
     query: CubeQuery
     plans: Sequence[ApplicationPlan]
-    # the answers that a batch has received already, by data cube
+    # the responses that a batch has received already, by data cube
     received: dict[str, PartialAnswer] = field(default_factory=dict)
 
 
@@ -153,13 +153,13 @@ class ScatterGather:
         self._client = self.registry.client
 
     async def gather(self, view: View, routed: RoutedQuery, deadline_s: float) -> GatheredAnswer:
-        """Return the partial answers of all data cubes that can contribute to a query.
+        """Return the partial results of all data cubes that can contribute to a query.
 
         Raises:
-            DataNodeUnavailableError: a data cube does not answer, no other one has its members, and the query does not
-                allow a partial answer.
+            DataNodeUnavailableError: a data cube does not respond, no other one has its members, and the query does not
+                allow a partial result.
             VersionMovedError: a data cube no longer has the version that is known here.
-            QueryError, PartTooLargeError, QueryTimeoutError: a data cube refused the query, its answer is too large, or
+            QueryError, PartTooLargeError, QueryTimeoutError: a data cube refused the query, its result is too large, or
                 the time is over.
         """
         self._turn += 1
@@ -220,8 +220,8 @@ class ScatterGather:
             if behind and routes.missing:  # no replica can take their place
                 routes = table.route(where, usable, self._client.loads, self._turn)
             shares += [Share(number, cuboid, data_cube) for data_cube in routes.queried]
-            for each in (*routes.missing, *table.moved(where, usable)):
-                missing[each.id] = merged_missing(missing.get(each.id), each)
+            for cube in (*routes.missing, *table.moved(where, usable)):
+                missing[cube.id] = merged_missing(missing.get(cube.id), cube)
         return ApplicationPlan(application, application_model, cuboids, table, tuple(shares), tuple(missing.values()))
 
     async def route(self, view: View, split: Split, query: CubeQuery, deadline_s: float) -> list[ApplicationPlan]:
@@ -241,10 +241,10 @@ class ScatterGather:
         Raises:
             DataNodeUnavailableError: some of them cannot.
         """
-        missing = [*(each for plan in plans for each in plan.missing), *undiscovered_data_cubes(view, split, plans)]
+        missing = [*(cube for plan in plans for cube in plan.missing), *undiscovered_data_cubes(view, split, plans)]
         if missing:
             reason = self.registry.why_not(missing[0].id)
-            raise DataNodeUnavailableError([missing_in(view, each) for each in missing], reason)
+            raise DataNodeUnavailableError([missing_in(view, cube) for cube in missing], reason)
 
     def reroute(self, view: View, plan: ApplicationPlan, share: Share, failed: Set[str]) -> Routing:
         """Return the data cubes that replace a failed one, and the members that no other one has."""
@@ -299,7 +299,7 @@ class _Gathering:
     async def run(
         self, plans: Sequence[ApplicationPlan], undiscovered: Sequence[MissingDataCube], hierarchies: Set[str]
     ) -> GatheredAnswer:
-        """Run all planned partial queries and return their answers.
+        """Run all planned partial queries and return their results.
 
         `hierarchies` are those along which values of an application may be repeated. Their members are returned too.
         """
@@ -319,7 +319,7 @@ class _Gathering:
             await self._cancel()
         self._gathered.reads = list_reads(plans)
         self._gathered.parts = [self._part(plan, hierarchies) for plan in plans]
-        self._gathered.missing = [missing_in(self.view, each) for each in self._missing.values()]
+        self._gathered.missing = [missing_in(self.view, cube) for cube in self._missing.values()]
         return self._gathered
 
     def _send(self, plan: ApplicationPlan, shares: Sequence[Share]) -> None:
@@ -373,16 +373,16 @@ class _Gathering:
         work.bytes += answer.bytes
         work.elapsed_ms += answer.elapsed_ms
         work.round_trips += 1
-        work.rewrites += [name for each in answer.rewrites for name in each]
+        work.rewrites += [name for rewrites in answer.rewrites for name in rewrites]
 
     def _part(self, plan: ApplicationPlan, hierarchies: Set[str]) -> ApplicationPart:
         application_model = plan.application_model
         topology = self.view.topology
         # In the order of their arrival, the last digits of a sum of doubles would change from query to query.
         came = (self._tables.get((plan.application, number), []) for number in range(len(plan.cuboids)))
-        tables = tuple(tuple(table for _, table in sorted(each, key=itemgetter(0))) for each in came)
-        known = (each for each in self.view.federated.model.hierarchies if each.full_name in hierarchies)
-        unknown = [each.full_name for each in known if not all(map(application_model.has, each.levels))]
+        tables = tuple(tuple(table for _, table in sorted(numbered, key=itemgetter(0))) for numbered in came)
+        known = (hierarchy for hierarchy in self.view.federated.model.hierarchies if hierarchy.full_name in hierarchies)
+        unknown = [hierarchy.full_name for hierarchy in known if not all(map(application_model.has, hierarchy.levels))]
         return ApplicationPart(
             plan.application,
             application_model.levels,
@@ -393,16 +393,16 @@ class _Gathering:
         )
 
     def _add_missing(self, missing: Sequence[MissingDataCube], reason: str = "") -> None:
-        for each in missing:
-            self._missing[each.id] = merged_missing(self._missing.get(each.id), each)
-            self._gathered.reason = self._gathered.reason or reason or self._registry.why_not(each.id)
+        for cube in missing:
+            self._missing[cube.id] = merged_missing(self._missing.get(cube.id), cube)
+            self._gathered.reason = self._gathered.reason or reason or self._registry.why_not(cube.id)
 
     def _check_missing(self) -> None:
         if self._missing and self.query.unavailable == "fail":
             if self._refused is not None:
                 raise self._refused
             raise DataNodeUnavailableError(
-                [missing_in(self.view, each) for each in self._missing.values()], self._gathered.reason
+                [missing_in(self.view, cube) for cube in self._missing.values()], self._gathered.reason
             )
 
     async def _cancel(self) -> None:
@@ -421,7 +421,7 @@ def group_shares(shares: Iterable[Share]) -> dict[str, list[Share]]:
 
 def list_reads(plans: Iterable[ApplicationPlan]) -> dict[str, list[PartialCuboid]]:
     """Return the requested cuboids by application."""
-    return {plan.application: [each for each in plan.cuboids if each is not None] for plan in plans}
+    return {plan.application: [cuboid for cuboid in plan.cuboids if cuboid is not None] for plan in plans}
 
 
 def _hierarchies(split: Split) -> frozenset[str]:
@@ -449,7 +449,7 @@ def defined_in(cuboids: Iterable[PartialCuboid], query: CubeQuery, aggregations:
 
 
 def missing_in(view: View, missing: MissingDataCube) -> dict[str, object]:
-    """Return the entry for a missing data cube in an answer or an error."""
+    """Return the entry for a missing data cube in a result or an error."""
     labels = labels_of(view)
     return missing_of(missing.node, {labels.get(name, name): members for name, members in missing.members.items()})
 

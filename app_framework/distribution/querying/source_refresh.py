@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from app_framework.olap.query import CubeQuery
 
 REFRESH_SHARE = 0.9
-"""The share of a query's time for the sources. The rest is for an answer from the nodes that have read them."""
+"""The share of a query's time for the sources. The rest is for a result from the nodes that have read them."""
 
 
 @dataclass(eq=False, repr=False)
@@ -49,12 +49,12 @@ class SourceRefresh:
                 for node, cubes in self._list_running().items():
                     if node not in tasks:
                         tasks[node] = asyncio.create_task(self._refresh_node(node, cubes))
-                if not (pending := [each for each in tasks.values() if not each.done()]):
+                if not (pending := [task for task in tasks.values() if not task.done()]):
                     break
                 done, _ = await asyncio.wait(pending, timeout=end_s - loop_time_s(), return_when="FIRST_COMPLETED")
                 for task in done:
                     task.result()
-                if self._has_all_rows():  # the other copies get a moment, so that the next answer is not older
+                if self._has_all_rows():  # the other copies get a moment, so that the next result is not older
                     end_s = min(end_s, loop_time_s() + self.registry.context.limits.heartbeat_s)
         finally:
             for task in tasks.values():
@@ -97,6 +97,6 @@ class SourceRefresh:
 
     def _has_all_rows(self) -> bool:
         view = self.registry.view.newest
-        ids = {str(each.id) for node, cubes in self._list_running().items() if node in self._versions for each in cubes}
+        ids = {str(cube.id) for node, cubes in self._list_running().items() if node in self._versions for cube in cubes}
         tables = (view.table_for(name, MASTER, {}, [self._versions]) for name in view.topology.applications)
         return bool(ids) and not any(table.route((), ids).missing for table in tables)

@@ -108,7 +108,7 @@ class Publisher:
         self.current: Published | None = None
         self._database = database
         self._model = model
-        self._levels = {each.full_name: path_levels(each) for each in contribution.outline.hierarchies}
+        self._levels = {hierarchy.full_name: path_levels(hierarchy) for hierarchy in contribution.outline.hierarchies}
         self._counts = MemberCounts(model, database, self._levels, limits.members_max, limits.discovery_timeout_s)
         self._tables = {*contribution.tables, *(join.table.name for join in model.joins.joins.values())}
         self._hidden = hidden
@@ -145,20 +145,20 @@ class Publisher:
             }
             self._note(_Change(version, {name: delta for name, delta in deltas.items() if len(delta)}))
         found = [*self._list_branches(version, earlier)]
-        branches = {each.name: each.version for each in found}
+        branches = {branch.name: branch.version for branch in found}
         following = sorted(e.name for e in found if e.follows)
         contribution = replace(
             self.contribution.having(members, version), branches=branches, following=(*following,), masks=dict(masks)
         )
         parts = [turn, masks_version, self._members_version, sorted(branches.items()), contribution.priority]
         lacking = ((name, sources.list_left_out(self._tables, name, version)) for name in (MASTER, *branches))
-        left_out = {name: each for name, each in lacking if each}
+        left_out = {name: gaps for name, gaps in lacking if gaps}
         since = self._find_last_change(before, version) if before and before._left_out == left_out else version
         followed = tuple(sorted(name for name in self._tables if sources.get(name).refreshes))
         contribution = replace(
             contribution, joined=joined, behind=behind, unchanged_since=since, followed=followed, _left_out=left_out
         )
-        parts += [behind, repr(left_out), following, followed, [each.changed for each in joined.values()]]
+        parts += [behind, repr(left_out), following, followed, [table.changed for table in joined.values()]]
         text = json.dumps([*parts, contribution.outline.digest, contribution.application])
         state = blake2b(text.encode(), digest_size=12).hexdigest()
         self.current = Published(contribution, turn, state, masks_version)
@@ -234,7 +234,7 @@ class Publisher:
         self._members_version = change.version
 
     def _changes_after(self, version: int) -> list[_Change] | None:
-        """Return the changes after a version; None if they are no longer kept."""
+        """Return the changes after a version; None if they are no longer retained."""
         if version < self._changes_since:
             return None
         return [change for change in self._changes if change.version > version]
@@ -268,8 +268,8 @@ def read_published(
     (length,) = _LENGTH.unpack_from(data)
     start = _LENGTH.size + length
     header = read_json(_Header, data[_LENGTH.size : start], "a contribution")
-    answer = PartialAnswer.read([data[start:]])
-    if len(header.tables) != len(answer.tables):
+    response = PartialAnswer.read([data[start:]])
+    if len(header.tables) != len(response.tables):
         raise InvalidContributionError("its tables are not those that it names")
     contribution = header.contribution.contribution(aggregations)
     since = header.since
@@ -277,7 +277,7 @@ def read_published(
         raise StaleDeltaError(known.version if known else 0, since)
     try:
         base = known.members if known is not None and since is not None else {}
-        tables = [(*names, table) for names, table in zip(header.tables, answer.tables, strict=True)]
+        tables = [(*names, table) for names, table in zip(header.tables, response.tables, strict=True)]
         members = _members(contribution, base, tables)
     except WrongPathsError as error:
         raise InvalidContributionError(str(error)) from error
@@ -291,8 +291,11 @@ def read_published(
 def _members(
     contribution: Contribution, base: Mapping[str, Paths], tables: Iterable[tuple[str, str, Table]]
 ) -> dict[str, Paths]:
-    levels = {each.full_name: path_levels(each) for each in contribution.outline.hierarchies}
-    members = {name: base[name] if name in base else Paths.read(each, ()) for name, each in levels.items()}
+    levels = {hierarchy.full_name: path_levels(hierarchy) for hierarchy in contribution.outline.hierarchies}
+    members = {
+        name: base[name] if name in base else Paths.read(hierarchy_levels, ())
+        for name, hierarchy_levels in levels.items()
+    }
     left: dict[str, Table] = {}
     for name, part, table in tables:
         if name not in levels:

@@ -1,4 +1,4 @@
-"""Service of a data cube for query cubes: its contribution, partial answers and rows."""
+"""Service of a data cube for query cubes: its contribution, partial results and rows."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ class DataCubeService:
         self._executor._use_calendars(model)
 
     async def open(self, subjects: SubjectNames) -> None:
-        """Begin to answer requests."""
+        """Begin to handle requests."""
         handlers = (
             self._contribution,
             self._partial,
@@ -137,9 +137,9 @@ class DataCubeService:
 
     async def _partial(self, call: Call) -> bytes:
         with answer_span(self._id, "query", call.headers.get(TRACEPARENT)) as span:
-            answer = await self._handle_query(call)
-            span.note(answer_attributes(answer))
-            return await REPLIES.pack(self._messenger, answer.chunks())
+            response = await self._handle_query(call)
+            span.note(answer_attributes(response))
+            return await REPLIES.pack(self._messenger, response.chunks())
 
     async def _handle_query(self, call: Call) -> PartialAnswer:
         from app_framework.olap.partial import PartialQuery

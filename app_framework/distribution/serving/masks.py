@@ -82,17 +82,17 @@ class Acknowledgements:
                     await self._changed.wait()
         wanted = self._asking(known)
         text = f"it did not confirm the masks within {timeout_s:g} s"
-        failures = {each: self._not_masked[each] for each in wanted if each in self._not_masked}
+        failures = {member: self._not_masked[member] for member in wanted if member in self._not_masked}
         failures |= dict.fromkeys(self._unknown(wanted, version), text)
         differing = tuple(member for member, reported in self._differing.items() if reported >= version)
-        return MaskReport(version, tuple(each for each in wanted if each not in failures), failures, differing)
+        return MaskReport(version, tuple(member for member in wanted if member not in failures), failures, differing)
 
     def _asking(self, known: Iterable[str]) -> list[str]:
         """Return the query cubes that send queries, with the newest state of the data cube or an earlier one."""
         return sorted(set(known) - (self.refusals.keys() - self._not_masked.keys()))
 
     def _unknown(self, wanted: Iterable[str], version: int) -> list[str]:
-        return [each for each in wanted if self._versions.get(each, 0) < version]
+        return [member for member in wanted if self._versions.get(member, 0) < version]
 
 
 def changed_masks(
@@ -122,6 +122,6 @@ def changed_masks(
 
     def change(masks: Masks) -> dict[str, frozenset[object]]:
         changed = {**masks, name: (masks.get(name, frozenset()) - removed) | added}
-        return {each: members for each, members in changed.items() if members}
+        return {level_name: members for level_name, members in changed.items() if members}
 
     return change

@@ -162,4 +162,6 @@ class DataCubeRowReader:
 
 def read_directions(columns: Sequence[RowSetColumn]) -> list[bool]:
     """Return for each sort key in the rows of a data cube whether it is descending."""
-    return [descending for each in columns for descending, start in _SORT_KEY.items() if each.name.startswith(start)]
+    return [
+        descending for column in columns for descending, start in _SORT_KEY.items() if column.name.startswith(start)
+    ]

@@ -1,7 +1,7 @@
 """Compares the written tables and the branches of this node with those of the others.
 
 Each node keeps the digests of its rows in the consensus store, and follows the records of the others. So a query sends
-no message for its marks, and a node with an old or empty disk is found out even while the others are down.
+no message for its warnings, and a node with an old or empty disk is found out even while the others are down.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class _Hold:
 
 
 class CopyComparison:
-    """Knows which tables and branches differ between nodes. Any thread may ask for marks.
+    """Knows which tables and branches differ between nodes. Any thread may ask for warnings.
 
     Args:
         node: the name of this node.
@@ -84,10 +84,10 @@ class CopyComparison:
         self.limits = limits
         self.tables = tables
         schemas = [database.tables[name] for name in sorted(tables)]
-        self.listed = {name for each in schemas if each.parts for name in each.parts.layout.nodes}
+        self.listed = {name for schema in schemas if schema.parts for name in schema.parts.layout.nodes}
         self.listed |= {name for schema in schemas if (copy := whole_copy_of(schema)) for name in copy.nodes}
-        self._stored = [each.name for each in schemas if not is_elsewhere(each)]
-        self._writable = [each.name for each in schemas if not placement_of(each) and each.name not in followed]
+        self._stored = [schema.name for schema in schemas if not is_elsewhere(schema)]
+        self._writable = [schema.name for schema in schemas if not placement_of(schema) and schema.name not in followed]
         self._unsourced = unsourced
         self._written_before = frozenset(core_of(database).written)
         self._digests = TableDigests(database)
@@ -102,17 +102,17 @@ class CopyComparison:
         self._received = asyncio.Event()
         self._tasks = BackgroundTasks("the comparison of copies")
 
-    # -- for answers ---------------------------------------------------------------------------------------------------
+    # -- for results ---------------------------------------------------------------------------------------------------
 
     @property
     def condition(self) -> str:
-        """A text that changes with the marks; empty if no answer has any."""
+        """A text that changes with the warnings; empty if no result has any."""
         return str(found) if (found := self._differences) else ""
 
     def list_result_warnings(
         self, tables: Container[str], branch: str, *, is_local: bool = True
     ) -> tuple[ResultWarning, ...]:
-        """Return the marks of an answer from some tables. Unless `is_local`, it has not read a doubtful branch."""
+        """Return the warnings of a result from some tables. Unless `is_local`, it has not read a doubtful branch."""
         state = self.database.branches.get(branch)
         found = self._differences
         if is_local and self._own and self.is_doubtful(branch):
@@ -133,7 +133,7 @@ class CopyComparison:
     @property
     def records(self) -> Mapping[str, NodeRecord]:
         """The records by node. That of this node may be newer than the stored one."""
-        found = {each.node: each for _, each in self._known.values() if each and each.node != self.node}
+        found = {record.node: record for _, record in self._known.values() if record and record.node != self.node}
         return found | {self.node: own[1]} if (own := self._own) else found
 
     @property
@@ -144,34 +144,40 @@ class CopyComparison:
     def list_incomplete_branches(self) -> dict[str, list[str]]:
         """Return the branches that nodes of a placement lack in whole or in part, each with these nodes."""
         records = self.records
-        names = {name for each in records.values() for name in each.branches} - self._holds.keys()
+        names = {name for record in records.values() for name in record.branches} - self._holds.keys()
         nodes = sorted(self.listed & records.keys())
         lacking = {name: [node for node in nodes if not records[node].find_digests(name)] for name in sorted(names)}
-        return {name: each for name, each in lacking.items() if each}
+        return {name: absent for name, absent in lacking.items() if absent}
 
     def list_warnings(self) -> Iterator[str]:
         """Yield sentences for the status of the cluster. They name no branch, because some are closed to readers."""
         if self.is_ready:
             for table in self._differences.get(MASTER, ()):
-                if any(each.tables.get(table) == {"0": LOGGED} for each in self.records.values()):
+                if any(record.tables.get(table) == {"0": LOGGED} for record in self.records.values()):
                     yield f"Table {table!r} has `copies: all` on only some nodes: start all with the same placement."
                 else:
                     yield f"Table {table!r} differs between nodes: write its rows again through a cube."
-        if nodes := sorted({node for each in self.list_incomplete_branches().values() for node in each}):
+        if nodes := sorted({node for lacking in self.list_incomplete_branches().values() for node in lacking}):
             yield f"Branches are missing or outdated on {', '.join(nodes)}: delete them, and create them again."
 
     @property
     def _differences(self) -> Mapping[str, _Differences]:
-        """The differences by branch, for master and the branches whose answers can have a mark."""
+        """The differences by branch, for master and the branches whose results can have a warning."""
         database = self.database
         holds = self._holds
         cached_for, found = self._cached
         if cached_for != (state := (database.version, dict(database.branches), self._known, self._own, holds)):
-            names = {MASTER, *database.branches, *(name for each in self.records.values() for name in each.branches)}
+            names = {
+                MASTER,
+                *database.branches,
+                *(name for record in self.records.values() for name in record.branches),
+            }
             compared = {
                 name: holds[name].differences if name in holds else self._compare(name) for name in sorted(names)
             }
-            found = {name: each for name, each in compared.items() if each or self.is_doubtful(name)}
+            found = {
+                name: differences for name, differences in compared.items() if differences or self.is_doubtful(name)
+            }
             self._cached = state, found
         return found
 
@@ -205,7 +211,7 @@ class CopyComparison:
     # -- for writes ----------------------------------------------------------------------------------------------------
 
     def hold(self, branch: str, change: str) -> None:
-        """Keep the marks of a branch as they are while a change is on its way to all nodes."""
+        """Keep the warnings of a branch as they are while a change is on its way to all nodes."""
         if held := self._holds.get(branch):
             self._holds = {**self._holds, branch: replace(held, changes=held.changes | {change})}
         else:
@@ -224,7 +230,9 @@ class CopyComparison:
         """Wait briefly until this node has at least some revision of the record of each node."""
         with suppress(TimeoutError):
             async with asyncio.timeout(self.limits.suspect_s):
-                while any(self._known.get(self._name_key(node), (0,))[0] < each for node, each in revisions.items()):
+                while any(
+                    self._known.get(self._name_key(node), (0,))[0] < revision for node, revision in revisions.items()
+                ):
                     await self._received.wait()
 
     def _renew_hold(self, branch: str, changes: frozenset[str] = frozenset()) -> None:
@@ -266,8 +274,8 @@ class CopyComparison:
             key = self._name_key(self.node)
             if self._own is None:
                 await self.store.barrier()  # an old disk also has an old copy of the store
-                for each in await self.store.entries(self._prefix):
-                    self._take(each)
+                for stored_entry in await self.store.entries(self._prefix):
+                    self._take(stored_entry)
             if self._own is None or self._has_changed(*self._own):
                 stored = self._known.get(key, (0, None))[1]
                 self._own = await self.database.submit_job(lambda cursor: self._read(cursor, stored), READ_S).wait()
@@ -280,8 +288,8 @@ class CopyComparison:
             return self._known[key][0]
 
     def _has_changed(self, version: int, record: NodeRecord) -> bool:
-        branches = {name: find_own_version(each) for name, each in self.database.branches.items()}
-        is_same = branches == {name: each.version for name, each in record.branches.items()}
+        branches = {name: find_own_version(branch) for name, branch in self.database.branches.items()}
+        is_same = branches == {name: branch.version for name, branch in record.branches.items()}
         return not is_same or any(self._find_last_change(name) > version for name in self._writable)
 
     def _read(self, cursor: Cursor, stored: NodeRecord | None) -> tuple[int, NodeRecord]:
@@ -297,7 +305,7 @@ class CopyComparison:
                 read = self._digests.read_branch(cursor, name, self._stored)
                 is_lost = self._own is None and name in before and before[name].shows_loss(read.version)
                 branches[name] = replace(read, is_lost=is_lost)
-        # Nodes that do not follow the log yet mark their answers, and send their writes here, where they are refused.
+        # Nodes that do not follow the log yet add warnings, and send their writes here, where they are refused.
         logged = {name: {"0": LOGGED} for name in self._stored if is_logged(self.database.tables[name])}
         return version, NodeRecord(self.node, {**tables, **logged}, (*self._list_written(), *logged), branches)
 
@@ -312,7 +320,7 @@ class CopyComparison:
                     _logger.warning("the rows of this node cannot be compared with those of others: %s", error)
                 logged = str(error)
                 self._due.set()
-            await asyncio.sleep(self.limits.heartbeat_s)  # steady commits must not become as many decisions
+            await asyncio.sleep(self.limits.heartbeat_s)  # steady commits must not flood the consensus store
             await self._due.wait()
 
     async def _follow_commits(self, listener: CommitListener) -> None:
@@ -342,7 +350,7 @@ class CopyComparison:
         self._announce()
 
     def _announce(self) -> None:
-        """Tell continuous queries and data cubes if marks have changed."""
+        """Notify continuous queries and data cubes if warnings have changed."""
         if self._announced != (state := (self._differences, self.is_ready)):
             self._announced = state
             core_of(self.database).sources.announce(is_for_all=True)

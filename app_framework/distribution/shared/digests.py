@@ -58,8 +58,8 @@ class TableDigests:
 
     def read_branch(self, cursor: Cursor, name: str, tables: Collection[str]) -> BranchRecord:
         """Return the digests of a branch. Of one that follows master, they cover only its own changes."""
-        bases = {each.base for each in self._database.branches.values()}
-        self._bases = {key: each for key, each in self._bases.items() if key[0] in bases}
+        bases = {branch.base for branch in self._database.branches.values()}
+        self._bases = {key: sums for key, sums in self._bases.items() if key[0] in bases}
 
         def read(view: DataView) -> tuple[BranchRecord, dict[tuple[int, str], _Sums]]:
             assert view._branch is not None
@@ -124,8 +124,8 @@ def _list_parts(table: TableSchema) -> _Sums:
 
 
 def _add(sums: _Sums, others: _Sums, sign: int = 1) -> _Sums:
-    return {part: each + sign * others.get(part, 0) for part, each in sums.items()}
+    return {part: total + sign * others.get(part, 0) for part, total in sums.items()}
 
 
 def _write_digests(tables: Mapping[str, _Sums]) -> Digests:
-    return {name: {str(part): f"{each % 2**64:x}" for part, each in sums.items()} for name, sums in tables.items()}
+    return {name: {str(part): f"{total % 2**64:x}" for part, total in sums.items()} for name, sums in tables.items()}

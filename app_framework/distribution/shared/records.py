@@ -48,8 +48,8 @@ def compare_records(records: Collection[NodeRecord], branch: str) -> Iterator[tu
         for table, parts in record.find_digests(branch).items():
             for part, digest in parts.items():
                 copies.setdefault((table, part), {})[record.node] = digest
-    written = {table for each in records for table in each.written}
-    is_private = branch != MASTER and sum(branch in each.branches for each in records) == 1 < len(records)
+    written = {table for record in records for table in record.written}
+    is_private = branch != MASTER and sum(branch in record.branches for record in records) == 1 < len(records)
     for (table, _), digests in sorted(copies.items()):
         if is_private or (len({*digests.values()}) > 1 and (branch != MASTER or table in written)):
             yield table, sorted(digests)

@@ -87,8 +87,8 @@ class SharedTables:
         branches = BranchService(own.database, messenger, self._guard)
         own.open(subjects)
         self._running.push_async_callback(own.close)
-        for endpoint, answer in ((WRITE, tables.handle), (BRANCH, branches.handle), (_COMPARE, self._handle_step)):
-            service = await messenger.serve(subjects.of_data(own.node, _NAME, endpoint), answer)
+        for endpoint, handler in ((WRITE, tables.handle), (BRANCH, branches.handle), (_COMPARE, self._handle_step)):
+            service = await messenger.serve(subjects.of_data(own.node, _NAME, endpoint), handler)
             self._running.push_async_callback(service.unsubscribe)
         context = QueryCubeContext(_NAME, own.node, subjects, messenger, own.store, own.limits, AGGREGATIONS)
         self._client = DataCubeClient(context, lambda _: None)
@@ -115,12 +115,12 @@ class SharedTables:
 
     @asynccontextmanager
     async def changing(self, branch: str, *, needs_all: bool = True) -> AsyncIterator[DataCubeClient]:
-        """Surround a change on all nodes. It causes no mark while it is on its way, and is recorded at the end.
+        """Surround a change on all nodes. It causes no warning while it is on its way, and is recorded at the end.
 
         It provides a client whose requests fail within seconds if their node dies.
 
         Raises:
-            WriteUnavailableError: the change `needs_all` nodes, and one does not answer.
+            WriteUnavailableError: the change `needs_all` nodes, and one does not respond.
         """
         own = self.comparison
         step = _Step("hold", branch, uuid4().hex)
@@ -177,7 +177,7 @@ class SharedTables:
 
 
 async def _call(client: DataCubeClient, nodes: Collection[str], step: _Step, timeout_s: float) -> dict[str, int]:
-    """Return the replies of the nodes that answer."""
+    """Return the replies of the nodes that respond."""
     replies = {}
 
     async def call(node: str) -> None:
@@ -222,7 +222,7 @@ class SharedWriter:
         if node is not None:
             raise refuse_node(write.table)
         async with self.shared.changing(write.branch) as client:
-            nodes = [name for name, each in own.records.items() if write.table in each.find_digests(write.branch)]
+            nodes = [name for name, record in own.records.items() if write.table in record.find_digests(write.branch)]
             if not nodes:
                 raise NoSuchBranchError(write.branch, ())
             return await write_copies(client, write, [DataCubeId(name, _NAME) for name in sorted(nodes)])

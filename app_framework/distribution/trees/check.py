@@ -58,35 +58,35 @@ class TreeCheck:
         filters = list_node_filters(plan)
         depths = {}
         for tree in sorted(_list_trees(plan, rule)):
-            having = [id_ for id_, each in view.published.items() if tree in each.contribution.outline.trees]
+            having = [id_ for id_, entry in view.published.items() if tree in entry.contribution.outline.trees]
             asked = sorted({*ids} & {*having})
-            own = [each for each in filters if each.hierarchy == tree]
+            own = [node_filter for node_filter in filters if node_filter.hierarchy == tree]
             if len(asked) < 2 and not own:
                 continue
             shapes = await reader.read_all(asked, tree)
             await self._compare(tree, shapes, names_node=not registry.is_restricted)
             is_complete = {*having} <= registry.usable and not view.undiscovered  # a missing one may have any node
-            for each in own:
-                found = {n: one.nodes[n] for one in shapes.values() for n in each.nodes if n in one.nodes}
-                depths[each] = _list_visible(found, each)
-                if not is_complete or (rule is None and len(depths[each]) == len(each.nodes)):
+            for node_filter in own:
+                found = {n: one.nodes[n] for one in shapes.values() for n in node_filter.nodes if n in one.nodes}
+                depths[node_filter] = _list_visible(found, node_filter)
+                if not is_complete or (rule is None and len(depths[node_filter]) == len(node_filter.nodes)):
                     continue
                 if rule is None:
-                    nodes: Collection[object] = _list_visible(await reader.list_all(having, tree), each)
+                    nodes: Collection[object] = _list_visible(await reader.list_all(having, tree), node_filter)
                 else:
-                    nodes = await reader.list_readable(asked, each)
-                refuse_missing(each, filters[each], nodes, nodes, is_part=rule is not None)
+                    nodes = await reader.list_readable(asked, node_filter)
+                refuse_missing(node_filter, filters[node_filter], nodes, nodes, is_part=rule is not None)
         return with_depths(plan, depths)
 
     async def list_nodes(
         self, registry: DataCubeRegistry, view: View, tree: str, query: CubeQuery, until_s: float
     ) -> Mapping[object, TreeNode]:
         """Return the nodes of a tree in the data cubes whose versions a query requests."""
-        known = {id_: each.contribution for id_, each in view.published.items()}
+        known = {id_: entry.contribution for id_, entry in view.published.items()}
         ids = [
             id_
-            for id_, each in known.items()
-            if tree in each.outline.trees and each.id.node in requested_versions(query)
+            for id_, contribution in known.items()
+            if tree in contribution.outline.trees and contribution.id.node in requested_versions(query)
         ]
         return await TreeReader(self._shapes, registry, view, query, until_s).list_all(ids, tree)
 
@@ -96,9 +96,9 @@ class TreeCheck:
 
         def find() -> tuple[str, str, str] | None:
             pairs = ((a, b, shapes[a].find_difference(a, shapes[b], b)) for a, b in combinations(shapes, 2))
-            return next((each for each in pairs if each[2]), None)
+            return next((pair for pair in pairs if pair[2]), None)
 
-        found = await run_off_loop(find, if_long=sum(len(each.nodes) for each in key) * len(key) > LONG_NODES)
+        found = await run_off_loop(find, if_long=sum(len(shape.nodes) for shape in key) * len(key) > LONG_NODES)
         if found is not None:
             one, other, difference = found
             detail = f": {difference}" if names_node else ""  # the node may belong to other users
@@ -117,6 +117,6 @@ def _list_visible(nodes: Mapping[object, TreeNode], filter_: Subtrees) -> dict[o
 
 def _list_trees(plan: QueryPlan, rule: Condition | None) -> set[str]:
     """Return the full names of the hierarchies that decide the cells of a plan. Some of them may be trees."""
-    levels = [each for cuboid in plan.frames for level in plan.levels_read(cuboid) for each in level.of_rows]
+    levels = [row_level for cuboid in plan.frames for level in plan.levels_read(cuboid) for row_level in level.of_rows]
     levels += levels_of(rule) if rule else ()
     return {".".join(place_of(level)) for level in levels} | {own.hierarchy.full_name for _, own in list_signed(plan)}

@@ -52,8 +52,8 @@ class TreeReader:
     async def list_readable(self, ids: Collection[str], filter_: Subtrees) -> Collection[object]:
         """Return the nodes of a tree with rows that the user may read."""
         names = tuple(level.full_name for level in filter_.levels)
-        answers = await all_of(self._ask(id_, PartialCuboid(names)) for id_ in ids)
-        columns = (answer.tables[0].column(name) for name in names for answer in answers)
+        responses = await all_of(self._ask(id_, PartialCuboid(names)) for id_ in ids)
+        columns = (response.tables[0].column(name) for name in names for response in responses)
         kind = filter_.levels[0].type
         return dict.fromkeys(member for column in columns for member in read_members(column.unique(), kind))
 

@@ -70,7 +70,7 @@ class BranchService:
         if change.action == "create":
             core_of(self.database).writer.check_new_branch(change.name, branches)
         database = self.database
-        frozen = [name for name, each in database.tables.items() if name in request.frozen and not is_elsewhere(each)]
+        frozen = [name for name, table in database.tables.items() if name in request.frozen and not is_elsewhere(table)]
         if request.is_trial:
             await refresh_tables(database, frozen, timeout_s / 2)
         newest = database.version
@@ -79,5 +79,5 @@ class BranchService:
             return BranchReply(applies=True, version=newest, changed=changed)
         if request.base is None:
             return BranchReply(applies=True, version=await apply_change(database, change))
-        base = request.base if changed > request.base else newest  # which is kept for longer
+        base = request.base if changed > request.base else newest  # which is retained for longer
         return BranchReply(applies=True, version=(await database.create_branch(change.name, base).wait()).version)

@@ -46,12 +46,12 @@ class BranchWriter:
         name = self.change.name
         is_new = self.change.action == "create"
         cubes = self._list_data_cubes()
-        peers = [each for each in self.registry.list_peers() if each.state == "started" and each.tables]
-        nodes = {each.node for each in cubes}
-        cubes += [DataCubeId(each.node, each.name) for each in peers if each.node not in nodes]
+        peers = [peer for peer in self.registry.list_peers() if peer.state == "started" and peer.tables]
+        nodes = {cube.node for cube in cubes}
+        cubes += [DataCubeId(peer.node, peer.name) for peer in peers if peer.node not in nodes]
         steps = BranchSteps(self.registry.client, self.change, self.caller, self.frozen)
         cubes = await steps.try_change(cubes)
-        if is_new and not any(each.node in nodes for each in cubes):
+        if is_new and not any(cube.node in nodes for cube in cubes):
             raise BranchConflictError(name, "no data cube offers a branch with this name (`concealed-branches`)")
         if not cubes:
             raise NoSuchBranchError(name, near_matches(name, self.registry.view.newest.topology.branches))
@@ -59,7 +59,7 @@ class BranchWriter:
 
         def is_known() -> bool:
             known = self.registry.view.newest.topology.contributions.values()
-            return all((name in each.branches) == is_new for each in known if each.id in cubes)
+            return all((name in contribution.branches) == is_new for contribution in known if contribution.id in cubes)
 
         await self.registry.wait_until(is_known, self.registry.context.limits.announcement_s)
         return versions
@@ -72,7 +72,7 @@ class BranchWriter:
             for node in placement.edition.layout.nodes:
                 if placement.name_copy(node) not in view.published:
                     raise WriteUnavailableError(node, "it has not offered its parts yet")
-        cubes = sorted({**{id_: each.contribution for id_, each in view.published.items()}, **view.refused}.items())
+        cubes = sorted({**{id_: entry.contribution for id_, entry in view.published.items()}, **view.refused}.items())
         for id_, cube in cubes:
             if not self.registry.is_heard(id_):
                 raise WriteUnavailableError(cube.id.node, "it sends no heartbeat")
@@ -91,29 +91,29 @@ class BranchSteps:
     async def try_change(self, cubes: Sequence[DataCubeId]) -> list[DataCubeId]:
         """Return the cubes to which the change applies, if none refuses it."""
         request = BranchRequest(self.change, self.caller, is_trial=True)
-        tried = await all_of(self._send(each, request) for each in cubes)
-        return [each for each, reply in zip(cubes, tried, strict=True) if reply.applies]
+        tried = await all_of(self._send(cube, request) for cube in cubes)
+        return [cube for cube, reply in zip(cubes, tried, strict=True) if reply.applies]
 
     async def commit(self, cubes: Sequence[DataCubeId]) -> dict[str, int]:
         """Make the change, and return the branch's version by node."""
-        by_node = {each.node: each for each in cubes}  # the cubes of a node share its branches
+        by_node = {cube.node: cube for cube in cubes}  # the cubes of a node share its branches
         bases = await self._find_bases([*by_node.values()])
         request = BranchRequest(self.change, self.caller, is_trial=False, frozen=self.frozen)
-        sending = (self._send(each, replace(request, base=bases.get(each))) for each in by_node.values())
+        sending = (self._send(cube, replace(request, base=bases.get(cube))) for cube in by_node.values())
         # A caller that leaves must not stop some of the commits.
         sent = asyncio.gather(*sending, return_exceptions=True)
         results = dict(zip(by_node, await asyncio.shield(sent), strict=True))
-        versions = {node: each.version for node, each in results.items() if isinstance(each, BranchReply)}
-        errors = {node: each for node, each in results.items() if isinstance(each, BaseException)}
+        versions = {node: result.version for node, result in results.items() if isinstance(result, BranchReply)}
+        errors = {node: result for node, result in results.items() if isinstance(result, BaseException)}
         if not errors:
             return versions
         unknown = [
-            n for n, each in errors.items() if getattr(each, "may_have_arrived", not isinstance(each, UserError))
+            n for n, error in errors.items() if getattr(error, "may_have_arrived", not isinstance(error, UserError))
         ]
         if not versions and not unknown:
             raise next(iter(errors.values()))
-        cure = f"Delete branch {self.change.name!r} when all nodes answer."
-        raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), cure)
+        hint = f"Delete branch {self.change.name!r} when all nodes answer."
+        raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), hint)
 
     async def _find_bases(self, cubes: Sequence[DataCubeId]) -> dict[DataCubeId, int]:
         """Return a version of each node, all with one state of the sources, if a new branch needs them.
@@ -127,9 +127,9 @@ class BranchSteps:
         before = None
         end_s = loop_time_s() + STEP_S / 4
         for reading in range(READINGS_MAX):
-            replies = await all_of(self._send(each, request) for each in cubes)
-            if before == (changed := [each.changed for each in replies]):
-                return {cube: each.version for cube, each in zip(cubes, replies, strict=True)}
+            replies = await all_of(self._send(cube, request) for cube in cubes)
+            if before == (changed := [reply.changed for reply in replies]):
+                return {cube: reply.version for cube, reply in zip(cubes, replies, strict=True)}
             if reading and loop_time_s() > end_s:
                 break
             before = changed

@@ -88,7 +88,9 @@ class CubeWriter:
             _check_placed(view, placement, write, node)
         targets = self._find_targets(view, write.table, node)
         if write.format is None:
-            parts = [_Part(each, write) for each in _pick_by_node(targets).values() if node in (None, each.id.node)]
+            parts = [
+                _Part(target, write) for target in _pick_by_node(targets).values() if node in (None, target.id.node)
+            ]
             absent = self._list_absent(view, view.topology.gate.applications)
             plan = _Plan(parts, absent=absent if node is None else set())
         else:
@@ -97,11 +99,11 @@ class CubeWriter:
         for part in parts:
             self._check_reachable(part.target)
         if len(parts) > 1 or (plan.absent and write.format is None):  # an invalid delete must not be recorded
-            tried = await all_of(self._send(replace(each, write=replace(each.write, step="try"))) for each in parts)
+            tried = await all_of(self._send(replace(part, write=replace(part.write, step="try"))) for part in parts)
             # The copies of a placement are compared, so a write that fails in part is marked.
-            if write.format and not placement and not all(each.has_key for each in tried):
+            if write.format and not placement and not all(reply.has_key for reply in tried):
                 raise WriteRefusedError(
-                    f"These rows belong on nodes {', '.join(each.target.id.node for each in parts)}, and table"
+                    f"These rows belong on nodes {', '.join(part.target.id.node for part in parts)}, and table"
                     f" {write.table!r} has no key, so a write that fails in part could not be repeated. Give the table"
                     " a `key`, or send the rows of each node separately."
                 )
@@ -119,18 +121,18 @@ class CubeWriter:
         commit = _sum_up(write, parts, results, copies)
         await self.registry.wait_until(
             lambda: all(
-                self.registry.knows_version(name, write.branch, each) for name, each in commit.versions.items()
+                self.registry.knows_version(name, write.branch, version) for name, version in commit.versions.items()
             ),
             self.registry.context.limits.announcement_s,
         )
         return commit
 
     async def _retain_warnings(self, delete: TableWrite, parts: Sequence[_Part]) -> None:
-        """Keep the marks for missed inserts if a delete removes rows that could show that a key has moved."""
+        """Keep the warnings for missed inserts if a delete removes rows that could show that a key has moved."""
         view = self.registry.view.newest
-        for target in (each.target for each in parts if each.target.role == "facts"):
-            missing = (each for each in view.lacking.values() if str(target.id) in each.missed.receivers)
-            ids = {DataCubeId(each.node, each.cube) for each in missing} - {target.id}
+        for target in (part.target for part in parts if part.target.role == "facts"):
+            missing = (record for record in view.lacking.values() if str(target.id) in record.missed.receivers)
+            ids = {DataCubeId(record.node, record.cube) for record in missing} - {target.id}
             application = view.topology.applications.get(target.application)
             if ids and target.cube and application and application.levels:
                 rows = None
@@ -146,7 +148,7 @@ class CubeWriter:
         sending = map(self._send, plan.parts)
         if write.branch != MASTER or registry.view.topology.gate.placement:
             return await asyncio.gather(*sending, return_exceptions=True)
-        missed = MissedWrites(tuple(str(each.target.id) for each in plan.parts if each.target.role == "facts"))
+        missed = MissedWrites(tuple(str(part.target.id) for part in plan.parts if part.target.role == "facts"))
         if write.format is None:
             missed = MissedWrites(deletes=((write.table, write.body.decode()),))
         await registry.writes.note_missed(plan.absent, missed)  # first, because this node may die
@@ -154,7 +156,7 @@ class CubeWriter:
         for part, result in zip(plan.parts, results, strict=True):
             announced = registry.announced.get(str(part.target.id))
             if not isinstance(result, WriteReply):
-                if self._has_replicas and any(isinstance(each, WriteReply) for each in results):
+                if self._has_replicas and any(isinstance(outcome, WriteReply) for outcome in results):
                     plan.absent.add(part.target.id)
             elif result.rows and announced and announced.stored:  # it may die before it announces the commit
                 registry.writes.note_stored(part.target.id, replace(announced.stored, written=result.version))
@@ -164,9 +166,9 @@ class CubeWriter:
         return results
 
     async def _search_keys(self, plan: _Plan) -> list[tuple[KeySearch, int | None]]:
-        """Return the searches that have found a key or got no answer; see `KeySearch.find_first`."""
-        searches = [each for each in plan.searches if each.cube.id not in plan.absent]
-        found = await all_of(each.find_first(self.registry) for each in searches)
+        """Return the searches that have found a key or got no response; see `KeySearch.find_first`."""
+        searches = [search for search in plan.searches if search.cube.id not in plan.absent]
+        found = await all_of(search.find_first(self.registry) for search in searches)
         return [(search, number) for search, number in zip(searches, found, strict=True) if number != 0]
 
     def _list_absent(self, view: View, applications: Collection[str]) -> set[DataCubeId]:
@@ -191,26 +193,28 @@ class CubeWriter:
 
     async def _divide_rows(self, view: View, write: TableWrite, targets: Sequence[Target], node: str | None) -> _Plan:
         by_node = _pick_by_node(targets)
-        if any(each.role == "local" for each in by_node.values()):
+        if any(target.role == "local" for target in by_node.values()):
             if node is None:
                 raise NoOwnerError(f"new rows of the local table {write.table!r}")
             return _Plan([_Part(by_node[node], write)])
-        divided = [each for each in targets if each.role == "facts" and view.table(each.application).levels]
+        divided = [target for target in targets if target.role == "facts" and view.table(target.application).levels]
         if view.topology.gate.placement is not None:  # each node picks the rows of its parts
             divided = []
         if node is not None and not divided and len(by_node) > 1:
             raise WriteRefusedError(f"Every node with table {write.table!r} gets its rows. Leave out `node`.")
-        parts = [_Part(each, write) for name, each in by_node.items() if all(name != one.id.node for one in divided)]
+        parts = [
+            _Part(target, write) for name, target in by_node.items() if all(name != one.id.node for one in divided)
+        ]
         plan = _Plan(parts)
         placed = dict[str, set[int]]()
-        for application in sorted({each.application for each in divided}):
-            own = [each for each in divided if each.application == application]
+        for application in sorted({target.application for target in divided}):
+            own = [target for target in divided if target.application == application]
             rows, key, found = await self._place(view, write, own, node)
             plan.searches += _list_searches(write, own, rows.select([*key]), found) if key else []
             plan.absent |= self._list_absent(view, [application]) if key or self._has_replicas else set()
             for name, positions in found.items():
                 placed.setdefault(name, set()).update(positions)
-        for name, positions in ((name, sorted(each)) for name, each in sorted(placed.items())):
+        for name, positions in ((name, sorted(row_numbers)) for name, row_numbers in sorted(placed.items())):
             if name not in by_node:
                 raise WriteRefusedError(f"Node {name!r} holds these members, but has no table {write.table!r}.")
             is_all = len(positions) == len(rows)
@@ -229,7 +233,7 @@ class CubeWriter:
         kinds = {name: DataType.parse(application.outline.levels[name].type) for name in application.levels}
         errors: list[Exception] = []
         tables: list[Table] = []
-        for target in sorted(targets, key=lambda each: each.id.node != self.registry.context.node):
+        for target in sorted(targets, key=lambda target: target.id.node != self.registry.context.node):
             branch = write.branch if target.cube and write.branch in target.cube.branches else MASTER
             try:
                 self._check_reachable(target)
@@ -239,21 +243,25 @@ class CubeWriter:
                 continue
             rows, members = PartialAnswer.read([reply.body]).tables
             tables.append(members)
-            if not any(each.false_count for each in members[MATCHED].chunks):
+            if not any(chunk.false_count for chunk in members[MATCHED].chunks):
                 errors.clear()
                 break
         if not tables:
-            raise next((each for each in errors if isinstance(each, UserError)), errors[0])
+            raise next((failure for failure in errors if isinstance(failure, UserError)), errors[0])
 
         def place() -> Mapping[str, list[int]]:
             opinions = [
-                zip(each[MATCHED].to_pylist(), *(read_members(each[n], kind) for n, kind in kinds.items()), strict=True)
-                for each in tables
+                zip(
+                    table[MATCHED].to_pylist(),
+                    *(read_members(table[n], kind) for n, kind in kinds.items()),
+                    strict=True,
+                )
+                for table in tables
             ]
-            best = [max(each, key=itemgetter(0)) for each in zip(*opinions, strict=True)]
-            if errors and not all(each[0] for each in best):  # that node may know the member
+            best = [max(row_opinions, key=itemgetter(0)) for row_opinions in zip(*opinions, strict=True)]
+            if errors and not all(opinion[0] for opinion in best):  # that node may know the member
                 raise errors[0]
-            found = (each[1:] for each in best)
+            found = (opinion[1:] for opinion in best)
             return place_facts(view, application.name, write.branch, found, node, has_key=reply.has_key)
 
         return rows, reply.movable_key, await run_off_loop(place, if_long=len(rows) > LONG_ROWS)
@@ -269,9 +277,9 @@ class CubeWriter:
 
 async def write_copies(client: DataCubeClient, write: TableWrite, nodes: Sequence[DataCubeId]) -> CubeCommit:
     """Try and commit a write on nodes that each have the whole table."""
-    parts = [_Part(Target(each, "joined"), write) for each in nodes]
-    await all_of(_send_part(client, replace(each, write=replace(write, step="try"))) for each in parts)
-    sent = asyncio.gather(*(_send_part(client, each) for each in parts), return_exceptions=True)
+    parts = [_Part(Target(node, "joined"), write) for node in nodes]
+    await all_of(_send_part(client, replace(part, write=replace(write, step="try"))) for part in parts)
+    sent = asyncio.gather(*(_send_part(client, part) for part in parts), return_exceptions=True)
     return _sum_up(write, parts, await asyncio.shield(sent), copies=len(parts))
 
 
@@ -285,7 +293,7 @@ async def _send_part(client: DataCubeClient, part: _Part, *, has_replicas: bool 
 
     Raises:
         UserError: the node has refused the write.
-        WriteUnavailableError: it has not answered.
+        WriteUnavailableError: it has not responded.
     """
     node = part.target.id.node
     try:
@@ -302,7 +310,9 @@ async def _send_part(client: DataCubeClient, part: _Part, *, has_replicas: bool 
         raise QueryError.of(reply.invalid_filters)
     if problems := reply.invalid_rows:
         if part.positions and part.write.format == "arrow":
-            problems = tuple(replace(each, row=each.row and part.positions[each.row - 1] + 1) for each in problems)
+            problems = tuple(
+                replace(problem, row=problem.row and part.positions[problem.row - 1] + 1) for problem in problems
+            )
         raise InvalidRowsError(part.write.table, problems)
     return reply
 
@@ -331,10 +341,10 @@ def _list_searches(
 ) -> list[KeySearch]:
     """Return a search on each data cube for the keys that it does not get."""
     return [
-        KeySearch(each.cube, write, keys.take(others))
-        for each in targets
-        if each.cube is not None
-        if (others := sorted({*range(len(keys))}.difference(placed.get(each.id.node, ()))))
+        KeySearch(target.cube, write, keys.take(others))
+        for target in targets
+        if target.cube is not None
+        if (others := sorted({*range(len(keys))}.difference(placed.get(target.id.node, ()))))
     ]
 
 
@@ -347,8 +357,8 @@ def _write_rows(rows: Table) -> bytes:
 def _pick_by_node(targets: Sequence[Target]) -> dict[str, Target]:
     """Return one cube of each node, because they share its tables."""
     found: dict[str, Target] = {}
-    for each in sorted(targets, key=lambda each: (each.id.node, ("facts", "local", "joined").index(each.role))):
-        found.setdefault(each.id.node, each)
+    for target in sorted(targets, key=lambda target: (target.id.node, ("facts", "local", "joined").index(target.role))):
+        found.setdefault(target.id.node, target)
     return found
 
 
@@ -360,17 +370,19 @@ def _sum_up(
     Each deleted row counts once, although it was on a number of nodes: `copies`.
     """
     by_node = {part.target.id.node: result for part, result in zip(parts, results, strict=True)}
-    replies = {node: each for node, each in by_node.items() if isinstance(each, WriteReply)}
-    errors = {node: each for node, each in by_node.items() if isinstance(each, BaseException)}
-    versions = {node: each.version for node, each in sorted(replies.items())}
+    replies = {node: result for node, result in by_node.items() if isinstance(result, WriteReply)}
+    errors = {node: result for node, result in by_node.items() if isinstance(result, BaseException)}
+    versions = {node: reply.version for node, reply in sorted(replies.items())}
     if errors:
         unknown = [
-            node for node, each in errors.items() if getattr(each, "may_have_arrived", not isinstance(each, UserError))
+            node
+            for node, error in errors.items()
+            if getattr(error, "may_have_arrived", not isinstance(error, UserError))
         ]
         if not replies and not unknown:
             raise next(iter(errors.values()))
-        reasons = " ".join(str(each) for each in errors.values() if isinstance(each, UserError))
+        reasons = " ".join(str(error) for error in errors.values() if isinstance(error, UserError))
         raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), reasons)
-    counts = [each.rows for each in replies.values()]
+    counts = [reply.rows for reply in replies.values()]
     placed = {position for part in parts for position in part.positions}
     return CubeCommit(write.table, max([len(placed) if write.format else sum(counts) // copies, *counts]), versions)

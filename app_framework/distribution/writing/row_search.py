@@ -22,7 +22,7 @@ async def find_rows(registry: RegistryReader, cube: Contribution, write: TableWr
     """Return the `rows` of the step ``find``: 0 if there are none, and None if the data cube cannot tell.
 
     Raises:
-        DataCubeFailedError, MessengerError, RemoteError: it has not answered.
+        DataCubeFailedError, MessengerError, RemoteError: it has not responded.
     """
     if not registry.is_heard(str(cube.id)):
         return None
@@ -41,7 +41,7 @@ class KeySearch:
     keys: Table
 
     async def find_first(self, registry: RegistryReader) -> int | None:
-        """Return the number of the first key that the data cube has, from 1; 0 for none, None without an answer."""
+        """Return the number of the first key that the data cube has, from 1; 0 for none, None without a response."""
         branch = self.write.branch if self.write.branch in self.cube.branches else MASTER
         body = b"".join(PartialAnswer(0, (self.keys,)).chunks())
         try:

@@ -134,10 +134,10 @@ class TableService:
             raise UnknownTableError(write.table, ())
         levels = bind(self.model, PartialCuboid(write.levels)).levels
         tree = self.model.joins.at(view.sources)
-        joins = tree.needed(path for each in levels for path in each.joins)
+        joins = tree.needed(path for level in levels for path in level.joins)
         alias = quote(tree.joins[()].alias)
-        keys = [f"{quote(each.alias)}.{quote(each.reference.target_columns[0])}" for each in joins if each.reference]
-        columns = [f"{each.sql} AS {quote(each.full_name)}" for each in levels]
+        keys = [f"{quote(join.alias)}.{quote(join.reference.target_columns[0])}" for join in joins if join.reference]
+        columns = [f"{level.sql} AS {quote(level.full_name)}" for level in levels]
         columns.append(f"{' AND '.join(f'{key} IS NOT NULL' for key in keys) or 'true'} AS {quote(MATCHED)}")
         source = tree.from_clause(joins, f"{BATCH} AS {alias}")
         members = cursor.arrow(f"SELECT {', '.join(columns)} FROM {source} ORDER BY {alias}.{ROW}")
@@ -189,4 +189,4 @@ def _find_movable_key(model: CubeModel, levels: tuple[str, ...]) -> tuple[str, .
     """Return the key of the facts, unless it determines their members of the distributing levels."""
     key = model.joins.base.key
     columns = {((), name) for name in key}
-    return () if all(each.expression.names <= columns for each in bind(model, PartialCuboid(levels)).levels) else key
+    return () if all(level.expression.names <= columns for level in bind(model, PartialCuboid(levels)).levels) else key

@@ -75,7 +75,10 @@ class TableWrite:
     @staticmethod
     def of_filters(table: str, where: Mapping[str, object], branch: str) -> TableWrite:
         """Return the delete of the rows that match filters."""
-        plain = {name: each.to_json() if hasattr(each, "to_json") else each for name, each in where.items()}
+        plain = {
+            name: condition.to_json() if hasattr(condition, "to_json") else condition
+            for name, condition in where.items()
+        }
         return TableWrite(table, branch, None, write_values(plain).encode())
 
     @property
@@ -94,7 +97,7 @@ class WriteReply:
     movable_key: tuple[str, ...] = ()  # of ``place``: the key, unless it determines the members
     invalid_rows: tuple[RowProblem, ...] = ()
     invalid_filters: tuple[QueryProblem, ...] = ()
-    body: bytes = b""  # of ``place``: a partial answer with a table of the rows, and one of their members
+    body: bytes = b""  # of ``place``: a partial result with a table of the rows, and one of their members
     versions: Mapping[str, int] = field(default_factory=dict)  # of a table with a log: by node, instead of `version`
 
 
@@ -103,7 +106,7 @@ Message = TypeVar("Message", TableWrite, WriteReply)
 
 def write_message(message: Message) -> Iterator[bytes]:
     """Yield a write or a reply in pieces."""
-    yield write_json({name: each for name, each in fields_of(message).items() if name != "body"}) + b"\n"
+    yield write_json({name: value for name, value in fields_of(message).items() if name != "body"}) + b"\n"
     yield from (message.body[at : at + CHUNK_BYTES] for at in range(0, len(message.body), CHUNK_BYTES))
 
 

@@ -28,7 +28,7 @@ class Target:
 
 def list_targets(view: View, peers: Iterable[QueryCubeRecord]) -> dict[str, list[Target]]:
     """Return the cubes by table. A data cube that has not named its tables has those of its application."""
-    cubes = {**{id_: each.contribution for id_, each in view.published.items()}, **view.refused}
+    cubes = {**{id_: entry.contribution for id_, entry in view.published.items()}, **view.refused}
     roles: dict[str, dict[str, TableRole]] = {}
     for cube in cubes.values():
         roles.setdefault(cube.application, {}).update(cube.tables)
@@ -36,11 +36,11 @@ def list_targets(view: View, peers: Iterable[QueryCubeRecord]) -> dict[str, list
     for _, cube in sorted(cubes.items()):
         for table, role in (cube.tables or roles[cube.application]).items():
             found.setdefault(table, []).append(Target(cube.id, role, cube.application, cube))
-    joined = {table: role for each in roles.values() for table, role in each.items() if role == "joined"}
-    for record in (each for each in view.undiscovered if each.id not in cubes):
+    joined = {table: role for cube_roles in roles.values() for table, role in cube_roles.items() if role == "joined"}
+    for record in (candidate for candidate in view.undiscovered if candidate.id not in cubes):
         for table, role in roles.get(record.application, joined).items():
             found.setdefault(table, []).append(Target(DataCubeId(record.node, record.cube), role, record.application))
-    for peer in (each for each in peers if each.state == "started"):
+    for peer in (peer for peer in peers if peer.state == "started"):
         for table in peer.tables:
             found.setdefault(table, []).append(Target(DataCubeId(peer.node, peer.name), "joined"))
     return found
@@ -64,18 +64,18 @@ def place_facts(
     """
     table = view.table(application, branch)
     rows = dict[tuple[object, ...], list[int]]()
-    for position, each in enumerate(members):
-        rows.setdefault(tuple(each), []).append(position)
-    unknown = {each.node for each in table.holders.values() if each.members is None}
-    refused = [each for each in view.refused.values() if each.application == application]
+    for position, fact_members in enumerate(members):
+        rows.setdefault(tuple(fact_members), []).append(position)
+    unknown = {holder.node for holder in table.holders.values() if holder.members is None}
+    refused = [cube for cube in view.refused.values() if cube.application == application]
     names = [level.name for level in table.levels]
     found = dict[str, list[int]]()
-    answered = [(each.id.node, {name: each.answered(name, names) for name in names}) for each in refused]
+    answered = [(cube.id.node, {name: cube.answered(name, names) for name in names}) for cube in refused]
     for own, positions in rows.items():
         pairs = [*zip(names, own, strict=True)]
         holders = [e for e in table.holders.values() if e.members and any(m in e.members[n] for n, m in pairs)]
-        owners = {each.node for each in holders if not any(m in each.masked.get(n, ()) for n, m in pairs)}
-        nodes = {each.node for each in holders} if has_key or not owners else owners
+        owners = {holder.node for holder in holders if not any(m in holder.masked.get(n, ()) for n, m in pairs)}
+        nodes = {holder.node for holder in holders} if has_key or not owners else owners
         nodes = nodes | {name for name, held in answered if any(m in held[n] for n, m in pairs)}
         if (len(owners) > 1 and not table.overlap) or not (nodes or unknown or node):
             named = " and ".join(

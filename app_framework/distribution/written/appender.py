@@ -95,7 +95,7 @@ class Appender:
         """Carry out a write, unless one with the same `request_id` counts already.
 
         Raises:
-            ServiceUnavailableError: the write may count, and should be repeated.
+            ServiceUnavailableError: the write may count, and should be retried.
             UserError: it is refused.
         """
         if not self._follower.state.is_caught_up or self._follower.obstacle:
@@ -185,15 +185,15 @@ class Appender:
 
     def _list_others(self) -> dict[str, TableStatus]:
         statuses = self._peers.list_statuses(self._stored.name)
-        return {node: each for node, each in statuses.items() if node != self._peers.node}
+        return {node: status for node, status in statuses.items() if node != self._peers.node}
 
     async def _append_once(self, group: Sequence[_Request]) -> Mapping[str, Outcome]:
         """Append the writes that do not count yet, and return the outcomes of all. Begin again if the head moves."""
         while True:
-            head, outcomes = await self._log.read_head([each.write.request_id for each in group])
-            if not (new := [each for each in group if each.write.request_id not in outcomes]):
+            head, outcomes = await self._log.read_head([request.write.request_id for request in group])
+            if not (new := [request for request in group if request.write.request_id not in outcomes]):
                 return outcomes
-            if all(each.result.done() for each in new):
+            if all(request.result.done() for request in new):
                 raise ServiceUnavailableError("nobody waits for the write any more")
             if head is None:
                 await self._begin_log()
@@ -204,7 +204,7 @@ class Appender:
 
     async def _begin_log(self) -> None:
         await self._follower.catch_up()  # it fails if this node remembers a log
-        if any(each.state == "loading" or each.obstacle for each in self._list_others().values()):
+        if any(status.state == "loading" or status.obstacle for status in self._list_others().values()):
             raise ServiceUnavailableError("it waits for another node, which may have rows from before the log")
         await self._follower.begin_log()
 
@@ -215,7 +215,7 @@ class Appender:
             change = await asyncio.to_thread(unpack_change, self._stored.schema, payload.data, checked.deletes_by)
             await self._stored.check_constraints(change)
         counted = zip(requests, checked.counts, strict=True)
-        outcomes = {each.write.request_id: Outcome(each.digest, count) for each, count in counted}
+        outcomes = {request.write.request_id: Outcome(request.digest, count) for request, count in counted}
         if (new := await self._log.append(head, payload, checked.deletes_by, outcomes)) is None:
             return None
         self._compactor.note_append(new)
@@ -223,9 +223,9 @@ class Appender:
 
     def _check(self, cursor: Cursor, rows: str, head: Head, requests: Sequence[_Request]) -> _Checked:
         if len(requests) > 1:
-            parts = [each.checked for each in requests if each.checked]
+            parts = [request.checked for request in requests if request.checked]
             merged = Insert(self._stored.name, _merge_rows(parts))
-            return _Checked(self._check_insert(cursor, rows, head, merged)[0], [len(each.rows) for each in parts])
+            return _Checked(self._check_insert(cursor, rows, head, merged)[0], [len(part.rows) for part in parts])
         write = requests[0].write
         with read_change(self._stored.database, write) as change:
             if isinstance(change, Delete):
@@ -250,8 +250,8 @@ class Appender:
 def _merge_rows(inserts: Sequence[CheckedRows]) -> list[IncomingRow]:
     """Return the rows of several inserts. A later row replaces the one with the same key."""
     rows: dict[object, IncomingRow] = {}
-    for each in inserts:
-        rows.update(zip(each.rows, cast("list[IncomingRow]", each.insert.rows), strict=True))
+    for request in inserts:
+        rows.update(zip(request.rows, cast("list[IncomingRow]", request.insert.rows), strict=True))
     return [*rows.values()]
 
 

@@ -1,4 +1,4 @@
-"""The written tables of a cluster, as one node sees them. It runs their feeds, and answers other nodes."""
+"""The written tables of a cluster, as one node sees them. It runs their feeds, and responds to other nodes."""
 
 from __future__ import annotations
 
@@ -55,20 +55,22 @@ class ClusterLogs:
         guard: WriteGuard,
         limits: DistributionLimits,
     ) -> None:
-        self.tables = {name: StoredTable(name, database) for name, each in database.tables.items() if is_logged(each)}
+        self.tables = {name: StoredTable(name, database) for name, table in database.tables.items() if is_logged(table)}
         self._node = node
         self._store = store
         self._messenger = messenger
         self._guard = guard
         self._limits = limits
-        self._digests = {name: hash_document(each.columns)[:8] for name, each in self.tables.items()}
+        self._digests = {name: hash_document(table.columns)[:8] for name, table in self.tables.items()}
         self._followers: Mapping[str, LogFollower] = {}
         self._appenders: dict[str, Appender] = {}
         self._peers: Peers | None = None  # None while it is closed
         self._running = AsyncExitStack()
         for table in self.tables.values():
             table.load_position()
-        if problems := [p for each in self.tables.values() for p in check_stored_table(each, limits.written_bytes_max)]:
+        if problems := [
+            p for table in self.tables.values() for p in check_stored_table(table, limits.written_bytes_max)
+        ]:
             raise ModelError(problems)
 
     async def open(self, cluster: str, decisions: ConsensusStore) -> None:
@@ -78,14 +80,14 @@ class ClusterLogs:
         context = QueryCubeContext(SERVICE, self._node, subjects, messenger, decisions, self._limits, AGGREGATIONS)
         running = self._running
         tasks = BackgroundTasks("written tables")
-        self._followers = {name: LogFollower(each, RowLog(name, self._store)) for name, each in self.tables.items()}
+        self._followers = {name: LogFollower(table, RowLog(name, self._store)) for name, table in self.tables.items()}
         peers = Peers(context, self._read_statuses, self._alert)
         for follower in self._followers.values():
             await follower.start()
             running.push_async_callback(follower.stop)
-        for endpoint, answer in ((APPEND, self._handle_append), (CATCH_UP, self._handle_catch_up)):
+        for endpoint, handler in ((APPEND, self._handle_append), (CATCH_UP, self._handle_catch_up)):
             subject = subjects.of_data(self._node, SERVICE, endpoint)
-            service = await messenger.serve(subject, answer, concurrency_max=WAITING_MAX)
+            service = await messenger.serve(subject, handler, concurrency_max=WAITING_MAX)
             running.push_async_callback(service.unsubscribe)
             running.push_async_callback(service.stop)
         running.push_async_callback(peers.leave)
@@ -101,7 +103,7 @@ class ClusterLogs:
         self._peers = peers
 
     async def close(self) -> None:
-        """Stop. The senders of running writes repeat them on another node."""
+        """Stop. The senders of running writes retry them on another node."""
         self._appenders = {}
         self._peers = None
         await self._running.aclose()

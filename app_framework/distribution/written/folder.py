@@ -20,7 +20,7 @@ RETRY_S = 10.0
 
 
 class LogCompactor:
-    """Folds the log of one table. Only a node with all its columns, in types as wide, has all its values."""
+    """Compacts the log of one table. Only a node with all its columns, in types as wide, has all its values."""
 
     def __init__(self, follower: LogFollower) -> None:
         self._follower = follower
@@ -31,12 +31,12 @@ class LogCompactor:
         follower.on_reading = self._note_reading
 
     def note_append(self, head: Head) -> None:
-        """Fold soon if an append of this node has made the log long."""
+        """Compact soon if an append of this node has made the log long."""
         if _is_long(head):
             self._due.set()
 
     async def run(self) -> None:
-        """Fold whenever that is due, until cancelled."""
+        """Compact whenever that is due, until cancelled."""
         while True:
             await self._due.wait()
             self._due.clear()
@@ -47,7 +47,7 @@ class LogCompactor:
                 await asyncio.sleep(RETRY_S)
 
     def _note_reading(self, head: Head) -> None:
-        """Fold soon if the log is far too long, because the appending node lacks a column."""
+        """Compact soon if the log is far too long, because the appending node lacks a column."""
         if _is_long(head, times=2) and not self._list_lacking(head):
             self._due.set()
         elif _is_long(head, times=4) and not self._has_warned:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 ALERT_S = 3.0
 """The time for which the head is read every second after a sign of a change."""
 IDLE_S = 600.0
-"""The pause between two readings without such a sign. They would keep the store from resting."""
+"""The interval between two readings without such a sign. They would keep the store from quiescing."""
 _ATTEMPTS = 3
 
 
@@ -34,7 +34,7 @@ class LogFollower(TableFeed):
     """Follows the log of a table.
 
     Attributes:
-        obstacle: why this node cannot follow the log until an operator acts, with the cure; empty if it can.
+        obstacle: why this node cannot follow the log until an operator acts, with a hint; empty if it can.
         is_near_head: whether the table has reached the head once, so that a write can wait for it.
         on_reading: called with each head that the table has reached.
     """
@@ -195,18 +195,18 @@ class LogFollower(TableFeed):
         return self._digest
 
     async def _read_later_changes(self, position: Position, head: Head) -> list[Change] | None:
-        """Return the changes after a position; None if the log does not go on from it, as after a fold or a restore."""
+        """Return the changes after a position; None if the log lacks it, as after a compaction or a restore."""
         if not head.base.number <= position.number < head.number:
             return None
         entries = await self.log.read_entries(position.number, head.number)
         if entries[0].after != position.id:
             return None
-        return [await self._read_change(each) for each in _check_chain(entries, position.id, head)]
+        return [await self._read_change(entry) for entry in _check_chain(entries, position.id, head)]
 
     async def _read_all_changes(self, head: Head) -> list[Change]:
         entries = _check_chain(await self.log.read_entries(head.base.number, head.number), head.base.after, head)
         changes = [Delete(self.table, Condition("true")), await self._read_change(head.base)]
-        return [*changes, *[await self._read_change(each) for each in entries]]
+        return [*changes, *[await self._read_change(entry) for entry in entries]]
 
     async def _read_change(self, stored: Entry | Base) -> Change:
         data = await self.log.read_payload(stored)
@@ -216,6 +216,6 @@ class LogFollower(TableFeed):
 
 def _check_chain(entries: list[Entry], after: str, head: Head) -> list[Entry]:
     """Return entries that lead from an id to a head. Others are from a log that was restored meanwhile."""
-    if [after, *(each.id for each in entries)] != [*(each.after for each in entries), head.id]:
+    if [after, *(entry.id for entry in entries)] != [*(entry.after for entry in entries), head.id]:
         raise EntryGoneError
     return entries

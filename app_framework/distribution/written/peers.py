@@ -70,7 +70,7 @@ class Peers:
         self._incarnation = uuid4().hex
 
     async def call(self, node: str, endpoint: str, data: bytes, timeout_s: float) -> list[bytes]:
-        """Return the answer of a node. It fails as soon as the node is silent, or has started again."""
+        """Return the response of a node. It fails as soon as the node is silent, or has started again."""
         return await self._client.send(DataCubeId(node, SERVICE), endpoint, data, timeout_s)
 
     def read_columns(self, table: str) -> str:
@@ -80,15 +80,15 @@ class Peers:
 
     def list_statuses(self, table: str) -> dict[str, TableStatus]:
         """Return the status of a table on the running nodes that store it."""
-        found = ((node, each.tables.get(table)) for node, each in sorted(self.statuses.items()))
-        return {node: each for node, each in found if each and each.state != "unlisted"}
+        found = ((node, status.tables.get(table)) for node, status in sorted(self.statuses.items()))
+        return {node: status for node, status in found if status and status.state != "unlisted"}
 
     async def run(self) -> None:
         """Send heartbeats until cancelled."""
         await self._beacon.run(self._announce)
 
     async def leave(self) -> None:
-        """Tell the other nodes that this one stops."""
+        """Notify the other nodes that this one is stopping."""
         await self._beacon.send(self._subject, write_json(PeerStatus(self.node, self._incarnation, {})))
 
     async def receive(self, message: Message) -> None:
@@ -121,7 +121,7 @@ class Peers:
     def _replace(self, node: str, status: PeerStatus | None) -> None:
         if (known := self.statuses.get(node)) == status:
             return
-        others = {name: each for name, each in self.statuses.items() if name != node}
+        others = {name: other for name, other in self.statuses.items() if name != node}
         self.statuses = {**others, node: status} if status else others
         old = known.tables if known else {}
         new = status.tables if status else {}

@@ -9,7 +9,7 @@ from app_framework.database.loading.column_migration import is_widening
 from app_framework.database.model.datatype import DataType
 
 Columns = Mapping[str, str]
-"""Types in SQL, by the name of their column in lower case. The names of types in answers would lose nanoseconds."""
+"""Types in SQL, by the name of their column in lower case. The names of types in results would lose nanoseconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Base:
 class Head:
     """The state of a log. Every change of the log replaces it with a compare-and-set."""
 
-    origin: str  # tells the log from another one of the same table
+    origin: str  # distinguishes the log from another one of the same table
     first_rows: str  # the digest of the rows with which it began; empty without any
     key: tuple[str, ...]
     base: Base

@@ -45,7 +45,7 @@ class Outcome:
 class RowLog:
     """Reads and changes a log. The methods that change it return False if its head is no longer the given one.
 
-    All raise `ServiceUnavailableError` if the store does not answer.
+    All raise `ServiceUnavailableError` if the store does not respond.
     """
 
     table: str
@@ -54,7 +54,7 @@ class RowLog:
     async def read_head(self, requests: Sequence[str] = ()) -> tuple[Head | None, dict[str, Outcome]]:
         """Return the head, which an empty log lacks, and the outcomes of those requests that count already."""
         head, *found = await self.store.read(self.table, [_HEAD, *map(_name_request, requests)])
-        outcomes = {id_: Outcome(*each) for id_, each in zip(requests, found, strict=True) if each}
+        outcomes = {id_: Outcome(*stored) for id_, stored in zip(requests, found, strict=True) if stored}
         return head and read_json(Head, head, "the head of a log"), outcomes
 
     async def read_entries(self, after: int, last: int) -> list[Entry]:
@@ -63,7 +63,7 @@ class RowLog:
         texts = []
         for at in range(0, len(keys), _KEYS_AT_ONCE):
             texts += await self._read_all(keys[at : at + _KEYS_AT_ONCE])
-        return [read_json(Entry, each, "an entry of a log") for each in texts]
+        return [read_json(Entry, text, "an entry of a log") for text in texts]
 
     async def read_payload(self, stored: Entry | Base) -> bytes:
         """Return the rows of an entry or a base."""
@@ -86,10 +86,10 @@ class RowLog:
             {
                 "do": "insert",
                 "key": _name_request(id_),
-                "value": [each.digest, each.rows],
+                "value": [outcome.digest, outcome.rows],
                 "expiresIn": REQUESTS_RETAINED_S,
             }
-            for id_, each in outcomes.items()
+            for id_, outcome in outcomes.items()
         ]
         new = head
         if payload is not None:
@@ -112,13 +112,13 @@ class RowLog:
         return await self._swap(head, replace(head, base=base, size=size))
 
     async def remove_before(self, base: Base) -> None:
-        """Remove all that a base replaces, also the pieces of appends and folds that have failed."""
+        """Remove all that a base replaces, also the pieces of appends and compactions that have failed."""
         end = _name_entry(base.number + 1)
         own = _name_piece(base.number, base.id, "")
         listed = await self.store.list_keys(self.table, "0", _REMOVED_MAX)
         keys = [key for key in listed if key < end and not key.startswith(own)]
         entries = [key for key in keys if "/" not in key]
-        # The store answers with the removed values, so large ones go one by one.
+        # The store responds with the removed values, so large ones go one by one.
         groups = [entries[at : at + _KEYS_AT_ONCE] for at in range(0, len(entries), _KEYS_AT_ONCE)]
         for group in (*groups, *([key] for key in keys if "/" in key)):
             await self.store.change(self.table, [{"do": "remove", "key": key} for key in group])

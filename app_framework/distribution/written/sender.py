@@ -1,4 +1,4 @@
-"""Sends a write to the node that appends it, and repeats it on other nodes until it has an outcome."""
+"""Sends a write to the node that appends it, and retries it on other nodes until it has an outcome."""
 
 from __future__ import annotations
 

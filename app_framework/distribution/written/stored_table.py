@@ -43,7 +43,7 @@ class StoredTable:
         self.database = database
         self.schema = database.tables[name]
         self.columns = list_columns(self.schema)
-        self.key = tuple(sorted(each.casefold() for each in self.schema.key))
+        self.key = tuple(sorted(column.casefold() for column in self.schema.key))
         self.source = WRITTEN_LOG.format(name)
         self.position: Position | None = None
         self._core = core_of(database)
