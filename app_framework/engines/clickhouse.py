@@ -1,4 +1,4 @@
-"""ClickHouse through its official client, with settings under which an answer is whole."""
+"""ClickHouse through its official client, with settings under which a result is complete."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ WHOLE_RESULTS = {
     "join_default_strictness": "ALL",
     "transform_null_in": 0,
 }
-"""Settings whose other values, in the user's profile, would silently change answers. So would overflow modes."""
+"""Settings whose other values, in the user's profile, would silently change results. So would overflow modes."""
 OLDEST_VERSION = "25.8"
 SILENCE_S = 60
 """The seconds after which a server that sends nothing is away. It reports the progress of a query more often."""
@@ -151,7 +151,7 @@ class ClickHouse(CellEngine):
         return f"SELECT {', '.join(columns)} FROM (SELECT 1) ARRAY JOIN {', '.join(lists)}"  # noqa: S608 - bound
 
     def ping(self) -> None:
-        """Check that the engine answers."""
+        """Check that the engine responds."""
         with self._errors() as client:
             if not client.ping(PING_S):
                 raise OperationalError("no answer to a ping")
@@ -189,7 +189,7 @@ class ClickHouse(CellEngine):
                     "password": self.settings.password,
                     "secure": self.settings.url.startswith("clickhouses:"),
                     "pool_mgr": self._pool,
-                    "autogenerate_session_id": False,  # a session would answer one query at a time
+                    "autogenerate_session_id": False,  # a session would run one query at a time
                     "form_encode_query_params": True,  # long lists in filters do not fit into an address
                     "send_receive_timeout": SILENCE_S,
                 }
@@ -231,8 +231,8 @@ def _check_texts(rows: pa.Table) -> None:
             try:
                 column.validate(full=True)
             except pa.ArrowInvalid as error:
-                cure = "Read its column through a view with toValidUTF8(), convertCharset() or hex()"
-                raise pa.ArrowInvalid(f"a text in the answer of ClickHouse is not valid UTF-8. {cure}") from error
+                hint = "Read its column through a view with toValidUTF8(), convertCharset() or hex()"
+                raise pa.ArrowInvalid(f"a text in the answer of ClickHouse is not valid UTF-8. {hint}") from error
 
 
 def _with_narrow_decimals(rows: pa.Table) -> pa.Table:
@@ -271,7 +271,7 @@ def _reason(error: Exception) -> str:
     """Return the cause without the query, the values and the address of the server, which may have credentials."""
     if refusal := describe_certificate_error(error):
         return refusal
-    found = re.search(r"\[Errno [^]]*\] ([^'\")]+)|Read timed out", str(error))
-    if found and isinstance(error, OperationalError):
-        return (found[1] or found[0]).strip()
+    match = re.search(r"\[Errno [^]]*\] ([^'\")]+)|Read timed out", str(error))
+    if match and isinstance(error, OperationalError):
+        return (match[1] or match[0]).strip()
     return re.split(r"\n|\(for url|: In scope |: while executing ", str(error), maxsplit=1)[0].strip()[:500]

@@ -1,6 +1,6 @@
 """ClickHouse's SQL for floating-point numbers as DuckDB orders them.
 
-In DuckDB, NaN equals itself and is greater than all numbers, and both zeros are one value. ClickHouse answers false to
+In DuckDB, NaN equals itself and is greater than all numbers, and both zeros are one value. ClickHouse returns false for
 comparisons with NaN, skips it in extremes and quantiles, and groups by bits.
 """
 
@@ -53,7 +53,7 @@ def compare(node: exp.Binary) -> exp.Expr:
     """Return a comparison. If a side is NaN, it compares whether the sides are."""
     sides = node.this, node.expression
     is_ordered = isinstance(node, exp.GT | exp.GTE | exp.LT | exp.LTE)
-    is_text = any(each.is_string for each in sides)  # such as 'nan'
+    is_text = any(side.is_string for side in sides)  # such as 'nan'
     affected = (any if is_ordered or is_text else all)(map(may_be_nan, sides))
     if not affected or isinstance(node.find_ancestor(exp.Join, exp.Select), exp.Join):
         return node
@@ -79,7 +79,7 @@ def null_if(node: exp.Nullif) -> exp.Expr:
 
 def check_case(node: exp.Case) -> exp.Expr:
     """Return a CASE, unless it may compare NaN with NaN."""
-    if node.this is not None and may_be_nan(node.this) and any(may_be_nan(each.this) for each in node.args["ifs"]):
+    if node.this is not None and may_be_nan(node.this) and any(may_be_nan(branch.this) for branch in node.args["ifs"]):
         raise UntranslatableError("CASE x WHEN y with floating-point numbers")
     return node
 
@@ -120,7 +120,7 @@ def at_extreme(name: str) -> Rule:
 def interpolate(value: exp.Expr, fraction: exp.Expr, quantile: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
     """Return a quantile of values that may be NaN or infinite.
 
-    These take part as the largest finite numbers. Their counts tell whether the quantile has reached them.
+    These take part as the largest finite numbers. Their counts show whether the quantile has reached them.
     """
 
     def count(condition: exp.Expr) -> exp.Expr:
@@ -150,7 +150,7 @@ def interpolate(value: exp.Expr, fraction: exp.Expr, quantile: Callable[[exp.Exp
 
 
 def _compare_floats(sign: type[exp.Binary], left: exp.Expr, right: exp.Expr) -> exp.Expr:
-    one, other = (call("isNaN", call("toFloat64", each.copy())) for each in (left, right))
+    one, other = (call("isNaN", call("toFloat64", side.copy())) for side in (left, right))
     by_kind = sign(this=one.copy(), expression=other.copy())
     return call("if", call("or", one, other), by_kind, sign(this=left.copy(), expression=right.copy()))
 

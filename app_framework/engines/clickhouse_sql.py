@@ -88,7 +88,7 @@ def _listed(node: exp.ArrayAgg) -> exp.Expr:
     is_distinct = isinstance(node.this, exp.Distinct)
     tests = node.parent.expression.find_all(exp.Is) if isinstance(node.parent, exp.Filter) else ()
     columns = {*node.find_all(exp.Column)}
-    if not any(isinstance(each.parent, exp.Not) and {*each.find_all(exp.Column)} == columns for each in tests):
+    if not any(isinstance(test.parent, exp.Not) and {*test.find_all(exp.Column)} == columns for test in tests):
         raise UntranslatableError("list")
     return call("groupUniqArray", *node.this.expressions) if is_distinct else call("groupArray", node.this)
 
@@ -104,7 +104,7 @@ def _select(node: exp.Select) -> exp.Expr:
 
 
 def _as_sent(column: exp.Expr) -> exp.Expr:
-    """Return a column of an answer. Version 25.8 cannot write a UUID in Arrow, so the node casts its text."""
+    """Return a column of a result. Version 25.8 cannot write a UUID in Arrow, so the node casts its text."""
     if not has_type(column, {"UUID"}):
         return column
     text = call("toString", column.unalias())
@@ -118,21 +118,22 @@ def _among_paths(node: exp.Exists) -> exp.Expr:
     paths = source.this.unnest() if source is not None else None
     if not isinstance(paths, exp.Select) or paths.args.get("from_") or where is None:
         raise UntranslatableError("exists")
-    compared = [each.meta[_COMPARED] for each in where.find_all(exp.Expr) if _COMPARED in each.meta]
+    compared = [part.meta[_COMPARED] for part in where.find_all(exp.Expr) if _COMPARED in part.meta]
     places = [path.find(exp.Column).name for path, _ in compared]
     members = [member for _, member in compared]
-    lists = {each.alias: each.this for each in paths.expressions}
+    lists = {expression.alias: expression.this for expression in paths.expressions}
     if sorted(places) != sorted(lists):
         raise UntranslatableError("exists")
     # Equal calls of `arrayJoin` give the same element, and different ones would give all combinations.
-    joins = [each for each in paths.find_all(exp.Anonymous) if each.name == "arrayJoin"]
+    joins = [function for function in paths.find_all(exp.Anonymous) if function.name == "arrayJoin"]
     place = call("arrayJoin", call("arrayEnumerate", joins[0].expressions[0].copy()))
-    for each in joins:
-        each.set("this", "arrayElement")
-        each.append("expressions", place.copy())
+    for join in joins:
+        join.set("this", "arrayElement")
+        join.append("expressions", place.copy())
     # Inside of an array, null equals null.
     row = call(
-        "tuple", *[call("array", floats.canonical(each) if floats.may_be_nan(each) else each) for each in members]
+        "tuple",
+        *[call("array", floats.canonical(member) if floats.may_be_nan(member) else member) for member in members],
     )
     known = exp.select(call("tuple", *[call("array", call("toNullable", lists[name])) for name in places]))
     return exp.In(this=row, query=known.subquery())
@@ -144,7 +145,7 @@ def _is_same(node: exp.NullSafeEQ | exp.NullSafeNEQ) -> exp.Expr:
         return node
     sides = node.this, node.expression
     equal = floats.compare(exp.EQ(this=sides[0].copy(), expression=sides[1].copy()))
-    same = call("ifNull", equal, call("and", *[call("isNull", each.copy()) for each in sides]))
+    same = call("ifNull", equal, call("and", *[call("isNull", side.copy()) for side in sides]))
     found = _never_null(node, same if isinstance(node, exp.NullSafeEQ) else call("not", same))
     if node.find_ancestor(exp.Exists):
         found.meta[_COMPARED] = sides[0].copy(), sides[1].copy()
@@ -257,15 +258,15 @@ def _calculated(node: exp.Binary) -> exp.Expr:
     ClickHouse does not notice that a product of integers or large decimals overflows.
     """
     sides = (node.this, node.expression)
-    if any(each.type is None or has_type(each, {"UNKNOWN"}) for each in sides):
+    if any(side.type is None or has_type(side, {"UNKNOWN"}) for side in sides):
         raise UntranslatableError("a calculation with values of an unknown type")
-    if any(has_type(each, TIMES) for each in sides):
+    if any(has_type(side, TIMES) for side in sides):
         raise UntranslatableError("a calculation with times")
-    if isinstance(node, exp.Sub) and all(has_type(each, {"DATE"}) for each in sides):
+    if isinstance(node, exp.Sub) and all(has_type(side, {"DATE"}) for side in sides):
         return call("dateDiff", "day", sides[1], sides[0])
-    if all(has_type(each, INTEGERS) for each in sides):
+    if all(has_type(side, INTEGERS) for side in sides):
         return call("toInt64", type(node)(this=exp.cast(sides[0], EXACT), expression=exp.cast(sides[1], EXACT)))
-    if any(map(_is_large_decimal, sides)) and all(_is_whole(each) or _is_decimal(each) for each in sides):
+    if any(map(_is_large_decimal, sides)) and all(_is_whole(side) or _is_decimal(side) for side in sides):
         return type(node)(this=_widened(sides[0]), expression=sides[1])
     return node
 
@@ -295,11 +296,11 @@ def _average(node: exp.Avg) -> exp.Expr:
 
 def _included(node: exp.In) -> exp.Expr:
     """Return whether a list has a value. ClickHouse ignores nulls in it, so whatever may be null is compared alone."""
-    values = [each for each in node.expressions if not each.find(exp.Null, exp.Nullif, exp.Column)]
+    values = [item for item in node.expressions if not item.find(exp.Null, exp.Nullif, exp.Column)]
     if len(values) == len(node.expressions):
         return node
-    others = [each for each in node.expressions if each.find(exp.Null, exp.Nullif, exp.Column)]
-    tests = [floats.compare(node.this.eq(each)) for each in others]
+    others = [item for item in node.expressions if item.find(exp.Null, exp.Nullif, exp.Column)]
+    tests = [floats.compare(node.this.eq(item)) for item in others]
     return exp.paren(exp.or_(*tests, *([exp.In(this=node.this, expressions=values)] if values else [])))
 
 
@@ -336,7 +337,7 @@ def _unnested(node: exp.Explode) -> exp.Expr:
 
 def _key(node: exp.Anonymous) -> exp.Expr:
     """Return `KEY`. The text of a time would be the same in two hours when the clocks go back."""
-    values = [call("toUnixTimestamp64Micro", each) if has_type(each, TIMES) else each for each in node.expressions]
+    values = [call("toUnixTimestamp64Micro", item) if has_type(item, TIMES) else item for item in node.expressions]
     return call("toString", call("tuple", *(floats.canonical(v) if floats.may_be_nan(v) else v for v in values)))
 
 
@@ -358,7 +359,7 @@ def _is_large_decimal(node: exp.Expr) -> bool:
 def _kind(value: object) -> str:
     """Return ClickHouse's type for a bound value."""
     if isinstance(value, list | tuple):
-        kinds = {_kind(each) for each in value if each is not None} or {"String"}
+        kinds = {_kind(item) for item in value if item is not None} or {"String"}
         return f"Array(Nullable({max(kinds, key=len)}))"
     if isinstance(value, Decimal):
         scale = max(0, -int(value.as_tuple().exponent))

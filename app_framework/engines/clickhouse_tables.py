@@ -49,8 +49,8 @@ def find_definitions(table: exp.Table, ask: Callable[[str, Mapping[str, str]], S
             found = Definition(row[0], row[1], row[2], row[3], row[4] if row[2] == "View" else "", is_decided)
             yield found
             decides = is_decided or bool(re.search(rf"SETTINGS [^()]*\b({BY_PARTITION} =|final = 0)", found.select))
-            read = dict.fromkeys((*each, decides) for each in _find_read(found))
-            wanted += [each for each in read if each not in wanted]
+            read = dict.fromkeys((*source, decides) for source in _find_read(found))
+            wanted += [source for source in read if source not in wanted]
 
 
 def _find_read(table: Definition) -> list[tuple[str, str]]:
@@ -80,11 +80,11 @@ def merges_across_partitions(table: str, definitions: Sequence[Definition]) -> b
     """
     summed: list[str] = []
     replaced: list[str] = []
-    for each in definitions:
+    for definition in definitions:
         kinds = "(Summing|Aggregating|Graphite)|Replacing|Collapsing|Coalescing"
-        found = re.search(rf" ENGINE = \w*(?:{kinds})MergeTree(.*)", each.statement)
-        if found and not each.is_decided and _has_keys_in_several_partitions(found[2]):
-            (summed if found[1] else replaced).append(f"{each.database}.{each.name}")
+        match = re.search(rf" ENGINE = \w*(?:{kinds})MergeTree(.*)", definition.statement)
+        if match and not definition.is_decided and _has_keys_in_several_partitions(match[2]):
+            (summed if match[1] else replaced).append(f"{definition.database}.{definition.name}")
     if summed and replaced:
         raise EngineUnavailableError(
             f"{table!r} reads {summed[0]}, whose sums belong to their partitions, and {replaced[0]}, whose rows may "
@@ -109,7 +109,7 @@ def _has_keys_in_several_partitions(clauses: str) -> bool:
     except SqlglotError:
         return True
     known = order.expressions if isinstance(order, exp.Tuple) else [order]
-    return any(isinstance(each, exp.Column) and each not in known for each in partition.walk(prune=known.__contains__))
+    return any(isinstance(part, exp.Column) and part not in known for part in partition.walk(prune=known.__contains__))
 
 
 @lru_cache(maxsize=1_000)  # each cube reads its tables anew

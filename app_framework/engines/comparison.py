@@ -83,7 +83,7 @@ def compare(engine: CellEngine) -> Iterator[Compared]:
     """Yield each expression after both engines have computed it.
 
     Raises:
-        EngineUnavailableError: the engine does not answer.
+        EngineUnavailableError: the engine does not respond.
     """
     engine.ping()
     duckdb = Engine(MEMORY, threads=1)

@@ -1,4 +1,4 @@
-"""The queries to an engine for one answer, with the parts that the node computes for it.
+"""The queries to an engine for one result, with the parts that the node computes for it.
 
 For a level that the engine lacks, the node asks for the distinct values of its columns, computes the member of each,
 and sends them back as a table to join. The engine still aggregates, so distinct counts and quantiles stay exact. A tree
@@ -49,7 +49,7 @@ class _Attempt:
 
 
 class Conversation:
-    """Asks an engine for the parts of one answer.
+    """Asks an engine for the parts of one result.
 
     Args:
         rows: the rows of the cube.
@@ -67,10 +67,10 @@ class Conversation:
         self._trees: dict[str, SentTable] = {}
 
     def execute(self, sql: str, values: Sequence[object]) -> pa.Table:
-        """Return the answer of the engine to a query in DuckDB's SQL.
+        """Return the engine's result for a query in DuckDB's SQL.
 
         Raises:
-            EngineUnavailableError: the engine refuses the query, or does not answer in time.
+            EngineUnavailableError: the engine refuses the query, or does not respond in time.
             QueryError: neither the engine nor the node can compute a part of it.
         """
         try:
@@ -86,7 +86,7 @@ class Conversation:
 
     @contextmanager
     def _received(self, rows: pa.Table, types: Mapping[str, str]) -> Iterator[str]:
-        """Yield the query that reads an answer of the engine with some names and types."""
+        """Yield the query that reads a result of the engine with some names and types."""
         columns = [f"CAST(c{i} AS {kind}) AS {quote(name)}" for i, (name, kind) in enumerate(types.items())]
         with self._cursor.registered("##received", rows):
             yield f'SELECT {", ".join(columns)} FROM "##received"'
@@ -102,7 +102,7 @@ class Conversation:
                 sql = sql.replace(recursion, quote(name))
                 if name not in self._trees:
                     self._trees[name] = self._read_tree(join, recursion)
-                tables[name] = {column: each for column, each in self._trees[name].items() if quote(column) in sql}
+                tables[name] = {column: values for column, values in self._trees[name].items() if quote(column) in sql}
         return sql, tables
 
     def _read_tree(self, join: Join, recursion: str) -> SentTable:
@@ -113,7 +113,7 @@ class Conversation:
         engine = self._rows.engine
         if (known := self._rows.trees.get(key)) is not None:
             return known
-        types = {name: each.type.sql for name, each in join.table.columns.items() if quote(name)[1:-1] in recursion}
+        types = {name: column.type.sql for name, column in join.table.columns.items() if quote(name)[1:-1] in recursion}
         select = f"SELECT {', '.join(map(quote, types))} FROM {quote(table)} LIMIT {SENT_ROWS_MAX + 1}"
         nodes = self._ask(select, _Attempt((), {}))
         if nodes.num_rows > SENT_ROWS_MAX:
@@ -143,7 +143,7 @@ class Conversation:
             for select in reversed([*query.find_all(exp.Select)]):  # inner ones first
                 # Filters first, so that the other levels are not computed for rows that these leave out.
                 for part in filter(None, [select.args.get("where"), select]):
-                    for placeholder in dict.fromkeys(each.name for each in _find_placeholders(part, placeholders)):
+                    for placeholder in dict.fromkeys(column.name for column in _find_placeholders(part, placeholders)):
                         self._join_members(select, placeholder, placeholders, attempt)
             found = self._ask(query, attempt)
             # Engines have no transactions. A row with a value that came in between has found no member.
@@ -160,21 +160,21 @@ class Conversation:
     ) -> None:
         """Join the members of a level to a query, if that reads its tables and not a query around it."""
         level = placeholders[placeholder]
-        sources = [each.this for each in (select.args.get("from_"), *select.args.get("joins", ())) if each]
-        if not {alias for alias, _ in level.columns} <= {each.alias_or_name for each in sources}:
+        sources = [clause.this for clause in (select.args.get("from_"), *select.args.get("joins", ())) if clause]
+        if not {alias for alias, _ in level.columns} <= {source.alias_or_name for source in sources}:
             return
         name = f"#members {len(attempt.inputs)}"
         columns = [exp.column(column, alias, quoted=True) for alias, column in level.columns]
-        key = call(KEY, *(each.copy() for each in columns))
+        key = call(KEY, *(column.copy() for column in columns))
         keys = attempt.inputs[name] = _select_distinct(select, [key, *columns], placeholders)
         members = attempt.tables[name] = self._compute_members(level, self._ask(keys, attempt))
-        for each in _find_placeholders(select, {placeholder: level}):
-            place = each.parent
+        for column in _find_placeholders(select, {placeholder: level}):
+            place = column.parent
             while isinstance(place, exp.Paren | exp.Tuple):
                 place = place.parent
             if members["#value"].is_opaque and not isinstance(place, _GROUPING):
                 raise UntranslatableError(level.part)
-            each.replace(exp.column("#value", name, quoted=True))
+            column.replace(exp.column("#value", name, quoted=True))
         same = key.eq(exp.column("#key", name, quoted=True))
         select.join(exp.table_(name, quoted=True), on=same, join_type="LEFT", copy=False)
 
@@ -189,7 +189,7 @@ class Conversation:
         tables: dict[str, list[str]] = {}  # as records, so that the SQL of the level stays as it is
         for number, (alias, column) in enumerate(level.columns):
             tables.setdefault(alias, []).append(f'{quote(column)} := "#{number}"')
-        records = ", ".join(f"struct_pack({', '.join(each)}) AS {quote(alias)}" for alias, each in tables.items())
+        records = ", ".join(f"struct_pack({', '.join(table)}) AS {quote(alias)}" for alias, table in tables.items())
         with self._received(inputs, types) as rows:
             sql = (
                 f'SELECT "#key", {level.sql} AS "#value" FROM (SELECT DISTINCT ON (1) "#key", {records} FROM ({rows}))'
@@ -198,19 +198,21 @@ class Conversation:
 
 
 def _find_placeholders(part: exp.Expr, placeholders: Mapping[str, LackingLevel]) -> list[exp.Column]:
-    return [each for each in part.find_all(exp.Column, bfs=False) if not each.table and each.name in placeholders]
+    return [
+        column for column in part.find_all(exp.Column, bfs=False) if not column.table and column.name in placeholders
+    ]
 
 
 def _select_distinct(
     select: exp.Select, values: Sequence[exp.Expr], placeholders: Mapping[str, LackingLevel]
 ) -> exp.Select:
     """Return the query for some values in the rows of another, under the conditions that the engine can test."""
-    found = exp.select(*(each.as_(f"#input {i}", quoted=True) for i, each in enumerate(values))).distinct()
+    found = exp.select(*(value.as_(f"#input {i}", quoted=True) for i, value in enumerate(values))).distinct()
     found.set("from_", select.args["from_"].copy())
-    found.set("joins", [each.copy() for each in select.args.get("joins", ())])
+    found.set("joins", [join.copy() for join in select.args.get("joins", ())])
     if where := select.args.get("where"):
         parts = where.this.flatten() if isinstance(where.this, exp.And) else [where.this]
-        found = found.where(*(each.copy() for each in parts if not _find_placeholders(each, placeholders)))
+        found = found.where(*(part.copy() for part in parts if not _find_placeholders(part, placeholders)))
     return found.limit(SENT_ROWS_MAX + 1)
 
 

@@ -25,7 +25,7 @@ class EngineSettings:
     name: str  # its name in the section `engines`
     url: str
     password: str = ""
-    refresh_s: float = REFRESH_S  # the age of an answer after which it is computed again
+    refresh_s: float = REFRESH_S  # the age of a result after which it is computed again
     rows_read_max: int = 0  # the largest number of rows that one query may read; 0 for any
 
 
@@ -43,7 +43,7 @@ class CellEngine(ABC):
         """Return the rows of a query, whose calendar is that of a time zone. This blocks the calling thread.
 
         Raises:
-            EngineUnavailableError: the engine refuses the query, or does not answer in time.
+            EngineUnavailableError: the engine refuses the query, or does not respond in time.
         """
 
     @abstractmethod
@@ -73,7 +73,7 @@ class CellEngine(ABC):
 
     @abstractmethod
     def ping(self) -> None:
-        """Check that the engine answers.
+        """Check that the engine responds.
 
         Raises:
             EngineUnavailableError: it does not.

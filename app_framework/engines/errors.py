@@ -18,11 +18,11 @@ class UntranslatableError(Exception):
 
 
 class EngineUnavailableError(ServiceUnavailableError):
-    """Raised when an engine refuses a query, or does not answer."""
+    """Raised when an engine refuses a query, or does not respond."""
 
 
 class EngineAwayError(EngineUnavailableError):
-    """Raised when an engine does not answer."""
+    """Raised when an engine does not respond."""
 
     def __init__(self, engine: str, reason: str) -> None:
         super().__init__(f"engine {engine!r} does not answer: {reason}")

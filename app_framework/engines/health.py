@@ -10,7 +10,7 @@ from app_framework.engines.errors import EngineUnavailableError
 
 
 class EngineHealth(HealthIndicator):
-    """UP while the engine answers."""
+    """UP while the engine responds."""
 
     def __init__(self, engine: CellEngine) -> None:
         self._engine = engine

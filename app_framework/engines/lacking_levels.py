@@ -49,22 +49,24 @@ class LackingLevels:
             for join in joins.values()
             for name, column in join.table.columns.items()
         }
-        for each in model.hierarchies:
-            for depth, level in enumerate(each.levels, 1):
-                if each.tree:
-                    self._types[joins[each.tree.path].alias, name_member(depth)] = level.type.sql
+        for hierarchy in model.hierarchies:
+            for depth, level in enumerate(hierarchy.levels, 1):
+                if hierarchy.tree:
+                    self._types[joins[hierarchy.tree.path].alias, name_member(depth)] = level.type.sql
         self._tried = lru_cache(LEVELS_CACHED)(self._try)
 
     def find(self, model: CubeModel, sql: str) -> list[LackingLevel]:
         """Return those levels of a model that a query has, and the engine lacks."""
-        used = {part: each.name for each in model.levels for part in (each.sql, each.order.key) if part and part in sql}
+        used = {
+            part: level.name for level in model.levels for part in (level.sql, level.order.key) if part and part in sql
+        }
         return [*filter(None, (self._tried(name, part) for part, name in used.items()))]
 
     def _try(self, name: str, sql: str) -> LackingLevel | None:
         words = sqlglot.tokenize(sql, read="duckdb")  # which is also possible for syntax that only DuckDB knows
         dots = [place for place, word in enumerate(words[:-1]) if word.token_type == TokenType.DOT]
         read = [(words[place - 1].text, words[place + 1].text) for place in dots]
-        columns = {each: self._types[each] for each in read if each in self._types}
+        columns = {column: self._types[column] for column in read if column in self._types}
         if not columns:
             return None
         tables = {
@@ -87,10 +89,14 @@ def _check_part(node: exp.Expr) -> None:
         raise UntranslatableError("timezone")
     elif isinstance(node, exp.Add | exp.Sub | exp.Mul | exp.Coalesce | exp.Case):
         values = [
-            (each.args["true"] if isinstance(each, exp.If) else each).unnest() for each in node.iter_expressions()
+            (child.args["true"] if isinstance(child, exp.If) else child).unnest() for child in node.iter_expressions()
         ]
-        has_fraction = any(each.is_number and not each.is_int for each in values)  # which ClickHouse reads as a double
-        if has_fraction and not all(each.is_number or has_type(each, {"DOUBLE", "FLOAT", "NULL"}) for each in values):
+        has_fraction = any(
+            value.is_number and not value.is_int for value in values
+        )  # which ClickHouse reads as a double
+        if has_fraction and not all(
+            value.is_number or has_type(value, {"DOUBLE", "FLOAT", "NULL"}) for value in values
+        ):
             raise UntranslatableError("a decimal fraction")
 
 

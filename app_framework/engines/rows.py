@@ -73,17 +73,17 @@ class EngineRows(OutsideRows):
 
     @cached_property
     def _tables(self) -> Mapping[str, EngineTable]:
-        """The tables, after the engine has answered once."""
+        """The tables, after the engine has responded once."""
         return {name: open_table() for name, open_table in self._openers.items()}
 
     @property
     def version(self) -> int:
-        """A number that changes when answers are outdated."""
+        """A number that changes when results are outdated."""
         return int(time.time() // self._engine.settings.refresh_s)
 
     @contextmanager
     def aggregating(self, cursor: Cursor, timeout_s: float, model: CubeModel) -> Iterator[AggregateRows]:
-        """Yield a function that aggregates rows for one answer."""
+        """Yield a function that aggregates rows for one result."""
         conversation = Conversation(self, model, cursor, timeout_s)
         self._check_keys(timeout_s)
         with ExitStack() as registered:
@@ -111,7 +111,7 @@ class EngineRows(OutsideRows):
         return _CellRows(self, stream, model)
 
     def _check_keys(self, timeout_s: float) -> None:
-        """Refuse answers while a key is there twice, because rows that refer to it would be counted twice.
+        """Refuse queries while a key is there twice, because rows that refer to it would be counted twice.
 
         The engine is asked once for each version, for all tables together.
         """
@@ -158,10 +158,10 @@ class EngineRows(OutsideRows):
         timeout_s: float,
         zone: str,
     ) -> pa.Table:
-        """Return the answer of the engine to a query in DuckDB's SQL, which may also read tables that are sent with it.
+        """Return the engine's result for a query in DuckDB's SQL, which may also read tables that are sent with it.
 
         Raises:
-            EngineUnavailableError: the engine refuses the query, or does not answer in time.
+            EngineUnavailableError: the engine refuses the query, or does not respond in time.
             UntranslatableError: the engine does not compute a part of it like DuckDB.
         """
         translator = self._engine.translator
@@ -174,10 +174,10 @@ class EngineRows(OutsideRows):
             return name
 
         table_names = (
-            sent if isinstance(query, str) else sent.keys() & {each.name for each in query.find_all(exp.Table)}
+            sent if isinstance(query, str) else sent.keys() & {table.name for table in query.find_all(exp.Table)}
         )
         for name in table_names:
-            types = {column: each.type for column, each in sent[name].items()}
+            types = {column: sent_column.type for column, sent_column in sent[name].items()}
             tables[name] = EngineTable(name, types, self._engine._write_table(sent[name], bind))
         is_plain = isinstance(query, str) and not sent
         text = self._text(query, kinds) if is_plain else translator.translate(query, kinds, tables)
@@ -238,10 +238,10 @@ def _numbered(rows: pa.Table) -> pa.Table:
 
 
 def _converted(cursor: Cursor, sql: str, values: Sequence[object], table: str) -> str:
-    """Return the query that reads an answer of the engine with the types that DuckDB would give it."""
+    """Return the query that reads a result of the engine with the types that DuckDB would give it."""
     columns = cursor.rows(f"DESCRIBE {sql}", values)  # the tables of this node have no rows, but all types
-    kept = [f"CAST(c{i} AS {kind}) AS {quote(str(name))}" for i, (name, kind, *_) in enumerate(columns)]
-    return f"SELECT {', '.join(kept)}\nFROM {quote(table)}"
+    casts = [f"CAST(c{i} AS {kind}) AS {quote(str(name))}" for i, (name, kind, *_) in enumerate(columns)]
+    return f"SELECT {', '.join(casts)}\nFROM {quote(table)}"
 
 
 def _tables_in(tree: object) -> set[str]:
@@ -253,7 +253,7 @@ def _tables_in(tree: object) -> set[str]:
                 yield str(node["table_name"])
             node = [*node.values()]
         if isinstance(node, list):
-            for each in node:
-                yield from found(each)
+            for item in node:
+                yield from found(item)
 
     return set(found(tree))

@@ -34,7 +34,7 @@ def read_sent_table(cursor: Cursor, sql: str, types: Collection[str]) -> SentTab
     """Return the rows of a query for an engine that has some types of DuckDB, and decimals."""
     columns = {str(name): str(kind) for name, kind, *_ in cursor.rows(f"DESCRIBE {sql}")}
     values = [f"epoch_us({quote(name)})" if kind == ZONED else quote(name) for name, kind in columns.items()]
-    rows = cursor.rows(f"SELECT {', '.join(f'list(CAST({each} AS VARCHAR))' for each in values)} FROM ({sql})")
+    rows = cursor.rows(f"SELECT {', '.join(f'list(CAST({value} AS VARCHAR))' for value in values)} FROM ({sql})")
     table = {}
     for (name, kind), texts in zip(columns.items(), rows[0], strict=True):
         is_known = kind in types or kind.startswith("DECIMAL")

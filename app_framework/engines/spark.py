@@ -45,7 +45,7 @@ warnings.filterwarnings("ignore", "PySpark does not yet fully support pandas", F
 T = TypeVar("T")
 SILENCE_S = 30
 RETRIES = 3
-"""Attempts to reach a server again that does not answer. The client waits some milliseconds, then longer."""
+"""Attempts to reach a server again that does not respond. The client waits some milliseconds, then longer."""
 LIKE_DUCKDB = {
     "spark.sql.ansi.enabled": "true",  # an overflow is an error
     "spark.sql.decimalOperations.allowPrecisionLoss": "false",
@@ -72,18 +72,18 @@ _SENT = {ours: theirs for theirs, ours in _TYPES.items()} | {ZONED: "bigint"}
 
 def _calculated(node: exp.Binary) -> exp.Expr:
     numbers = WHOLE | {"DECIMAL", "DOUBLE", "FLOAT"}
-    if not all(has_type(each, numbers) for each in (node.this, node.expression)):
+    if not all(has_type(operand, numbers) for operand in (node.this, node.expression)):
         raise UntranslatableError("a calculation with other values than numbers")
     return node
 
 
 def _quotient(node: exp.Div) -> exp.Expr:
-    sides = [exp.cast(each, "DOUBLE") for each in (node.this, node.expression)]
+    sides = [exp.cast(operand, "DOUBLE") for operand in (node.this, node.expression)]
     return exp.Div(this=sides[0], expression=call("nullif", sides[1], 0), typed=True, safe=False)
 
 
 def _remainder(node: exp.Mod) -> exp.Expr:
-    if not all(has_type(each, WHOLE) for each in (node.this, node.expression)):
+    if not all(has_type(operand, WHOLE) for operand in (node.this, node.expression)):
         raise UntranslatableError("%")
     return exp.Mod(this=node.this, expression=call("nullif", node.expression, 0))
 
@@ -137,8 +137,8 @@ def _nth_value(value: exp.Expr, fraction: str) -> exp.Expr:
 def _grouping(node: exp.Grouping) -> exp.Expr:
     """Return the bits of several columns. Spark has a function for one."""
     found: exp.Expr = exp.convert(0)
-    for each in node.expressions:
-        found = found * 2 + call("grouping", each)
+    for argument in node.expressions:
+        found = found * 2 + call("grouping", argument)
     return found
 
 
@@ -150,8 +150,11 @@ def _joined_table(node: exp.Join) -> exp.Expr:
 
 def _key(node: exp.Anonymous) -> exp.Expr:
     """Return `KEY`. The text of a time would be the same in two hours when the clocks go back."""
-    values = [call("unix_micros", each) if has_type(each, {"TIMESTAMPTZ"}) else each for each in node.expressions]
-    return call("to_json", call("array", *(exp.cast(each, "TEXT") for each in values)))
+    values = [
+        call("unix_micros", argument) if has_type(argument, {"TIMESTAMPTZ"}) else argument
+        for argument in node.expressions
+    ]
+    return call("to_json", call("array", *(exp.cast(value, "TEXT") for value in values)))
 
 
 def _in_utc(moment: exp.Expr) -> exp.Expr:
@@ -237,7 +240,7 @@ class Spark(CellEngine):
         return dict(self._ask(lambda session: session.table(table).dtypes))
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
-        rows = bind(json.dumps([*zip(*(each.texts for each in table.values()), strict=True)]))
+        rows = bind(json.dumps([*zip(*(column.texts for column in table.values()), strict=True)]))
         columns = []
         for number, (name, column) in enumerate(table.items()):
             value = f"CAST(col[{number}] AS {_SENT.get(column.type, column.type)})"
@@ -246,7 +249,7 @@ class Spark(CellEngine):
         return f"SELECT {', '.join(columns)} FROM explode(from_json(:{rows}, 'array<array<string>>'))"  # noqa: S608
 
     def ping(self) -> None:
-        """Check that the engine answers."""
+        """Check that the engine responds."""
         self._ask(lambda session: session.conf.get("spark.sql.session.timeZone"))
 
     def close(self) -> None:
@@ -258,7 +261,7 @@ class Spark(CellEngine):
                 session.stop()
 
     def _ask(self, ask: Callable[[SparkSession], T], timeout_s: float = SILENCE_S, time_zone: str = "UTC") -> T:
-        """Return what Spark answers. Its queries end with their time.
+        """Return the result from Spark. Its queries end when they time out.
 
         Servers forget the sessions that they have not heard of for long, and all of them when they start.
         """

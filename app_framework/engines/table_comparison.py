@@ -49,7 +49,7 @@ def compare_table(engine: CellEngine, name: str, across_partitions: bool | None)
     """Let the engine compute expressions over each column in some rows, and DuckDB the same over the same values.
 
     Raises:
-        EngineUnavailableError: the engine does not answer, or does not have the table.
+        EngineUnavailableError: the engine does not respond, or does not have the table.
     """
     table = engine._open_table(name, across_partitions)
     result = ComparedTable()
@@ -61,10 +61,10 @@ def compare_table(engine: CellEngine, name: str, across_partitions: bool | None)
                 result.compared += _compare_column(engine, cursor, table, column, forms)
             except EngineAwayError:
                 raise
-            except (EngineError, RowsReadError) as error:  # a cube gets the same refusal, and so no wrong answer
+            except (EngineError, RowsReadError) as error:  # a cube gets the same refusal, and so no wrong result
                 result.left_out[column] = str(error)
             except (UntranslatableError, FrameworkError, UserError) as error:
-                result.compared += [Compared(each.format(column), None, None, str(error)) for each in forms]
+                result.compared += [Compared(form.format(column), None, None, str(error)) for form in forms]
                 if isinstance(error, QueryTimeoutError):  # each further column would take as long
                     break
     return result

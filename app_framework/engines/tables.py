@@ -60,7 +60,7 @@ class EngineTables(TableQueries, OutsideTables):
         )
 
     async def columns(self, tables: Sequence[Table]) -> Mapping[str, Mapping[str, str]]:
-        """Return the types of columns by name, for each table whose engine answers."""
+        """Return the types of columns by name, for each table whose engine responds."""
         return await asyncio.to_thread(self._read_columns, tables)
 
     def get_unsupported_columns(self, table: str) -> Mapping[str, str]:

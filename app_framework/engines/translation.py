@@ -100,9 +100,9 @@ class Translator:
         """
         bound = {f"p{number}": kind for number, kind in enumerate(kinds)}
         tree = parse_query(sql, len(kinds)) if isinstance(sql, str) else sql.copy()
-        for each in reversed([*tree.find_all(exp.Anonymous, exp.Sub)]):
-            if (part := _as_function(each) or _as_truncation(each)) is not None:
-                each.replace(part)
+        for original in reversed([*tree.find_all(exp.Anonymous, exp.Sub)]):
+            if (part := _as_function(original) or _as_truncation(original)) is not None:
+                original.replace(part)
         types: dict[str, object] = {name: dict(table.columns) for name, table in tables.items()}
         schema = MappingSchema(types, dialect="duckdb", normalize=False)  # engines distinguish capital letters
         tree = qualify_columns(tree, schema, expand_alias_refs=False, dialect="duckdb")
@@ -192,7 +192,7 @@ def common_rules(
     """
 
     def joined(node: exp.DPipe) -> exp.Expr:
-        if not all(has_type(each, TEXTS) for each in (node.this, node.expression)):
+        if not all(has_type(operand, TEXTS) for operand in (node.this, node.expression)):
             raise UntranslatableError("||")
         return call("concat", node.this, node.expression)
 
@@ -234,7 +234,7 @@ def discrete_quantile(pick: Callable[[exp.Expr, str], exp.Expr]) -> Rule:
 
 
 def shown_in_utc(convert: Rule) -> Rule:
-    """Return the rule for ``timezone('UTC', moment)`` as a column of an answer, which the node casts to its type."""
+    """Return the rule for ``timezone('UTC', moment)`` as a column of a result, which the node casts to its type."""
 
     def rule(node: exp.Anonymous) -> exp.Expr:
         column = node.parent if isinstance(node.parent, exp.Alias) else node
@@ -263,12 +263,12 @@ _WITH_CONDITION = "with_condition"
 
 def call(name: str, *arguments: object) -> exp.Expr:
     """Return the call of a function."""
-    return exp.Anonymous(this=name, expressions=[exp.convert(each) for each in arguments])
+    return exp.Anonymous(this=name, expressions=[exp.convert(argument) for argument in arguments])
 
 
 def named(name: str) -> Rule:
     """Return the rule for a function that only has another name."""
-    return lambda node: call(name, *[each for each in node.args.values() if isinstance(each, exp.Expr)])
+    return lambda node: call(name, *[argument for argument in node.args.values() if isinstance(argument, exp.Expr)])
 
 
 def as_it_is(node: exp.Expr) -> exp.Expr:
@@ -292,11 +292,13 @@ def parse_query(sql: str, values: int) -> exp.Expr:
 
 def _with_names(sql: str, names: Sequence[str]) -> str:
     """Return the query with a name at each question mark that stands for a value."""
-    marks = [token for token in sqlglot.tokenize(sql, read="duckdb") if token.token_type == TokenType.PLACEHOLDER]
-    assert len(marks) == len(names), "each value has a question mark"
+    placeholders = [
+        token for token in sqlglot.tokenize(sql, read="duckdb") if token.token_type == TokenType.PLACEHOLDER
+    ]
+    assert len(placeholders) == len(names), "each value has a question mark"
     pieces = []
     end = 0
-    for mark, name in zip(marks, names, strict=True):
-        pieces += [sql[end : mark.start], f"${name}"]
-        end = mark.end + 1
+    for placeholder, name in zip(placeholders, names, strict=True):
+        pieces += [sql[end : placeholder.start], f"${name}"]
+        end = placeholder.end + 1
     return "".join([*pieces, sql[end:]])
