@@ -1,4 +1,4 @@
-"""Comparison of the answers of a cube with naive statements over its rows.
+"""Comparison of the results of a cube with naive statements over its rows.
 
 report = verify(cube, seed=1, seconds=10)
 assert report.difference is None, report

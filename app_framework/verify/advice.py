@@ -1,4 +1,4 @@
-"""Advice on a model: what its rows show, although every answer is computed as the model says."""
+"""Advice on a model: what its rows show, although every result is computed as the model says."""
 
 # ruff: noqa: S608 - names are quoted, values are written as literals
 
@@ -44,7 +44,7 @@ def advise(raw: RawRows) -> Iterator[str]:
             yield from _never_filtered(raw, measure, members)
             yield from _summed_snapshot(raw, measure, snapshots)
         except NotVerifiedError:
-            continue  # there is no naive answer that could show something
+            continue  # there is no naive result that could show something
 
 
 def _missing_matches(raw: RawRows) -> Iterator[str]:
@@ -108,7 +108,7 @@ def _summed_snapshot(
         for day, group in daily:
             value = raw.model.expression(measure.argument)
             before = (
-                f"lag({value}) OVER (PARTITION BY {', '.join(each.column for each in group)} ORDER BY {day.column})"
+                f"lag({value}) OVER (PARTITION BY {', '.join(level.column for level in group)} ORDER BY {day.column})"
             )
             ((change,),) = raw.run(
                 f"SELECT avg(abs(value - before)) / nullif(avg(abs(value)), 0)\n"

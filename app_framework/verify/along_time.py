@@ -36,7 +36,9 @@ def shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> 
         return "SELECT NULL"
     way = _find_way(statement, measure, cell, level, past=offset > 0, future=offset < 0)
     if measure.options.get("strict"):  # every member of the level in the cube counts, also without a value
-        table, other = statement.cells(Cell({each: cell.members[each] for each in way.kept}), way.walked, [])
+        table, other = statement.cells(
+            Cell({kept_level: cell.members[kept_level] for kept_level in way.kept}), way.walked, []
+        )
         there = way.around.at(other.members)
         valued = ""
     else:
@@ -96,7 +98,7 @@ def date_shift(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell
     if timeline is None:
         raise NotVerifiedError(f"{level.name} has no place in time")
     times = timeline.calendar.levels
-    if any(each.levels & times and each.levels - times for each in cell.filters):
+    if any(condition.levels & times and condition.levels - times for condition in cell.filters):
         raise NotVerifiedError("an earlier period with alternatives that mix time and other levels")
     if isinstance(by, Mapping):
         ((name, count),) = by.items()
@@ -110,9 +112,12 @@ def _find_level(statement: NaiveStatement, measure: MeasureDefinition) -> NaiveL
     level = statement.model.level(str(measure.options["level"]))
     if level.reason:
         raise NotVerifiedError(level.reason)
-    if any(statement.calendars.read_traits(each).anchor for each in (level, *statement.used)):
+    if any(statement.calendars.read_traits(other_level).anchor for other_level in (level, *statement.used)):
         raise NotVerifiedError("its calendar table has no level with one date for each row")
-    if any(each.dimension == level.dimension for each in statement.fixed_levels(measure.argument, kinds=["at"])):
+    if any(
+        other_level.dimension == level.dimension
+        for other_level in statement.fixed_levels(measure.argument, kinds=["at"])
+    ):
         raise NotVerifiedError("it moves along time over a measure that is fixed to a time")
     return level
 
@@ -122,7 +127,7 @@ def _find_shifted_level(statement: NaiveStatement, measure: MeasureDefinition, c
     if "level" in measure.options:
         return _find_level(statement, measure)
     levels = statement.model.hierarchies[statement.model.hierarchy(str(measure.options["hierarchy"]))]
-    return next((each for each in reversed(levels) if each in cell.members), None)
+    return next((level for level in reversed(levels) if level in cell.members), None)
 
 
 def _find_timeline(
@@ -136,7 +141,7 @@ def _find_timeline(
         if statement.looks_along_time(measure.argument) or cell.is_moved or "per" in measure.options:
             raise NotVerifiedError("`keep` together with `per` or with another measure along time")
         calendar = replace(calendar, levels=calendar.levels - kept, decided=calendar.decided - kept)
-    shown = [each for each in cell.members if each in calendar.decided]
+    shown = [other_level for other_level in cell.members if other_level in calendar.decided]
     if level in cell.members and not statement.calendars.is_stretch(calendar.table, shown):
         return None
     return Timeline(statement, measure, cell, calendar)
@@ -163,7 +168,7 @@ def _find_way(
     statement: NaiveStatement, measure: MeasureDefinition, cell: Cell, level: NaiveLevel, *, past: bool, future: bool
 ) -> _Way:
     """Return the way of a measure from a cell that shows its level, without the filters that it looks past."""
-    path = [each for each in statement.model.path(level) if each in cell.members]
+    path = [other_level for other_level in statement.model.path(level) if other_level in cell.members]
     kept = _find_kept(statement, measure, path)
     if (timeline := _find_timeline(statement, measure, cell, level)) is not None:
         if level.family in TIMES:  # dates run forward in any order, whatever stands above them
@@ -172,13 +177,15 @@ def _find_way(
             _check_order(path)
         if measure.kind == "cumulative" and not statement.calendars.is_sorted(timeline.calendar.table, path):
             raise NotVerifiedError(f"it counts members of {level.name}, which do not sort in the order of time")
-        around = timeline.look_past(past=past, future=future).at({each: cell.members[each] for each in kept})
-        return _Way(around, [each for each in timeline.levels if each not in kept], kept, path)
+        around = timeline.look_past(past=past, future=future).at(
+            {kept_level: cell.members[kept_level] for kept_level in kept}
+        )
+        return _Way(around, [time_level for time_level in timeline.levels if time_level not in kept], kept, path)
     _check_order(path)
     if measure.kind == "cumulative" and (*path,) == statement.model.path(level) and statement.calendars.is_dated(level):
         raise NotVerifiedError(f"the members of {level.name} come back, so their order depends on the rows")
-    walked = [each for each in path if each not in kept]
-    around = statement.ignoring(measure, cell).filtered(lambda each: not each.levels <= {*path})
+    walked = [other_level for other_level in path if other_level not in kept]
+    around = statement.ignoring(measure, cell).filtered(lambda condition: not condition.levels <= {*path})
     if (calendar := statement.find_calendar(level)) is not None:  # months that are shown without their year
         around = open_ranges(around, calendar, past=past, future=future)
     return _Way(around.without(walked), walked, kept, path)
@@ -217,7 +224,7 @@ def _write_window(statement: NaiveStatement, measure: MeasureDefinition, cell: C
         result = "coalesce(sum(value), 0)" if is_count else aggregated(measure.options.get("aggregate", "sum"), kind)
         value = f"(SELECT {result} FROM (SELECT {statement.value(of, there)} AS value FROM {table} WHERE {near}))"
     else:
-        members = _row(each.column for each in way.walked)
+        members = _row(walked_level.column for walked_level in way.walked)
         inside = is_among(members, f"SELECT {members} FROM {table} WHERE {near}")
         rows = NaiveCondition(inside, frozenset(way.walked), is_constant=cell.is_constant)
         value = statement.value(of, way.around.fixed_by(rows))
@@ -243,19 +250,19 @@ def _on_last_member(
     slicing = {*statement.model.slicing}
     _check_order(path)
 
-    def applies(each: NaiveCondition) -> bool:
-        return bool(each.levels & slicing) or all(one.dimension == level.dimension for one in each.levels)
+    def applies(condition: NaiveCondition) -> bool:
+        return bool(condition.levels & slicing) or all(one.dimension == level.dimension for one in condition.levels)
 
     fixed = tuple(filter(applies, cell.fixed))
     others = [one for one in cell.members if one.dimension != level.dimension and one not in slicing]
     own = Cell(cell.without(others).members, tuple(filter(applies, cell.filters)), fixed)
-    places = f"SELECT {_row(each.column for each in path)} AS place {statement.rows(statement.with_slices(own, [of]))}"
+    places = f"SELECT {_row(part.column for part in path)} AS place {statement.rows(statement.with_slices(own, [of]))}"
     within = {
         "closing": f"place <= (SELECT max(place) FROM ({places}))",
         "opening": f"place < (SELECT min(place) FROM ({places}))",
     }.get(measure.kind, is_among("place", places))
     table, other = statement.cells(replace(statement.slice_of(cell), fixed=fixed), path, [of])
-    valued = f"SELECT {_row(other.members[each].sql for each in path)} AS place FROM {table}"
+    valued = f"SELECT {_row(other.members[part].sql for part in path)} AS place FROM {table}"
     last = statement.step(
         f"last {level.name}",
         f"SELECT place\nFROM ({valued} WHERE {statement.has_value(of, other)})\n"
@@ -263,8 +270,8 @@ def _on_last_member(
         f"the last {level.name} on which {of} has a value",
     )
     found = {
-        each: LevelMember(f"struct_extract({last}, {position})", is_value=False)
-        for position, each in enumerate(path, start=1)
+        other_level: LevelMember(f"struct_extract({last}, {position})", is_value=False)
+        for position, other_level in enumerate(path, start=1)
     }
     return cell.without(path).at(found), f"{last} IS NOT NULL"
 
@@ -274,7 +281,7 @@ def _find_kept(statement: NaiveStatement, measure: MeasureDefinition, path: Sequ
     kept = {*statement.model.slicing}
     if "partition" in measure.options:
         kept |= {*statement.model.path(statement.model.level(str(measure.options["partition"])))}
-    return [each for each in path if each in kept]
+    return [level for level in path if level in kept]
 
 
 def _check_order(levels: Iterable[NaiveLevel]) -> None:

@@ -120,7 +120,7 @@ class NaiveCalendars:
 
         Args:
             level: the level along which a measure moves.
-            used: the other levels of the question. If one is finer than a day, the table has the times of the rows.
+            used: the other levels of the query. If one is finer than a day, the table has the times of the rows.
             periods: the periods by which these times may be moved.
         """
         date = self._find_date(level, level)
@@ -138,7 +138,7 @@ class NaiveCalendars:
 
     def is_dated(self, level: NaiveLevel) -> bool:
         """Return whether a level belongs to a date, even if its members come back, as seasons do."""
-        return any(self._find_date(each, level) for each in self._model.levels.values() if each.family in TIMES)
+        return any(self._find_date(other, level) for other in self._model.levels.values() if other.family in TIMES)
 
     def is_stretch(self, table: str, levels: Iterable[NaiveLevel]) -> bool:
         """Return whether the members of some levels never come back, unlike the months without their year."""
@@ -175,9 +175,9 @@ class NaiveCalendars:
         model = self._model
         below = model.hierarchies[level.hierarchy][len(model.path(level)) - 1 :]
         found = [model.dates.get(level.hierarchy, "")]
-        for each in below:
-            found += [name for name in each.reads if len(each.reads) == 1 and model.is_time(name)]
-            found += [each.sql] if each.family in TIMES else []
+        for other in below:
+            found += [name for name in other.reads if len(other.reads) == 1 and model.is_time(name)]
+            found += [other.sql] if other.family in TIMES else []
         for sql in dict.fromkeys(filter(None, found)):
             if sql not in self._dates:
                 self._dates[sql] = self._read_date(sql)
@@ -193,8 +193,8 @@ class NaiveCalendars:
         computed = {}
         for level in levels:
             over_day = level.sql
-            for each in twins:
-                over_day = with_replaced(over_day, each, DAY)
+            for twin in twins:
+                over_day = with_replaced(over_day, twin, DAY)
             if not any(is_mentioned(over_day, name) for name in level.reads):
                 computed[level] = over_day
         tables = {model.columns[name].path for name in twins if name in model.columns} - {()}
@@ -205,7 +205,7 @@ class NaiveCalendars:
             and any(all(model.columns[name].path[: len(path)] == path for name in level.reads) for path in tables)
         )
         dates = [level for level in computed if level.family in TIMES]
-        above = {each for level in dates for each in model.path(level) if each.reads} - computed.keys()
+        above = {other for level in dates for other in model.path(level) if other.reads} - computed.keys()
         timed = frozenset(level for level in computed if self._is_timed(sql, computed[level]))
         return _Date(sql, computed, timed, listed, tuple(level for level in levels if level in above))
 
@@ -236,25 +236,30 @@ class NaiveCalendars:
         if periods is not None:
             source = self._build_times(date, source, periods)
             levels = [*levels, *date.timed]
-        path = [each for each in self._model.path(level) if each in levels]
+        path = [path_level for path_level in self._model.path(level) if path_level in levels]
         if level not in levels or not self.is_stretch(source, path):
             return None
         if level.family in TIMES and self.is_stretch(source, [level]):
             path = [level]
         day = _day_of(date, is_timed=periods is not None)
         name = f"{PREFIX}{level.name}"
-        while name in [each.table for each in self._built.values() if each is not None]:
+        while name in [calendar.table for calendar in self._built.values() if calendar is not None]:
             name += "+"
         raw.create(name, f"SELECT {_start_of(level, date, path)} AS {START}, * FROM {named(source)} ORDER BY {DAY}")
         self._stretches = {key: known for key, known in self._stretches.items() if key[0] != name}
         dated = f"FROM {named(name)} WHERE isfinite({DAY})"
         decided = self._find_decided(level, date, levels, dated)
         (ends,) = raw.run(f"SELECT min({DAY}), max({DAY}) {dated} AND {DAY} IN (SELECT {day} FROM {ROWS})")
-        in_table = " OR ".join(f"{each.column} IS NOT NULL" for each in date.listed if each in levels) or "false"
+        in_table = (
+            " OR ".join(f"{listed_level.column} IS NOT NULL" for listed_level in date.listed if listed_level in levels)
+            or "false"
+        )
         first, last, last_listed = map(written, (*ends, *raw.run(f"SELECT max({DAY}) {dated} AND ({in_table})")[0]))
         other = f"SELECT 1 FROM {named(name)} WHERE {START} <> coalesce({level.column}, {UNDATED}) LIMIT 1"
         is_start = level.family in TIMES and not raw.run(other)
-        within_days = [each for each in date.timed if each.family not in TIMES and level not in date.timed]
+        within_days = [
+            timed_level for timed_level in date.timed if timed_level.family not in TIMES and level not in date.timed
+        ]
         return NaiveCalendar(
             table=name,
             level=level,
@@ -285,15 +290,17 @@ class NaiveCalendars:
         def is_decided(sql: str) -> bool:
             return not self._raw.run(f"SELECT 1 {dated} GROUP BY {START} HAVING count(DISTINCT {sql}) > 1 LIMIT 1")
 
-        def is_part(each: NaiveLevel) -> bool:
-            parts = (f"bool_and(CAST({each.column} AS VARCHAR) = CAST({part}({DAY}) AS VARCHAR))" for part in PARTS)
-            return each in date.computed and bool(self._raw.run(f"SELECT 1 {dated} HAVING {' OR '.join(parts)}"))
+        def is_part(candidate: NaiveLevel) -> bool:
+            parts = (
+                f"bool_and(CAST({candidate.column} AS VARCHAR) = CAST({part}({DAY}) AS VARCHAR))" for part in PARTS
+            )
+            return candidate in date.computed and bool(self._raw.run(f"SELECT 1 {dated} HAVING {' OR '.join(parts)}"))
 
         if is_decided(f"CAST({DAY} AS DATE)"):
-            return frozenset(each for each in levels if each not in date.timed or is_decided(each.column))
-        parts = [each for each in levels if is_part(each) and is_decided(each.column)]
-        path = [each for each in self._model.path(level) if each in levels]
-        following = [each for each in levels if level.full_name in self.read_traits(each).follows]
+            return frozenset(other for other in levels if other not in date.timed or is_decided(other.column))
+        parts = [other for other in levels if is_part(other) and is_decided(other.column)]
+        path = [other for other in self._model.path(level) if other in levels]
+        following = [other for other in levels if level.full_name in self.read_traits(other).follows]
         return frozenset([*path, *following, *parts * (level in parts)])
 
     def _build_days(self, date: _Date) -> tuple[str, list[NaiveLevel]]:
@@ -338,10 +345,12 @@ class NaiveCalendars:
         found: dict[NaiveLevel, str] = {}
         if not isinstance(columns, NaiveColumns) or self.fetch_table is None:
             return found
-        for twin in (known[each] for each in self._find_twins(date.sql) if each in known and known[each].path):
+        for twin in (
+            known[twin_name] for twin_name in self._find_twins(date.sql) if twin_name in known and known[twin_name].path
+        ):
             path = twin.path
             levels = [level for level in date.listed if known[min(level.reads)].path[: len(path)] == path]
-            read = [known[each] for each in sorted({each for level in levels for each in level.reads})]
+            read = [known[column] for column in sorted({column for level in levels for column in level.reads})]
             table = f"{name} in {twin.name}"
             day = f"CAST({named(twin.name)} AS DATE)"
             if not levels:
@@ -386,12 +395,12 @@ def _day_of(date: _Date, *, is_timed: bool) -> str:
 
 def _start_of(level: NaiveLevel, date: _Date, path: Sequence[NaiveLevel]) -> str:
     """Return the SQL for the beginning of the member of a level that a day has."""
-    members = ", ".join(each.column for each in path)
+    members = ", ".join(path_level.column for path_level in path)
     start = f"min({DAY}) OVER (PARTITION BY isfinite({DAY}), {members})"
     if level in date.timed:  # the table does not have all times, so the first one may be later than the beginning
         part = re.fullmatch(rf"(hour|minute)\({DAY}\)", date.computed[level])
         start = f"date_trunc('{part[1]}', {DAY})" if part else level.column if level.family in TIMES else start
-    known = " AND ".join([f"isfinite({DAY})", *(f"{each.column} IS NOT NULL" for each in path)])
+    known = " AND ".join([f"isfinite({DAY})", *(f"{path_level.column} IS NOT NULL" for path_level in path)])
     return f"CASE WHEN {known} THEN {start} WHEN NOT isfinite({DAY}) THEN {DAY} END"
 
 

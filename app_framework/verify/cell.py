@@ -35,8 +35,8 @@ class Days:
 class Cell:
     """The members that a cell shows, and the conditions that its rows also pass."""
 
-    members: Mapping[NaiveLevel, LevelMember]  # the member of each shown level, in the order of the question
-    filters: tuple[NaiveCondition, ...] = ()  # the filters of the question
+    members: Mapping[NaiveLevel, LevelMember]  # the member of each shown level, in the order of the query
+    filters: tuple[NaiveCondition, ...] = ()  # the filters of the query
     fixed: tuple[NaiveCondition, ...] = ()  # the conditions of `filter`, `at` and windows around the measure
     days: Mapping[str, Days] = field(default_factory=dict)  # the days of each date along which it was moved
     is_moved: bool = False  # whether a measure along a calendar reads it, so that it need not have rows
@@ -49,8 +49,8 @@ class Cell:
 
     @property
     def levels(self) -> set[NaiveLevel]:
-        """The levels that it shows, and those of the question's filters."""
-        return {*self.members, *(level for each in self.filters for level in each.levels)}
+        """The levels that it shows, and those of the query's filters."""
+        return {*self.members, *(level for condition in self.filters for level in condition.levels)}
 
     def without(self, levels: Iterable[NaiveLevel]) -> Cell:
         """Return the cell with some levels rolled up."""
@@ -66,14 +66,14 @@ class Cell:
         return replace(self, fixed=(*self.fixed, *conditions))
 
     def filtered(self, keep: Callable[[NaiveCondition], bool]) -> Cell:
-        """Return the cell with only some of the question's filters."""
-        return replace(self, filters=tuple(each for each in self.filters if keep(each)))
+        """Return the cell with only some of the query's filters."""
+        return replace(self, filters=tuple(condition for condition in self.filters if keep(condition)))
 
     def without_default(self, hierarchies: Collection[str]) -> Cell:
         """Return the cell without the default members of some slicing hierarchies."""
-        return self.filtered(lambda each: each.default_of not in hierarchies)
+        return self.filtered(lambda condition: condition.default_of not in hierarchies)
 
     def at_one(self, hierarchies: frozenset[str], members: Iterable[NaiveCondition]) -> Cell:
         """Return the cell at one member of some hierarchies, instead of another one that `at` has chosen before."""
-        kept = (each for each in self.fixed if not each.at & hierarchies)
-        return replace(self, fixed=(*kept, *(replace(each, at=hierarchies) for each in members)))
+        remaining = (condition for condition in self.fixed if not condition.at & hierarchies)
+        return replace(self, fixed=(*remaining, *(replace(member, at=hierarchies) for member in members)))

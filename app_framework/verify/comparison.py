@@ -1,4 +1,4 @@
-"""The comparison of an answer with naive statements over the rows."""
+"""The comparison of a result with naive statements over the rows."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
     from app_framework.verify.raw_rows import RawRows
 
 CELLS = 2
-"""The detail rows, and the totals, of an answer whose numbers are computed again one by one."""
+"""The detail rows, and the totals, of a result whose numbers are computed again one by one."""
 
 ARRANGEMENT = frozenset({"having", "order", "top", "offset", "limit"})
-"""The parts of a question that choose and sort the rows of an answer."""
+"""The parts of a query that choose and sort the rows of a result."""
 
 ROWS_SHOWN = 3
 COMPARED: Mapping[str, Callable[[Any, Any], bool]] = {
@@ -35,7 +35,7 @@ COMPARED: Mapping[str, Callable[[Any, Any], bool]] = {
 """The functions for the ends of a range."""
 
 WHOLE_MAX = 2_000
-"""The most cells of an answer that is computed again completely."""
+"""The most cells of a result that is computed again completely."""
 
 WHOLE_CHARS_MAX = 3_000
 """The longest statement for that. DuckDB needs many seconds to plan deeply nested ones."""
@@ -46,19 +46,19 @@ class Difference:
     """A number that is not the one of the rows, or a cell that is missing or too much."""
 
     question: QueryDocument
-    measure: str  # empty if the answer has other cells
+    measure: str  # empty if the result has other cells
     cell: Mapping[str, object]
-    product: object  # the value in the answer
+    product: object  # the value in the result
     rows: object  # the value of the naive statement
     sql: str  # the naive statement
-    law: str = ""  # the law that it breaks. `rows` is then the value in the answer to `counterpart`.
+    law: str = ""  # the law that it breaks. `rows` is then the value in the result of `counterpart`.
     counterpart: QueryDocument | None = None
 
 
 def compare(
     raw: RawRows, query: QueryDocument, answer: CellSet, chance: Random, *, whole: bool, is_hurried: bool = False
 ) -> Difference | None:
-    """Compare the cells of an answer and some of its numbers, or with `whole` all numbers of detail rows.
+    """Compare the cells of a result and some of its numbers, or with `whole` all numbers of detail rows.
 
     With `is_hurried`, only one row is computed again on its own.
 
@@ -84,12 +84,12 @@ def compare(
 
 
 def compare_arranged(query: QueryDocument, answer: CellSet, arranged: CellSet) -> Difference | None:
-    """Compare an answer with conditions on measures, an order and limits with the same rows of the whole answer.
+    """Compare a result with conditions on measures, an order and limits with the same rows of the whole result.
 
     Args:
-        query: the question with them.
-        answer: the answer without them, which is right.
-        arranged: the answer with them.
+        query: the query with them.
+        answer: the result without them, which is right.
+        arranged: the result with them.
     """
     names = [column.name for column in answer.columns]
     levels = names_in(query, "levels")
@@ -120,7 +120,7 @@ def _members(bits: object, row: Row, levels: Sequence[str]) -> Row:
 
 
 def _passes(value: object, wanted: object) -> bool:
-    """Return whether a value passes a condition of `having`, as the generator of questions writes it."""
+    """Return whether a value passes a condition of `having`, as the generator of queries writes it."""
     if not isinstance(wanted, Mapping):
         return value == wanted
     ((key, bound),) = wanted.items()
@@ -128,21 +128,21 @@ def _passes(value: object, wanted: object) -> bool:
 
 
 def _best(query: QueryDocument, details: list[Row], names: Sequence[str]) -> list[Row]:
-    """Return the first rows of each group if the question has `top`."""
+    """Return the first rows of each group if the query has `top`."""
     top = cast("Mapping[str, Any] | None", query.get("top"))
     if top is None:
         return details
     groups: dict[Row, list[Row]] = {}
     for row in details:
         groups.setdefault(tuple(row[1 + names.index(level)] for level in top["per"]), []).append(row)
-    kept = {id(row) for group in groups.values() for row in group[: top["count"]]}
-    return [row for row in details if id(row) in kept]
+    best_ids = {id(row) for group in groups.values() for row in group[: top["count"]]}
+    return [row for row in details if id(row) in best_ids]
 
 
 def _other_cells(
     raw: RawRows, query: QueryDocument, rows: Sequence[Row], levels: Sequence[NaiveLevel]
 ) -> Difference | None:
-    """Return the difference if an answer has other members than the rows."""
+    """Return the difference if a result has other members than the rows."""
     sql = NaiveStatement(raw, query).members(levels)
     expected = {*raw.run(sql)}
     found = [row[: len(levels)] for row in rows]
@@ -158,7 +158,7 @@ def _other_cells(
 def _missing_periods(
     raw: RawRows, query: QueryDocument, found: Sequence[Row], levels: Sequence[NaiveLevel], with_rows: set[Row]
 ) -> Difference | None:
-    """Return the difference if an answer with `all-members` lacks a cell with rows, or a period between them."""
+    """Return the difference if a result with `all-members` lacks a cell with rows, or a period between them."""
     statement = NaiveStatement(raw, query)
     completed = [raw.model.level(name) for name in names_in(query, "all-members")]
     sql = statement.periods(completed)
@@ -201,7 +201,7 @@ def _suspects(
 def _other_number(
     raw: RawRows, query: QueryDocument, row: Row, bits: int, levels: Sequence[NaiveLevel]
 ) -> Difference | None:
-    """Return the difference if a row of an answer has another number than the rows."""
+    """Return the difference if a row of a result has another number than the rows."""
     cell = {level: row[i] for i, level in enumerate(levels) if not bits >> i & 1}
     for number, measure in enumerate(names_in(query, "measures"), start=len(levels)):
         sql = NaiveStatement(raw, query).number(measure, cell)
@@ -214,13 +214,15 @@ def _other_number(
 
 
 def without_zone(value: object) -> object:
-    """Return a time of an answer as `rows` has it."""
+    """Return a time of a result as `rows` has it."""
     return value.replace(tzinfo=None) if isinstance(value, datetime) else value
 
 
 def same(product: object, rows: object) -> bool:
-    """Return whether two values are equal, doubles up to the ninth digit. NaN and infinity are null in answers."""
-    product, rows = (None if isinstance(each, float) and not math.isfinite(each) else each for each in (product, rows))
+    """Return whether two values are equal, doubles up to the ninth digit. NaN and infinity are null in results."""
+    product, rows = (
+        None if isinstance(value, float) and not math.isfinite(value) else value for value in (product, rows)
+    )
     if product is None or rows is None:
         return product is rows
     if isinstance(product, float) or isinstance(rows, float):

@@ -1,4 +1,4 @@
-"""The filters of a question as conditions on `rows`, written from the table of filters in the documentation."""
+"""The filters of a query as conditions on `rows`, written from the table of filters in the documentation."""
 
 from __future__ import annotations
 
@@ -39,10 +39,14 @@ def conditions_of(model: NaiveTreeModel, where: Mapping[str, object]) -> tuple[N
 def alternatives_of(model: NaiveTreeModel, listed: Sequence[Mapping[str, object]]) -> tuple[NaiveCondition, ...]:
     """Return the condition that a row passes all filters of at least one alternative. A single one is just filters."""
     if len(listed) < 2:
-        return tuple(each for where in listed for each in conditions_of(model, where))
+        return tuple(condition for where in listed for condition in conditions_of(model, where))
     found = [conditions_of(model, where) for where in listed]
-    sql = " OR ".join("(" + " AND ".join(each.sql for each in together) + ")" for together in found)
-    return (NaiveCondition(f"({sql})", frozenset(level for each in found for one in each for level in one.levels)),)
+    sql = " OR ".join("(" + " AND ".join(condition.sql for condition in together) + ")" for together in found)
+    return (
+        NaiveCondition(
+            f"({sql})", frozenset(level for alternative in found for one in alternative for level in one.levels)
+        ),
+    )
 
 
 def without_end(condition: NaiveCondition, *, past: bool, future: bool) -> NaiveCondition | None:
@@ -148,7 +152,7 @@ def written(value: object) -> str:
 
 
 def in_json(member: object) -> object:
-    """Return a member as in the JSON of a question."""
+    """Return a member as in the JSON of a query."""
     if isinstance(member, date | datetime):
         return member.isoformat()
     return str(member) if isinstance(member, Decimal) else member

@@ -52,13 +52,13 @@ class Timeline:
         self._table = named(calendar.table)
         self._left = calendar.decided - statement.model.slicing.keys()  # the levels that the measure looks past
         self._is_shown = calendar.level in cell.members
-        self._is_constant = all(each.is_constant for each in cell.days.values()) and all(
+        self._is_constant = all(days.is_constant for days in cell.days.values()) and all(
             member.is_constant
             for level, member in cell.members.items()
             if level in calendar.levels or level in statement.model.slicing or level in statement.find_kept(measure)
         )
         # The levels of a cell that is one day of this measure.
-        self.levels = [*dict.fromkeys([*calendar.path, *(each for each in cell.members if each in self._left)])]
+        self.levels = [*dict.fromkeys([*calendar.path, *(shown for shown in cell.members if shown in self._left)])]
 
     # -- the measures --------------------------------------------------------------------------------------------------
 
@@ -126,22 +126,24 @@ class Timeline:
             raise NotVerifiedError(f"{level.name} is not a level of the calendar of {calendar.level.name}")
         if self._cell.levels & calendar.timed - calendar.within_days:
             raise NotVerifiedError("a shift by members of single times")
-        above = [each for each in model.path(level) if each in calendar.levels]
-        below = [each for each in model.hierarchies[level.hierarchy] if each in calendar.decided and each not in above]
-        inner = [each for each in below if each.family not in TIMES and not (calendar.is_daily and _is_day(each))]
+        above = [other for other in model.path(level) if other in calendar.levels]
+        below = [
+            other for other in model.hierarchies[level.hierarchy] if other in calendar.decided and other not in above
+        ]
+        inner = [other for other in below if other.family not in TIMES and not (calendar.is_daily and _is_day(other))]
         starts = [
             f"min({START}) OVER (PARTITION BY {_columns([*above, *inner[:depth]])}) AS start{depth}"
             for depth in range(len(inner) + 1)
         ]
         # A member that comes back every year, such as March, is its own place. Others, such as 2024-03, are counted.
         places = [
-            each.column
-            if not self._statement.calendars.is_stretch(calendar.table, [each])
+            other.column
+            if not self._statement.calendars.is_stretch(calendar.table, [other])
             else f"dense_rank() OVER (PARTITION BY start{depth} ORDER BY start{depth + 1})"
-            for depth, each in enumerate(inner)
+            for depth, other in enumerate(inner)
         ]
         places.append(f"dense_rank() OVER (PARTITION BY start{len(inner)} ORDER BY {START})")
-        known = " AND ".join([f"isfinite({START})", *(f"{each.column} IS NOT NULL" for each in above)])
+        known = " AND ".join([f"isfinite({START})", *(f"{other.column} IS NOT NULL" for other in above)])
         placed = self._statement.table(
             "places",
             f"SELECT {DAY}, {START}, dense_rank() OVER (ORDER BY start0) AS member,"
@@ -174,12 +176,12 @@ class Timeline:
         accounts = [statement.model.level(name) for name in cast("Sequence[str]", self._measure.options["per"])]
         if any(level in calendar.levels for level in accounts):
             raise NotVerifiedError("its `per` has a level of time")
-        each = _columns(accounts)
+        account_columns = _columns(accounts)
         around = self.look_past(future=False)
         if not statement.is_aggregation(of):  # it has no rows of its own, so the values of the accounts are added up
             own = [around.members[level].of(level.column) for level in accounts if level in around.members]
             ends = (
-                f"SELECT {each}, max({START}) AS {START} FROM {self._find_valued_days(accounts)}"
+                f"SELECT {account_columns}, max({START}) AS {START} FROM {self._find_valued_days(accounts)}"
                 f" WHERE {' AND '.join([until(START), *own])} GROUP BY ALL"
             )
             days = f"SELECT DISTINCT {START}, {_columns(self.levels)} FROM {self._table}"
@@ -187,16 +189,16 @@ class Timeline:
             there = around.at(_members_in(alias, [*accounts, *self.levels]))
             table = f"(FROM ({ends}) JOIN ({days}) USING ({START})) AS {alias}"
             return f"SELECT sum(value) FROM (SELECT {statement.value(of, there)} AS value FROM {table})"
-        following = f"lead({START}) OVER (PARTITION BY {each} ORDER BY {START})"
+        following = f"lead({START}) OVER (PARTITION BY {account_columns} ORDER BY {START})"
         valid = (
-            f'SELECT ROW({each}, {DAY}) AS "#row", {START}, "#next"\n'
+            f'SELECT ROW({account_columns}, {DAY}) AS "#row", {START}, "#next"\n'
             f'FROM (SELECT *, {following} AS "#next" FROM {self._find_valued_days(accounts)})\n'
             f"JOIN (SELECT {START}, {DAY} FROM {self._table}) USING ({START})"
         )
         comment = f"the days of each {' and '.join(level.name for level in accounts)} with a value, and the next one"
         valid = statement.table("days", valid, comment) if self._anywhere().is_constant else f"({valid})"
         start, following = (
-            f'(SELECT {column} FROM {valid} WHERE "#row" IS NOT DISTINCT FROM ROW({each}, {calendar.day}))'
+            f'(SELECT {column} FROM {valid} WHERE "#row" IS NOT DISTINCT FROM ROW({account_columns}, {calendar.day}))'
             for column in (START, '"#next"')
         )
         on_last_days = Days(f"{until(start)} AND NOT coalesce({until(following)}, false)", "", self._is_constant)
@@ -230,14 +232,14 @@ class Timeline:
         within = [self._is_reached(whole=False), *(f"{level.column} IS NOT NULL" for level in calendar.path)]
         choosing = calendar.levels - calendar.within_days
         within += [member.of(level.column) for level, member in cell.members.items() if level in choosing]
-        within += [each.sql for each in cell.filters if each.levels <= choosing]
+        within += [condition.sql for condition in cell.filters if condition.levels <= choosing]
         within += [f"{DAY} IN (FROM {days.table})" for date, days in cell.days.items() if date == calendar.date]
         within += [OCCURS] if calendar.timed & {*levels} else []
         every = f"SELECT DISTINCT {_columns(levels)} FROM {self._table} WHERE {' AND '.join(within)}"
-        each = statement.new_alias()
+        period_alias = statement.new_alias()
         both = statement.new_alias()
-        found = " OR ".join(statement.find_elsewhere(of, around.at(_members_in(each, levels))))
-        table = f"(FROM {with_rows} UNION FROM ({every}) AS {each} WHERE {found}) AS {both}"
+        found = " OR ".join(statement.find_elsewhere(of, around.at(_members_in(period_alias, levels))))
+        table = f"(FROM {with_rows} UNION FROM ({every}) AS {period_alias} WHERE {found}) AS {both}"
         return table, cell.at(_members_in(both, levels))
 
     def _start_of(self, cell: Cell) -> str:
@@ -258,11 +260,13 @@ class Timeline:
         calendar = self.calendar
         choosing = calendar.levels if to_move else calendar.levels - calendar.within_days
         conditions = [member.of(level.column) for level, member in cell.members.items() if level in choosing]
-        filters = [each for each in (*cell.filters, *(() if to_move else cell.fixed)) if each.levels <= choosing]
+        filters = [
+            condition for condition in (*cell.filters, *(() if to_move else cell.fixed)) if condition.levels <= choosing
+        ]
         if self._is_shown and cell.is_moved and self._measure.kind == "cumulative":
             # Another measure has chosen this day. Filters on its times apply to the rows of the window.
-            filters = [each for each in filters if not each.levels <= calendar.timed - calendar.decided]
-        conditions += [each.sql for each in filters]
+            filters = [condition for condition in filters if not condition.levels <= calendar.timed - calendar.decided]
+        conditions += [condition.sql for condition in filters]
         if (around := cell.days.get(calendar.date)) is not None:
             if not around.table:
                 raise NotVerifiedError("a measure along time in a `closing` with `per`")
@@ -276,7 +280,9 @@ class Timeline:
             conditions.append(self._is_reached())
         elif not self._is_shown and around is None:  # a shift along years has chosen days up to the end of the last one
             conditions.append(f"({self._is_reached(whole=False)} OR NOT isfinite({START}))")
-            if any(each.levels & calendar.timed for each in filters):  # times that a shift has added select no day
+            if any(
+                condition.levels & calendar.timed for condition in filters
+            ):  # times that a shift has added select no day
                 conditions.append(f"({DAY} = date_trunc('day', {DAY}) OR {DAY} IN (SELECT {calendar.day} FROM {ROWS}))")
             recurs = any(level.family not in TIMES for level in cell.levels & choosing - calendar.decided)
             if recurs and not self._statement.has_all_members(calendar):  # a weekday ends with its last rows
@@ -298,15 +304,17 @@ class Timeline:
             lasts = [last]
             if calendar.listed & {*statement.used, *statement.model.path(calendar.level)}:
                 lasts.append(calendar.last_listed)
-            for each in statement.filters:
-                if each.levels <= calendar.levels and statement.calendars.is_stretch(calendar.table, each.levels):
+            for condition in statement.filters:
+                if condition.levels <= calendar.levels and statement.calendars.is_stretch(
+                    calendar.table, condition.levels
+                ):
                     # A filter that the first or the last day of the table passes has no end on this side.
                     dated = f"FROM {self._table} WHERE isfinite({DAY})"
                     for end, found in (("min", firsts), ("max", lasts)):
-                        found.append(f"(SELECT nullif({end}({DAY}) FILTER ({each.sql}), {end}({DAY})) {dated})")
+                        found.append(f"(SELECT nullif({end}({DAY}) FILTER ({condition.sql}), {end}({DAY})) {dated})")
             first = f"least({', '.join(firsts)})"
             last = f"greatest({', '.join(lasts)})"
-        elif selected := [each.sql for each in statement.filters if each.levels <= calendar.levels]:
+        elif selected := [condition.sql for condition in statement.filters if condition.levels <= calendar.levels]:
             last = self._extend(last, " AND ".join(selected))
         if whole and not calendar.is_daily:
             return f"{START} BETWEEN (SELECT min({START}) FROM {self._table} WHERE {DAY} >= {first}) AND {last}"
@@ -341,18 +349,18 @@ class Timeline:
     def _anywhere(self) -> Cell:
         """Return the whole cube, or the scenario of the cell, with only those outer filters that choose times."""
         kept = {*self.calendar.levels, *self._statement.model.slicing}
-        fixed = tuple(each for each in self._cell.fixed if each.levels <= kept)
+        fixed = tuple(condition for condition in self._cell.fixed if condition.levels <= kept)
         cell = self._cell
         anywhere = self._statement.slice_of(self._cell)
         own = self._statement.find_kept(self._measure) if self._measure.kind != "cumulative" else set()
-        fixed += tuple(each for each in cell.filters if own and each.levels <= own)
+        fixed += tuple(condition for condition in cell.filters if own and condition.levels <= own)
         return replace(anywhere, fixed=fixed).at({level: one for level, one in cell.members.items() if level in own})
 
     def _find_partition(self) -> list[NaiveLevel]:
         """Return the levels whose members the window does not leave, unless a total rolls up only them."""
         model = self._statement.model
         name = self._measure.options.get("partition")
-        levels = [each for each in model.path(model.level(str(name))) if each in self._left] if name else []
+        levels = [other for other in model.path(model.level(str(name))) if other in self._left] if name else []
         rolled_up = self._statement.rolled_up if self.calendar.level in self._statement.shown else set()
         rolled_up = set() if self.calendar.level in rolled_up else rolled_up
         return [level for level in levels if level not in rolled_up]
@@ -363,7 +371,7 @@ class Timeline:
         """Return the cell without its time. A range of finer dates loses only the end that the measure crosses."""
         cell = self._statement.ignoring(self._measure, self._cell).without(self._left)
         cell = open_ranges(cell.filtered(lambda e: not e.levels <= self._left), self.calendar, past=past, future=future)
-        days = {date: each for date, each in cell.days.items() if date != self.calendar.date}
+        days = {date: date_days for date, date_days in cell.days.items() if date != self.calendar.date}
         return replace(cell, days=days, is_moved=True)
 
     def write_on(self, day: str, around: Cell, write: Callable[[Cell], str]) -> str:
@@ -371,7 +379,9 @@ class Timeline:
         found = f"SELECT {_columns(self.levels)} FROM {self._table} WHERE {START} = {day} ORDER BY ALL LIMIT 1"
         if self._is_constant:
             step = self._statement.table("members", found, "the members of that day")
-            members = {each: LevelMember(f"(SELECT {each.column} FROM {step})", is_value=False) for each in self.levels}
+            members = {
+                level: LevelMember(f"(SELECT {level.column} FROM {step})", is_value=False) for level in self.levels
+            }
             return f"SELECT ({write(around.at(members))})\nFROM {step} AS found(one)"
         alias = self._statement.new_alias()
         return f"SELECT ({write(around.at(_members_in(alias, self.levels)))})\nFROM ({found}) AS {alias}"
@@ -384,7 +394,9 @@ class Timeline:
         if statement.compares_cells(self._of, left, self._cell):
             raise NotVerifiedError("an earlier period of a measure that compares cells along time")
         cell = statement.ignoring(self._measure, self._cell).without(left)
-        return self._write_existing(self._within(cell.filtered(lambda each: not each.levels <= left), days, comment))
+        return self._write_existing(
+            self._within(cell.filtered(lambda condition: not condition.levels <= left), days, comment)
+        )
 
     def _within(self, cell: Cell, days: str, comment: str) -> Cell:
         table = self._named(days, comment)
@@ -423,7 +435,7 @@ def open_ranges(cell: Cell, calendar: NaiveCalendar, *, past: bool, future: bool
 
 
 def _members_in(alias: str, levels: Iterable[NaiveLevel]) -> dict[NaiveLevel, LevelMember]:
-    return {each: LevelMember(f"{alias}.{each.column}", is_value=False, is_constant=False) for each in levels}
+    return {level: LevelMember(f"{alias}.{level.column}", is_value=False, is_constant=False) for level in levels}
 
 
 def _columns(levels: Iterable[NaiveLevel]) -> str:

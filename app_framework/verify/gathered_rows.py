@@ -55,13 +55,13 @@ def gather(
         level = first.full_name
         if not {level, first.name} & {*where, *coordinates}:
             members = list_members(cube, level, versions, query)
-            slices = [{**each, level: member} for each in slices for member in members]
+            slices = [{**slice_members, level: member} for slice_members in slices for member in members]
     named = {name.rpartition(".")[2] for name in (*where, *coordinates)}
     define = {name: body for name, body in query.definitions.items() if name in named and "expression" in body}
     with ExitStack() as opened:
-        for each in slices:
+        for slice_members in slices:
             drillthrough = Drillthrough(
-                coordinates={**coordinates, **each},
+                coordinates={**coordinates, **slice_members},
                 columns=[column.drilled for column in columns] or [*model.levels][:1],
                 where=where,
                 branch=query.branch,
@@ -74,7 +74,7 @@ def gather(
 
 
 def read_calendars_from(cube: Queryable, raw: RawRows, versions: Mapping[str, int], query: CubeQuery) -> None:
-    """Let calendars read the days of the whole cube, in the version of an answer, when a statement needs them."""
+    """Let calendars read the days of the whole cube, in the version of a result, when a statement needs them."""
     model = raw.model
     zone = query.time_zone or "UTC"
     known = raw.columns if isinstance(raw.columns, NaiveColumns) else None

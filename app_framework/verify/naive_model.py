@@ -29,7 +29,7 @@ class NaiveLevel:
     sql: str = ""  # its expression over the columns that are not computed
     reads: frozenset[str] = frozenset()  # these columns
     family: str = ""  # the family of its type
-    # The reason why questions cannot use it, and the reason why measures cannot move along it.
+    # The reason why queries cannot use it, and the reason why measures cannot move along it.
     reason: str = field(default="", compare=False)
     unordered: str = field(default="", compare=False)
 
@@ -60,7 +60,7 @@ class NaiveModel:
         columns: the columns of `rows` that levels and measures read, by their SQL.
         computed: the columns with members that are computed from other columns, each with its SQL.
         aliases: the levels and measures for which further names stand.
-        time_zone: the zone of questions that name none; an empty text for UTC.
+        time_zone: the zone of queries that name none; an empty text for UTC.
     """
 
     def __init__(
@@ -157,7 +157,7 @@ class NaiveModel:
         for prefix in (f"{name}.", f"{name}.{name}."):
             if found := [level for full, level in self.levels.items() if full.startswith(prefix)]:
                 return tuple(found)
-        named = [each for each in self.hierarchies if each.endswith(f".{name}")]
+        named = [hierarchy for hierarchy in self.hierarchies if hierarchy.endswith(f".{name}")]
         return self.hierarchies[named[0]] if len(named) == 1 else (self.level(name),)
 
     def expression(self, text: str) -> str:
@@ -229,7 +229,7 @@ class NaiveModel:
             sql = ""
             reads = frozenset()
             unordered = "it is computed from a hidden column"
-        kinds = (self.columns[each].type for each in reads)
+        kinds = (self.columns[column_name].type for column_name in reads)
         if "timezone(" in sql and any(kind and kind.family == "zoned" for kind in kinds):  # the rows have local times
             return NaiveLevel(name, full, hierarchy, "", reason="it converts times to a zone of its own")
         self._texts[full] = level.text
@@ -260,7 +260,7 @@ class NaiveModel:
     def _read_level(self, text: str) -> tuple[str, frozenset[str]]:
         """Return the SQL of the expression of a level, and the columns that it reads."""
         expression = self._parser.read(text, self._name)
-        return without_brackets(plainly(expression.sql)), frozenset(named(str(each)) for each in expression.names)
+        return without_brackets(plainly(expression.sql)), frozenset(named(str(name)) for name in expression.names)
 
     def _name(self, parts: tuple[str, ...]) -> Name:
         """Return the column of `rows` for a dotted name such as ``planes.seats``, and remember to read it."""

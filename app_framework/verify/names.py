@@ -14,8 +14,8 @@ def named(name: str) -> str:
     >>> named("month"), named("planes.seats"), named("order")
     ('month', '"planes.seats"', '"order"')
     """
-    plain = re.fullmatch(r"[a-z_][a-z0-9_]*", name) and name not in WORDS
-    return name if plain else '"' + name.replace('"', '""') + '"'
+    is_plain = re.fullmatch(r"[a-z_][a-z0-9_]*", name) and name not in WORDS
+    return name if is_plain else '"' + name.replace('"', '""') + '"'
 
 
 def plainly(sql: str) -> str:
@@ -35,7 +35,7 @@ def plainly(sql: str) -> str:
 
 
 def is_mentioned(sql: str, name: str) -> bool:
-    """Return whether SQL reads a column, or has an expression.
+    """Return whether SQL mentions a column or an expression.
 
     >>> is_mentioned("year(day)", "day"), is_mentioned("day(sold) || 'day'", "day")
     (True, False)
@@ -44,13 +44,13 @@ def is_mentioned(sql: str, name: str) -> bool:
 
 
 def with_replaced(sql: str, old: str, new: str) -> str:
-    """Return SQL with another column or expression in place of one. Texts, functions and longer names stay.
+    """Return SQL with another column or expression in place of one. Strings, functions and longer names stay.
 
     >>> with_replaced("day(day) || 'day' || weekday", "day", "sold")
     "day(sold) || 'day' || weekday"
     """
-    found = rf"""(?P<old>(?<!\w){re.escape(old)}(?![\w("]))|'[^']*'|"[^"]*\""""
-    return re.sub(found, lambda each: new if each["old"] else each[0], sql)
+    pattern = rf"""(?P<old>(?<!\w){re.escape(old)}(?![\w("]))|'[^']*'|"[^"]*\""""
+    return re.sub(pattern, lambda match: new if match["old"] else match[0], sql)
 
 
 def without_brackets(sql: str) -> str:
@@ -60,10 +60,10 @@ def without_brackets(sql: str) -> str:
     ('a + b', '(a) + (b)')
     """
     depth = 0
-    text = False
+    in_string = False
     for position, character in enumerate(sql):
-        text ^= character == "'"
-        depth += 0 if text else (character == "(") - (character == ")")
+        in_string ^= character == "'"
+        depth += 0 if in_string else (character == "(") - (character == ")")
         if depth == 0 and position < len(sql) - 1:
             return sql
     return without_brackets(sql[1:-1]) if sql.startswith("(") else sql

@@ -25,12 +25,12 @@ class NaivePeriod:
     @classmethod
     def read(cls, text: str) -> NaivePeriod:
         """Return the period in a text such as ``P1M``."""
-        found = _PERIOD.fullmatch(text.strip())
-        if found is None:
+        match = _PERIOD.fullmatch(text.strip())
+        if match is None:
             raise NotVerifiedError(f"the period {text} has no naive statement")
-        years, months, weeks, days, hours, minutes, seconds = (int(number or 0) for number in found.groups()[1:])
+        years, months, weeks, days, hours, minutes, seconds = (int(number or 0) for number in match.groups()[1:])
         period = cls(12 * years + months, 7 * weeks + days, 3600 * hours + 60 * minutes + seconds)
-        return -period if found[1] else period
+        return -period if match[1] else period
 
     @property
     def is_later(self) -> bool:

@@ -64,7 +64,9 @@ class PrivateCopy:
         source = cube.database
         tables = {join.table.name: join.table for join in cube.model.joins.joins.values()}
         self._base = cube.model.joins.base
-        steps = (each.calculation for each in cube.model.measures.values() if isinstance(each, CalculatedMeasure))
+        steps = (
+            measure.calculation for measure in cube.model.measures.values() if isinstance(measure, CalculatedMeasure)
+        )
         tables |= {step.table: source.tables[step.table] for step in steps if isinstance(step, Lookup)}
 
         def read(cursor: Cursor, view: DataView) -> tuple[dict[str, ArrowStream], ArrowStream]:
@@ -77,10 +79,14 @@ class PrivateCopy:
         rows, self._later = source.submit_job(lambda cursor: source.read(cursor, partial(read, cursor))).result()
         self._database = Database.open(
             tables=[
-                Table(name, key=table.key, columns={column: each.type.sql for column, each in table.columns.items()})
+                Table(
+                    name, key=table.key, columns={column: schema.type.sql for column, schema in table.columns.items()}
+                )
                 for name, table in tables.items()
             ],
-            references=[each for each in source.references if {each.source, each.target} <= tables.keys()],
+            references=[
+                reference for reference in source.references if {reference.source, reference.target} <= tables.keys()
+            ],
             limits=DatabaseLimits(threads=2),
         )
         self._database.commit([Insert(name, found) for name, found in rows.items()])
@@ -143,7 +149,7 @@ class PrivateCopy:
 def _vary(definition: CubeDefinition, variant: Variant, raw: RawRows) -> CubeDefinition:
     """Return a definition without aggregates, in which the levels of calendars may be written or sorted differently."""
     calendars = [raw.calendars.find(level) for level in raw.model.levels.values() if level.family in TIMES]
-    times = {level for each in calendars if each for level in each.levels} - raw.model.slicing.keys()
+    times = {level for calendar in calendars if calendar for level in calendar.levels} - raw.model.slicing.keys()
 
     def vary_level(level: LevelDefinition, hierarchy: str) -> LevelDefinition:
         known = raw.model.levels[f"{hierarchy}.{level.name}"]
@@ -156,8 +162,11 @@ def _vary(definition: CubeDefinition, variant: Variant, raw: RawRows) -> CubeDef
     dimensions = []
     for dimension in definition.dimensions:
         hierarchies = (
-            replace(each, levels=tuple(vary_level(level, f"{dimension.name}.{each.name}") for level in each.levels))
-            for each in dimension.hierarchies
+            replace(
+                hierarchy,
+                levels=tuple(vary_level(level, f"{dimension.name}.{hierarchy.name}") for level in hierarchy.levels),
+            )
+            for hierarchy in dimension.hierarchies
         )
         dimensions.append(replace(dimension, hierarchies=tuple(hierarchies)))
     return replace(definition, dimensions=tuple(dimensions), aggregates=AggregatesDefinition(automatic=False))

@@ -64,7 +64,7 @@ class NoProofError(UserError):
 
 @dataclass(eq=False)
 class DifferentNumberError(FrameworkError):
-    """Raised when the rows do not give the number of the answer, which is then wrong."""
+    """Raised when the rows do not give the number of the result, which is then wrong."""
 
     answer: object
     rows: object
@@ -95,17 +95,17 @@ class Proof:
 
 
 def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) -> Proof:
-    """Return the proof of one number of an answer, the first measure of a cell. This blocks the calling thread.
+    """Return the proof of one number of a result, the first measure of a cell. This blocks the calling thread.
 
     Args:
         cube: the cube.
-        query: the query of the answer.
-        coordinates: the members of the cell, as in a drillthrough. An answer with one cell needs none.
+        query: the query that gave the result.
+        coordinates: the members of the cell, as in a drillthrough. A result with one cell needs none.
 
     Raises:
-        NoProofError: the answer does not have this cell, or several, or the measure has no naive statement.
+        NoProofError: the result does not have this cell, or several, or the measure has no naive statement.
         QueryError, TooLargeError: as for drillthroughs.
-        DifferentNumberError: the answer is wrong.
+        DifferentNumberError: the result is wrong.
     """
     if isinstance(cube, Cube):
         query = replace(define_aliases(cube.model, query), time_zone=query.time_zone or cube.model._time_zone or None)
@@ -114,8 +114,8 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
     if query.fresh:  # first, because relative periods may depend on the new rows
         query = replace(query, fresh=False, min_version=cube.query_sync(query).versions)
     query = resolve_periods(cube, query)
-    answer = cube.query_sync(query)
-    if not is_cacheable(answer):
+    result = cube.query_sync(query)
+    if not is_cacheable(result):
         raise NoProofError("A partial answer cannot be proved: its `missing` says which data it lacks.")
     query = replace(query, define={name: part.declaration for name, part in split_formulas(query.definitions).items()})
     raw = RawRows.of(cube)
@@ -124,8 +124,8 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
             if "expression" in body:
                 raw.model.define_level(name, str(body["expression"]))
         levels = [raw.model.level(name) for name in query.levels]
-        cell, value = _cell_of(answer, levels, coordinates)
-        return _proved(cube, raw, query, cell, value, answer)
+        cell, value = _cell_of(result, levels, coordinates)
+        return _proved(cube, raw, query, cell, value, result)
     except NotVerifiedError as reason:
         raise NoProofError(f"{query.measures[0]!r} cannot be proved: {reason}.") from None
     finally:
@@ -142,26 +142,26 @@ def _proved(
 ) -> Proof:
     model = raw.model
     measure = query.measures[0]
-    question = query.to_dict()
+    document = query.to_dict()
     versions = answer.versions
     for level in model.undecided:  # the rows of the proof may not have the first member
         model.slicing[level] = next(iter(list_members(cube, level.full_name, versions, query)), None)
     raw.load_trees(cube, versions, query.branch)
     read_calendars_from(cube, raw, versions, query)
-    statement = NaiveStatement(raw, question)
+    statement = NaiveStatement(raw, document)
     text = statement.number(measure, cell)
     computed = {name: sql for name, sql in model.computed.items() if is_mentioned(text, name)}
     columns = [
         column for name, column in model.columns.items() if is_mentioned(" ".join([text, *computed.values()]), name)
     ]
-    where, coordinates = statement.common(question, cell)
+    where, coordinates = statement.common(document, cell)
 
     def fill(where: Mapping[str, object], coordinates: Mapping[str, object]) -> None:
         batches = gather(cube, model, columns, versions, query, where=where, coordinates=coordinates)
         raw.fill(batches, columns, computed, query.time_zone or "UTC")
 
     # The cube selects the rows of a node only if there are too many others, because it may miss some of them.
-    plain = [_without_trees(raw, each) for each in (where, coordinates)]
+    plain = [_without_trees(raw, filters) for filters in (where, coordinates)]
     try:
         fill(*plain)
     except TooLargeError:
@@ -183,7 +183,7 @@ def _proved(
     members = ", ".join(f"{level.name} {'N/A' if member is None else member}" for level, member in cell.items())
     head = [
         f"{measure} of cube {cube.name}{f' at {members}' if members else ''}: {value}",
-        f"Query: {json.dumps(question, ensure_ascii=False, default=str)}",
+        f"Query: {json.dumps(document, ensure_ascii=False, default=str)}",
         f"Data version: {', '.join(f'{node} {version}' for node, version in versions.items())}",
         *([describe_warnings(answer.missing)] if answer.missing else []),
         f"{ROWS_FILE} has the {rows:,} rows that the statement reads.",
@@ -199,8 +199,8 @@ def _proved(
 def _without_trees(raw: RawRows, filters: Mapping[str, object]) -> dict[str, object]:
     model = raw.model
     return {
-        name: each
-        for name, each in filters.items()
+        name: condition
+        for name, condition in filters.items()
         if not model.trees or model.levels_in(name)[0].hierarchy not in model.trees
     }
 
@@ -213,8 +213,8 @@ def _write_trees(raw: RawRows, sql: str) -> dict[str, str]:
         # The other nodes may belong to other users.
         there, own = tree.match(raw.model.hierarchies[tree.hierarchy][-1].column)
         rows = f"SELECT {own} FROM {literal(str(raw.folder / ROWS_FILE))}"
-        kept = "*" if tree.key else "* EXCLUDE (node)"
-        raw.copy(f"SELECT {kept} FROM {named(tree.table)} AS tree WHERE {there} IN ({rows})", raw.folder / name)
+        selected = "*" if tree.key else "* EXCLUDE (node)"
+        raw.copy(f"SELECT {selected} FROM {named(tree.table)} AS tree WHERE {there} IN ({rows})", raw.folder / name)
     return {name: tree.table for name, tree in files.items()}
 
 

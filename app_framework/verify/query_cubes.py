@@ -36,18 +36,20 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
     definition = cube.definition
     outline = published[0]
 
-    def dimension(each: DimensionDefinition) -> DimensionDefinition:
+    def dimension(declared: DimensionDefinition) -> DimensionDefinition:
         return replace(
-            each,
+            declared,
             hierarchies=tuple(
                 replace(
                     hierarchy,
                     levels=tuple(
-                        level if level.of else replace(level, text=text(f"{each.name}.{hierarchy.name}.{level.name}"))
+                        level
+                        if level.of
+                        else replace(level, text=text(f"{declared.name}.{hierarchy.name}.{level.name}"))
                         for level in hierarchy.levels
                     ),
                 )
-                for hierarchy in each.hierarchies
+                for hierarchy in declared.hierarchies
             ),
         )
 
@@ -56,9 +58,9 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
         texts = {model.levels[level].text for model in published if level in model.levels}
         return texts.pop() if len(texts) == 1 else quote(level)
 
-    def measure(each: MeasureDefinition) -> MeasureDefinition:
-        known = outline.measure.get(each.name)
-        return replace(each, argument=known.argument, options=known.options) if known and known.types else each
+    def measure(declared: MeasureDefinition) -> MeasureDefinition:
+        known = outline.measure.get(declared.name)
+        return replace(declared, argument=known.argument, options=known.options) if known and known.types else declared
 
     return replace(
         definition,
@@ -102,7 +104,7 @@ class GatheredCube:
         return self.cube if variant == "same" else None
 
     def explain(self, query: CubeQuery) -> str:
-        """Return the statement that merges the answers of the nodes."""
+        """Return the statement that merges the results of the nodes."""
         return str(self.cube.explain_sync(query)["sql"])
 
     def close(self) -> None:

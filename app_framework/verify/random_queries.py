@@ -1,6 +1,6 @@
-"""Random questions about a cube: levels, filters, totals and calculated measures.
+"""Random queries about a cube: levels, filters, totals and calculated measures.
 
-The same chance gives the same questions, so a seed is enough to ask them again.
+The same chance gives the same queries, so a seed is enough to run them again.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from typing import cast
 
 BOUNDS = ("from", "to", "above", "below")
 HIERARCHIES_MAX = 3
-"""The most hierarchies that a question shows."""
+"""The most hierarchies that a query shows."""
 
 
 @dataclass(frozen=True)
 class Topics:
-    """The names and members that questions can contain."""
+    """The names and members that queries can contain."""
 
     hierarchies: Mapping[str, Sequence[str]]  # the levels of each hierarchy, from coarse to fine
     members: Mapping[str, Sequence[object]]  # some members of each level, as in JSON. Levels without any are not used.
     measures: Sequence[str]  # the measures that are asked for
-    calculated: Sequence[str] = ()  # the measures over which questions define calculations of their own
+    calculated: Sequence[str] = ()  # the measures over which queries define calculations of their own
     slicing: Collection[str] = ()  # the hierarchies that are never added up
     dates: Sequence[str] = ()  # the levels that are dates
     periods: Sequence[str] = ()  # the other levels whose members are stretches of time, such as months below years
@@ -41,10 +41,10 @@ class Topics:
 
 
 class QueryGenerator:
-    """Draws questions.
+    """Draws queries.
 
     Args:
-        topics: the names and members that questions can contain.
+        topics: the names and members that queries can contain.
         chance: decides everything.
     """
 
@@ -53,7 +53,7 @@ class QueryGenerator:
         self._chance = chance
 
     def draw_query(self) -> dict[str, object]:
-        """Return a question as the JSON document of a query."""
+        """Return the JSON document of a random query."""
         chance = self._chance
         topics = self._topics
         levels = self.levels()
@@ -61,20 +61,20 @@ class QueryGenerator:
         sliced = [topics.hierarchies[name][0] for name in topics.slicing]
         if totals == "none" and sliced and chance.random() < 0.3:
             levels.append(chance.choice(sliced))
-        question: dict[str, object] = {"measures": self.measures(), "levels": levels, "totals": totals}
+        query: dict[str, object] = {"measures": self.measures(), "levels": levels, "totals": totals}
         if where := self.filters(chance.choice([0, 0, 1, 1, 2, 3])):
-            question["where"] = where
+            query["where"] = where
         if chance.random() < 0.15 and topics.free:
-            question["any"] = [self.filters(1) for _ in range(chance.choice([1, 2, 2, 3]))]
+            query["any"] = [self.filters(1) for _ in range(chance.choice([1, 2, 2, 3]))]
         if topics.calculated and (topics.dates or topics.periods) and chance.random() < 0.4:
-            return self.along_time(question)
+            return self.along_time(query)
         if topics.calculated and topics.free and chance.random() < 0.65:
-            question["define"] = {CALCULATION: self.calculation(levels)}
-            question["measures"] = [CALCULATION, *self.measures()[:1]]
-        return question
+            query["define"] = {CALCULATION: self.calculation(levels)}
+            query["measures"] = [CALCULATION, *self.measures()[:1]]
+        return query
 
     def levels(self) -> list[str]:
-        """Return the levels of a question: of some hierarchies, usually with the levels above."""
+        """Return the levels of a query: of some hierarchies, usually with the levels above."""
         found: list[str] = []
         hierarchies = [*self._topics.free]
         for name in self._chance.sample(
@@ -88,10 +88,10 @@ class QueryGenerator:
         return found
 
     def arrangement(self, query: Mapping[str, object], sortable: Collection[str]) -> dict[str, object]:
-        """Return the order and the limits of an answer.
+        """Return the order and the limits of a result.
 
         Args:
-            query: the question.
+            query: the query.
             sortable: the names that it may be sorted by, if it has them.
         """
         chance = self._chance
@@ -109,7 +109,7 @@ class QueryGenerator:
         """Return a condition on a measure, and a limit for the members of some levels.
 
         Args:
-            levels: the levels of the question.
+            levels: the levels of the query.
             values: the values of each measure that the condition may compare.
         """
         chance = self._chance
@@ -155,7 +155,7 @@ class QueryGenerator:
         return chance.choice(kinds)()
 
     def calculation(self, levels: Sequence[str]) -> Mapping[str, object]:
-        """Return a calculated measure, mostly along a level that the question shows."""
+        """Return a calculated measure, mostly along a level that the query shows."""
         chance = self._chance
         topics = self._topics
         of = chance.choice(topics.calculated)
@@ -187,7 +187,7 @@ class QueryGenerator:
         return chance.choice(makers)
 
     def along_time(self, query: Mapping[str, object]) -> dict[str, object]:
-        """Return a question with a measure along a calendar, which may be inside another measure or around one."""
+        """Return a query with a measure along a calendar, which may be inside another measure or around one."""
         chance = self._chance
         topics = self._topics
         level = chance.choice([*topics.dates] * 3 + [*topics.periods])
@@ -196,14 +196,18 @@ class QueryGenerator:
         found = dict(query)
         if name in topics.free and chance.random() < 0.6:
             path = topics.free[name][: chance.randint(1, len(topics.free[name]))]
-            found["levels"] = levels = [*path, *[each for each in levels if each not in hierarchy][:1]]
+            found["levels"] = levels = [*path, *[shown for shown in levels if shown not in hierarchy][:1]]
             if path[-1] in (*topics.dates, *topics.periods) and chance.random() < 0.2:
                 found["all-members"] = path
         if chance.random() < 0.6 or not topics.plain:
             define = {CALCULATION: self._moved(chance.choice(topics.calculated), level, hierarchy)}
         else:
             of = chance.choice(topics.plain)
-            others = [(name, each) for name, each in topics.free.items() if level not in topics.hierarchies[name]]
+            others = [
+                (name, free_members)
+                for name, free_members in topics.free.items()
+                if level not in topics.hierarchies[name]
+            ]
             outer = [self._moved(INNER, level, hierarchy), {"formula": f'"{INNER}" - "{of}"'}]
             for other, members in chance.sample(others, min(1, len(others))):
                 outer += [
@@ -227,7 +231,7 @@ class QueryGenerator:
             {"closing": of},
             {"opening": of},
         ]
-        if above := [each for each in hierarchy[: hierarchy.index(level)] if each in topics.periods]:
+        if above := [upper for upper in hierarchy[: hierarchy.index(level)] if upper in topics.periods]:
             makers += [
                 {"cumulative": of, "partition": chance.choice(above)},
                 {"date_shift": of, "by": {chance.choice(above): chance.choice([1, 1, 2, -1])}},
@@ -238,7 +242,7 @@ class QueryGenerator:
 
 
 CALCULATION = "calculated"
-"""The name of the measure that a question defines."""
+"""The name of the measure that a query defines."""
 
 INNER = "inner_measure"
 """The name of a second one, from which the first is computed."""

@@ -168,7 +168,7 @@ class RawRows:
     def write(self, file: Path, read: Iterable[str], columns: Sequence[NaiveColumn]) -> int:
         """Write the rows that pass one of some conditions as Parquet, and return their number."""
         names = ", ".join(named(column.name) for column in columns) or "1 AS one"
-        where = " OR ".join(f"({each})" for each in sorted(read))
+        where = " OR ".join(f"({condition})" for condition in sorted(read))
         if not where or re.search(r"\bFROM\b|\bother\d*\.", where):  # a condition that depends on other steps or cells
             where = "true"
         return self.copy(f"SELECT {names} FROM {ROWS} WHERE {where}", file)

@@ -18,7 +18,7 @@ NAMES_SHOWN = 8
 """The most names that a line lists."""
 
 IN_COMMAND = ("measures", "levels", "where", "define", "totals", "time-zone")
-"""The parts of a question that a command of the report can have."""
+"""The parts of a query that a command of the report can have."""
 
 
 @dataclass
@@ -27,11 +27,11 @@ class Report:
 
     Attributes:
         cube: the name of the cube.
-        seed: the seed of the questions. The same seed asks the same ones.
-        answers: the number of equal answers.
+        seed: the seed of the queries. The same seed runs the same ones.
+        results: the number of equal results.
         seconds: the time that it took.
-        difference: the smallest question with a difference; None if all answers are equal.
-        statement: the statement with which the cube answers this question.
+        difference: the smallest query with a difference; None if all results are equal.
+        statement: the statement with which the cube answers this query.
         not_checked: the levels and measures without a naive statement, each with the reason.
         advice: what the rows show about the model.
     """
@@ -85,7 +85,7 @@ class Report:
             more = f" and {len(names) - NAMES_SHOWN:,} more" if len(names) > NAMES_SHOWN else ""
             yield f"{len(names):,} not checked, because {reason}: {', '.join(names[:NAMES_SHOWN])}{more}."
         if self.advice:
-            yield from ("", "Advice on the model:", *(f"- {each}" for each in self.advice))
+            yield from ("", "Advice on the model:", *(f"- {sentence}" for sentence in self.advice))
 
     def _differing(self, found: Difference) -> Iterator[str]:
         cell = ", ".join(f"{level} {'N/A' if member is None else member}" for level, member in found.cell.items())
@@ -103,7 +103,7 @@ class Report:
 
 
 def _command(cube: str, query: QueryDocument) -> str:
-    """Return the command that asks a question; the JSON of the question if no command can."""
+    """Return the command that runs a query; the JSON of the query if no command can."""
     words = ["af", "query", cube]
     in_json = json.dumps(query, default=str, ensure_ascii=False)
     if any(part for name, part in query.items() if name not in IN_COMMAND):
@@ -115,7 +115,7 @@ def _command(cube: str, query: QueryDocument) -> str:
         filters = _filters(name, wanted)
         if filters is None:
             return f"POST /cubes/{cube}/query {in_json}"
-        words += [word for each in filters for word in ("--where", each)]
+        words += [word for condition in filters for word in ("--where", condition)]
     for name, body in cast("Mapping[str, object]", query.get("define") or {}).items():
         words += ["--define", f"{name}={json.dumps(body, default=str, ensure_ascii=False)}"]
     if query.get("totals", "none") != "none":

@@ -1,4 +1,4 @@
-"""Smaller questions: each has one part less, in the order in which people find a question simpler."""
+"""Smaller queries: each has one part less, in the order in which people find a query simpler."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ if TYPE_CHECKING:
 
 
 def smaller(raw: RawRows, query: QueryDocument) -> Iterator[QueryDocument]:
-    """Yield the questions that lack one part of a question."""
+    """Yield the queries that lack one part of a query."""
     yield from _with_simpler_measures(raw, query)
     listed = cast("list[Mapping[str, object]]", query.get("any") or [])
     where = cast("Mapping[str, object]", query.get("where") or {})
     yield from (_but(query, **{part: None}) for part in sorted(ARRANGEMENT & query.keys()))
     if listed:
         yield _but(query, any=[])
-        yield from (_but(query, any=[], where={**where, **each}) for each in listed)
+        yield from (_but(query, any=[], where={**where, **alternative}) for alternative in listed)
     if query.get("all-members"):
         yield {name: part for name, part in query.items() if name != "all-members"}
     totals = query.get("totals", "none")
@@ -49,12 +49,12 @@ def _with_simpler_measures(raw: RawRows, query: QueryDocument) -> Iterator[Query
 
 
 def _but(query: QueryDocument, **changed: object) -> QueryDocument:
-    """Return a question with some parts replaced, without parts that are empty or not used."""
+    """Return a query with some parts replaced, without parts that are empty or not used."""
     found = {**query, **changed}
     define = cast("Mapping[str, object]", found.get("define") or {})
     used = names_in(found, "measures")
     for name in used:  # grows during the loop
-        used += [each for each in define if each != name and each in str(define.get(name, ""))]
+        used += [other for other in define if other != name and other in str(define.get(name, ""))]
     found["define"] = {name: body for name, body in define.items() if name in used}
     found["all-members"] = [name for name in names_in(found, "all-members") if name in names_in(found, "levels")]
     return {name: part for name, part in found.items() if part not in (None, "none", [], {})}

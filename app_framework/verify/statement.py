@@ -45,17 +45,17 @@ COMPARING = ("total", "share", "parent_value", "parent_share", "rank", "siblings
 
 
 class NaiveStatement:
-    """The steps of one number, or of the same measure for all cells of an answer.
+    """The steps of one number, or of the same measure for all cells of a result.
 
     Args:
         raw: the rows of the cube.
         query: the query that the number belongs to.
 
     Attributes:
-        measures: the measures of the cube and of the question.
-        shown: the levels of the question.
+        measures: the measures of the cube and of the query.
+        shown: the levels of the query.
         used: these, and the levels of its filters.
-        rolled_up: the levels of the question that the total at hand does not show.
+        rolled_up: the levels of the query that the total at hand does not show.
         tables: the calendars that the steps read.
         read: the conditions of all rows that the steps read.
     """
@@ -85,12 +85,12 @@ class NaiveStatement:
         return self._text(f"SELECT {self.value(measure, cell)} AS answer")
 
     def column(self, measure: str, levels: Sequence[NaiveLevel]) -> str:
-        """Return the statement for a measure at all cells of an answer: their members, and then the numbers."""
+        """Return the statement for a measure at all cells of a result: their members, and then the numbers."""
         table, cell = self.cells(Cell({}, self.filters), levels, self.asked, alias="cell")
         return self._text(f"SELECT cell.*, {self.value(measure, cell)} AS answer\nFROM {table}")
 
     def members(self, levels: Sequence[NaiveLevel]) -> str:
-        """Return the statement for the members of all cells of an answer."""
+        """Return the statement for the members of all cells of a result."""
         return f"FROM {self.cells(Cell({}, self.filters), levels, self.asked)[0]}"
 
     def periods(self, levels: Sequence[NaiveLevel]) -> str:
@@ -99,7 +99,7 @@ class NaiveStatement:
         if calendar is None or not {*levels} <= calendar.levels:
             raise NotVerifiedError("`all-members` of levels that are not stretches of time")
         conditions = [f"{DAY} BETWEEN {' AND '.join(self.find_ends(calendar, Cell({}, self.filters)))}"]
-        conditions += [each.sql for each in self.filters if each.levels <= calendar.levels]
+        conditions += [condition.sql for condition in self.filters if condition.levels <= calendar.levels]
         if calendar.timed & {*levels}:  # the times between two rows are not listed
             conditions.append(f"{DAY} IN (SELECT {calendar.day} FROM {ROWS})")
         columns = ", ".join(level.column for level in levels)
@@ -111,7 +111,7 @@ class NaiveStatement:
         A count that is read in another period without rows is 0 if that cell exists, and null otherwise. Both mean no
         value. Which cells exist depends on `all-members`, and on the other measures along time around the count.
         """
-        kinds = [each.kind for each in self.built_on(measure)]
+        kinds = [part.kind for part in self.built_on(measure)]
         moves = sum(kind in MOVING for kind in kinds)
         is_empty = None in values and (0 in values or bool(self._completed and "formula" in kinds))
         if is_empty and {*kinds} & {*COUNTS} and moves > (0 if self._completed else 1):
@@ -120,16 +120,20 @@ class NaiveStatement:
     def common(
         self, query: QueryDocument, cell: Mapping[NaiveLevel, object]
     ) -> tuple[dict[str, object], dict[str, object]]:
-        """Return the filters of the question, and the members of a cell, that all rows pass which the steps read."""
+        """Return the filters of the query, and the members of a cell, that all rows pass which the steps read."""
         where = query.get("where") or {}
         assert isinstance(where, Mapping)
         filters = {name: conditions_of(self.model, {name: wanted})[0] for name, wanted in where.items()}
         return (
-            {name: where[name] for name, one in filters.items() if all(one in each.filters for each in self._cells)},
+            {
+                name: where[name]
+                for name, one in filters.items()
+                if all(one in step_cell.filters for step_cell in self._cells)
+            },
             {
                 level.full_name: member
                 for level, member in cell.items()
-                if all(each.members.get(level) == LevelMember(written(member)) for each in self._cells)
+                if all(step_cell.members.get(level) == LevelMember(written(member)) for step_cell in self._cells)
             },
         )
 
@@ -161,7 +165,7 @@ class NaiveStatement:
 
     def rows(self, cell: Cell, *, fixed: bool = True) -> str:
         """Return the rows of a cell: everything else is built on it."""
-        conditions = [each.sql for each in (*cell.filters, *(cell.fixed if fixed else ()))]
+        conditions = [condition.sql for condition in (*cell.filters, *(cell.fixed if fixed else ()))]
         conditions += [days.sql for days in cell.days.values()]
         members = {member.of(level.column): member.is_constant for level, member in cell.members.items()}
         self._cells.append(cell if fixed else replace(cell, fixed=()))
@@ -193,26 +197,26 @@ class NaiveStatement:
         ways = self._list_ways(of)
         if not ways:
             return *self.cells(cell, levels, [of]), []
-        calendars = [each for each in map(self.find_calendar, ways) if each is not None]
-        times = {level for each in calendars for level in each.levels}
+        calendars = [calendar for calendar in map(self.find_calendar, ways) if calendar is not None]
+        times = {level for calendar in calendars for level in calendar.levels}
         times |= {level for way in ways for level in self.model.levels_in(way.dimension)}
         if times & {*levels}:
             raise NotVerifiedError("it compares periods by a measure that reads other periods")
-        ever = replace(cell.without(times).filtered(lambda each: not each.levels & times), days={})
+        ever = replace(cell.without(times).filtered(lambda condition: not condition.levels & times), days={})
         table, found = self.cells(ever, levels, [of])
         other = replace(cell.at({level: found.members[level] for level in levels}), is_moved=True)
-        if not {each.kind for each in self.built_on(of)} & {*COUNTS, "formula"}:
+        if not {part.kind for part in self.built_on(of)} & {*COUNTS, "formula"}:
             return table, other, []  # it is null wherever it finds nothing
         return table, other, [f"({' OR '.join([self.exists(other, of), *self.find_elsewhere(of, other)])})"]
 
     def _list_ways(self, name: str) -> list[NaiveLevel]:
         """Return the levels along which a measure can have a value in a cell without rows."""
         ways = []
-        for each in self.built_on(name):
-            if each.kind in MOVING and "level" in each.options and (each.kind != "shift" or each.options.get("strict")):
-                ways.append(self.model.level(str(each.options["level"])))
-            elif each.kind in ("at", "total", "parent_value"):
-                names = cast("Iterable[str]", each.options.get("members") or each.options.get("hierarchy") or ())
+        for part in self.built_on(name):
+            if part.kind in MOVING and "level" in part.options and (part.kind != "shift" or part.options.get("strict")):
+                ways.append(self.model.level(str(part.options["level"])))
+            elif part.kind in ("at", "total", "parent_value"):
+                names = cast("Iterable[str]", part.options.get("members") or part.options.get("hierarchy") or ())
                 listed_names = [names] if isinstance(names, str) else names
                 levels = [e for one in listed_names for e in self.model.levels_in(one)]
                 ways += levels if all(map(self.find_calendar, levels)) else []
@@ -224,19 +228,19 @@ class NaiveStatement:
         if measure.kind == "formula":
             yield from (sql for used in self.below(measure) for sql in self.find_elsewhere(used, cell))
         elif self._list_ways(name):
-            is_count = all(each.kind in (*COUNTS, *MOVING, "filter", "at") for each in self.built_on(name))
+            is_count = all(part.kind in (*COUNTS, *MOVING, "filter", "at") for part in self.built_on(name))
             yield self.value(name, cell) + (" <> 0" if is_count else " IS NOT NULL")
 
     def find_kept(self, measure: MeasureDefinition) -> set[NaiveLevel]:
-        """Return the levels of the question that a measure names in `keep`."""
+        """Return the levels of the query that a measure names in `keep`."""
         return {*map(self.model.level, cast("Sequence[str]", measure.options.get("keep", ())))} & self.used
 
     def ignoring(self, measure: MeasureDefinition, cell: Cell) -> Cell:
-        """Return the cell without the filters of the question that a measure ignores."""
+        """Return the cell without the filters of the query that a measure ignores."""
         names = measure.options.get("ignore") or ()
         assert isinstance(names, Sequence)
         ignored = {level for name in names for level in self.model.levels_in(str(name))}
-        return cell.filtered(lambda each: not each.levels <= ignored) if ignored else cell
+        return cell.filtered(lambda condition: not condition.levels <= ignored) if ignored else cell
 
     def with_slices(self, cell: Cell, measures: Iterable[str]) -> Cell:
         """Return the cell without the default member of a slicing hierarchy if a measure reads another one."""
@@ -246,15 +250,15 @@ class NaiveStatement:
         """Return the cell without all that does not choose a member of a slicing hierarchy, such as a scenario."""
         slicing = {*self.model.slicing}
         members = {level: member for level, member in cell.members.items() if level in slicing}
-        return Cell(members, tuple(each for each in cell.filters if each.levels & slicing))
+        return Cell(members, tuple(condition for condition in cell.filters if condition.levels & slicing))
 
     def find_calendar(self, level: NaiveLevel) -> NaiveCalendar | None:
         """Return the calendar of a level, if its members are stretches of time."""
         measures = [*self.built_on(*(name for name in self.asked if name in self.measures))]
-        used = self.used | self.fixed_levels(*(each.name for each in measures))
-        used |= {self.model.level(str(each.options["level"])) for each in measures if "level" in each.options}
-        by = [each.options["by"] for each in measures if each.kind == "date_shift"]
-        found = self.calendars.find(level, used, [NaivePeriod.read(each) for each in by if isinstance(each, str)])
+        used = self.used | self.fixed_levels(*(measure.name for measure in measures))
+        used |= {self.model.level(str(measure.options["level"])) for measure in measures if "level" in measure.options}
+        by = [measure.options["by"] for measure in measures if measure.kind == "date_shift"]
+        found = self.calendars.find(level, used, [NaivePeriod.read(period) for period in by if isinstance(period, str)])
         if found is not None:
             self.tables[found.table] = None
         return found
@@ -272,7 +276,7 @@ class NaiveStatement:
         return f"(SELECT first_day FROM {ends})", f"(SELECT last_day FROM {ends})"
 
     def has_all_members(self, calendar: NaiveCalendar) -> bool:
-        """Return whether the question asks for the periods of a calendar that have no rows, too."""
+        """Return whether the query asks for the periods of a calendar that have no rows, too."""
         return any(level in calendar.levels for level in self._completed)
 
     def has_value(self, name: str, cell: Cell) -> str:
@@ -323,8 +327,8 @@ class NaiveStatement:
 
     def reads_calendar(self, name: str, calendar: NaiveCalendar) -> bool:
         """Return whether a measure reads other days of a calendar, so that it needs no rows on its own."""
-        steps = (each for each in self.built_on(name) if each.kind in MOVING and each.kind != "shift")
-        return any(self.model.level(str(each.options["level"])) in calendar.levels for each in steps)
+        steps = (part for part in self.built_on(name) if part.kind in MOVING and part.kind != "shift")
+        return any(self.model.level(str(part.options["level"])) in calendar.levels for part in steps)
 
     def reads_doubles(self, name: str) -> bool:
         """Return whether a measure is computed from a column of doubles."""
@@ -344,7 +348,7 @@ class NaiveStatement:
 
     def _aggregations(self, name: str) -> list[MeasureDefinition]:
         """Return the aggregations of columns that a measure is computed from."""
-        return [each for each in self.built_on(name) if each.kind in AGGREGATIONS and each.argument != "*"]
+        return [part for part in self.built_on(name) if part.kind in AGGREGATIONS and part.argument != "*"]
 
     def _named_step(self, name: str, sql: str, comment: str) -> str:
         if sql not in self._steps:
@@ -352,7 +356,7 @@ class NaiveStatement:
             taken = {known.casefold() for known in (ROWS, *(step for step, _ in self._steps.values()))}
             name = f"#{name}" if name.casefold().startswith(PREFIX) else name
             names = chain([name], (f"{name} #{number}" for number in count(2)))
-            self._steps[sql] = (next(each for each in names if each.casefold() not in taken), comment)
+            self._steps[sql] = (next(candidate for candidate in names if candidate.casefold() not in taken), comment)
         return self._steps[sql][0]
 
     # -- helpers -------------------------------------------------------------------------------------------------------
@@ -364,14 +368,14 @@ class NaiveStatement:
         return ("WITH\n" + ",\n".join(steps) + "\n" if steps else "") + answer
 
     def _filters(self, query: QueryDocument) -> tuple[NaiveCondition, ...]:
-        """Return the filters of the question, with the default members of slicing hierarchies that it does not name."""
+        """Return the filters of the query, with the default members of slicing hierarchies that it does not name."""
         where = query.get("where") or {}
         listed = query.get("any") or []
         assert isinstance(where, Mapping)
         assert isinstance(listed, list)
         found = [*conditions_of(self.model, where), *alternatives_of(self.model, listed)]
         for first, default in self.model.slicing.items():
-            if first not in self.shown and not any(first in each.levels for each in found):
+            if first not in self.shown and not any(first in condition.levels for condition in found):
                 sql = same(first.column, written(default))
                 found.append(NaiveCondition(sql, frozenset([first]), default_of=first.hierarchy))
         return tuple(found)
@@ -383,7 +387,7 @@ class NaiveStatement:
 
 
 def defined_by(query: QueryDocument) -> dict[str, MeasureDefinition]:
-    """Return the measures that a question defines."""
+    """Return the measures that a query defines."""
     define = query.get("define") or {}
     assert isinstance(define, Mapping)
     measures = {name: body for name, body in define.items() if "expression" not in body}
@@ -394,7 +398,7 @@ def defined_by(query: QueryDocument) -> dict[str, MeasureDefinition]:
 
 
 def names_in(query: QueryDocument, key: str) -> list[str]:
-    """Return the names in a list of a question."""
+    """Return the names in a list of a query."""
     found = query.get(key) or []
     assert isinstance(found, Sequence)
     return [str(name) for name in found]

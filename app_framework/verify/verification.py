@@ -1,4 +1,4 @@
-"""The verification of a cube: random questions, answered by the cube and by naive statements over its rows."""
+"""The verification of a cube: random queries, answered by the cube and by naive statements over its rows."""
 
 from __future__ import annotations
 
@@ -37,30 +37,30 @@ if TYPE_CHECKING:
 
 SECONDS = 60.0
 MEMBERS_MAX = 800
-"""The most members of a level that questions show and filter."""
+"""The most members of a level that queries show and filter."""
 
 CELLS_MAX = 50_000
-"""The most cells of an answer."""
+"""The most cells of a result."""
 
 AGGREGATE_EVERY = 10
-"""For one of so many questions, an aggregate is built first. It is asked again when the rows have changed."""
+"""For one of so many queries, an aggregate is built first. It is run again when the rows have changed."""
 
 AGGREGATE_CELLS_MAX = 20_000
 PAIR_EVERY = 5
-"""After so many questions, one of the laws for pairs of words is checked."""
+"""After so many queries, one of the laws for pairs of words is checked."""
 
 ZONE_EVERY = 8
-"""After so many questions, they are asked in another time zone, if the model has times with a zone."""
+"""After so many queries, they are run in another time zone, if the model has times with a zone."""
 
 OWN_ZONE: Mapping[str, str] = {}
 TIME_ZONES = (OWN_ZONE, OWN_ZONE, {"time-zone": "Asia/Kathmandu"}, {"time-zone": "America/Phoenix"})
 """Zones that do not set their clocks back, so equal local times are equal moments."""
 
 STATEMENT_S = 10.0
-"""The longest time for one naive statement, so that a single question cannot use up the time of all."""
+"""The longest time for one naive statement, so that a single query cannot use up the time of all."""
 
 MEAN_QUERY_S, HURRIED_S = 0.4, 2.0
-"""The mean time for an answer beyond which a timed verification hurries, and its longest statement then."""
+"""The mean time for a result beyond which a timed verification hurries, and its longest statement then."""
 
 LOADING_S = 60.0
 """The longest time for looking up the columns of the copied rows."""
@@ -78,9 +78,9 @@ class Verification:
     Args:
         subject: the cube, with the source of its raw rows.
         raw: the raw rows.
-        seed: decides the questions.
+        seed: decides the queries.
         seconds: the time for them.
-        questions_max: the most questions; None for as many as the time allows.
+        questions_max: the most queries; None for as many as the time allows.
         stopping: set by another thread to end it early.
     """
 
@@ -100,7 +100,7 @@ class Verification:
         self._time_zone = OWN_ZONE
 
     def run(self) -> Report:
-        """Ask questions until one differs or the time is over."""
+        """Run queries until one differs or the time is over."""
         try:
             with _skipping_timeouts():
                 self._run_queries()
@@ -115,27 +115,27 @@ class Verification:
         seed = self._report.seed
         self._generator = QueryGenerator(topics, Random(seed))  # noqa: S311
         pairs = PairLaws(self._subject.cube, self._raw, topics, Random(seed), self._query)  # noqa: S311
-        self._asking = time.monotonic()  # copying the rows takes no time from the questions
+        self._asking = time.monotonic()  # copying the rows takes no time from the queries
         changes = self._subject.changes  # rows are added, and then some are removed
         if not changes:
             self._report.advice = [*advise(self._raw)]
-        kept: list[QueryDocument] = []  # the questions with an aggregate
+        aggregated: list[QueryDocument] = []  # the queries with an aggregate
         again: list[QueryDocument] = []  # those that are asked again, because the rows have changed
         number = 0
         while not self._stopping.is_set() and (spent := self._spent(number)) < 1:
             if changes and spent > 1 - len(changes) / 3:
                 self._change(changes)
-                again = kept.copy()
+                again = aggregated.copy()
             if number % ZONE_EVERY == 0 and self._has_zones():
                 self._time_zone = self._chance.choice(TIME_ZONES)
                 self._raw.show(self._time_zone.get("time-zone", ""))
-            question: QueryDocument = again.pop() if again else self._generator.draw_query()
+            query: QueryDocument = again.pop() if again else self._generator.draw_query()
             if number % AGGREGATE_EVERY == 0:
-                self._aggregate(question)
-                kept.append(question)
+                self._aggregate(query)
+                aggregated.append(query)
             number += 1
             with self._keeping_pace():
-                found = self._difference({**question, **self._time_zone}, whole=number % 3 == 0)
+                found = self._difference({**query, **self._time_zone}, whole=number % 3 == 0)
             if found:
                 found = self._smallest(found)
             elif number % PAIR_EVERY == 0:
@@ -150,7 +150,7 @@ class Verification:
 
     @contextmanager
     def _keeping_pace(self) -> Iterator[None]:
-        """Compare fewer rows and laws of an answer while a few slow ones would use up the time of all others."""
+        """Compare fewer rows and laws of a result while a few slow ones would use up the time of all others."""
         is_late = time.monotonic() - self._asking > (self._report.answers + 1) * MEAN_QUERY_S
         self._is_hurried = is_late and self._queries_max == math.inf
         self._raw.limit_time(HURRIED_S if self._is_hurried else STATEMENT_S)
@@ -182,18 +182,18 @@ class Verification:
             self._report.advice = [*advise(self._raw)]
 
     def _has_zones(self) -> bool:
-        """Return whether answers depend on a time zone. Times in measures of the model are in the cube's zone."""
+        """Return whether results depend on a time zone. Times in measures of the model are in the cube's zone."""
         columns = self._raw.model.columns
         zoned = {name for name, column in columns.items() if column.type and column.type.family == "zoned"}
         statement = NaiveStatement(self._raw, {})
         return bool(zoned) and not any(level.column in zoned for level in statement.fixed_levels(*statement.measures))
 
     def _spent(self, number: int) -> float:
-        """Return the part of the time, or of the questions, that is over."""
+        """Return the part of the time, or of the queries, that is over."""
         return max(number / self._queries_max, (time.monotonic() - self._asking) / self._seconds)
 
     def _topics(self) -> Topics:
-        """Return what the questions can be about. Levels with too many members are left out."""
+        """Return what the queries can be about. Levels with too many members are left out."""
         model = self._raw.model
         members = {}
         for level in model.levels.values():
@@ -226,7 +226,7 @@ class Verification:
         )
 
     def _list_nodes(self, tree: str) -> list[object]:
-        """Return nodes of all depths of a tree, also of levels that are too large for questions."""
+        """Return nodes of all depths of a tree, also of levels that are too large for queries."""
         levels = self._raw.model.hierarchies[tree]
         found = (member for level in levels for member in self._raw.members(level, MEMBERS_MAX))
         return [in_json(member) for member in dict.fromkeys(found) if member is not None]
@@ -247,7 +247,7 @@ class Verification:
         return True
 
     def _aggregate(self, document: QueryDocument) -> None:
-        """Build an aggregate from which the question can be answered."""
+        """Build an aggregate from which the query can be answered."""
         sliced = [first.name for first in self._raw.model.slicing]
         read = sorted(
             {*cast("list[str]", document["levels"]), *cast("dict[str, object]", document.get("where", {})), *sliced}
@@ -260,7 +260,7 @@ class Verification:
             self._subject.prepare(read)
 
     def _difference(self, document: QueryDocument, *, whole: bool) -> Difference | None:
-        """Return how the answer to a question differs from the rows; None if it is equal or not compared."""
+        """Return how the result of a query differs from the rows; None if it is equal or not compared."""
         if math.prod(self._sizes[level] for level in cast("list[str]", document["levels"])) > CELLS_MAX:
             return None
         try:
@@ -275,11 +275,11 @@ class Verification:
         return found
 
     def _smallest(self, found: Difference) -> Difference:
-        """Leave out parts of a question as long as the answer still differs."""
+        """Leave out parts of a query as long as the result still differs."""
         until = time.monotonic() + SHRINKING_S
         while time.monotonic() < until:
-            differing = (self._still(question) for question in smaller(self._raw, found.question))
-            less = next((each for each in differing if each), None)
+            differing = (self._still(query) for query in smaller(self._raw, found.question))
+            less = next((difference for difference in differing if difference), None)
             if less is None:
                 break
             found = less
@@ -296,27 +296,27 @@ class Verification:
         plain = {key: part for key, part in document.items() if key not in ARRANGEMENT}
         try:
             with _skipping_timeouts():
-                answer = self._subject.cube.query_sync(self._query(plain))
+                result = self._subject.cube.query_sync(self._query(plain))
         except EngineError as error:
             return Difference(plain, "", {}, f"fails: {error.reason}", "have an answer", "")
         try:
-            found = compare(self._raw, plain, answer, self._chance, whole=whole, is_hurried=self._is_hurried)
+            found = compare(self._raw, plain, result, self._chance, whole=whole, is_hurried=self._is_hurried)
         except NotVerifiedError:
-            if found := check_laws(self._raw, plain, answer, self._ask, self._chance):  # they need no naive statement
+            if found := check_laws(self._raw, plain, result, self._ask, self._chance):  # they need no naive statement
                 return found
             raise
         if found is None and whole:
-            found = check_laws(self._raw, plain, answer, self._ask, self._chance)
+            found = check_laws(self._raw, plain, result, self._ask, self._chance)
         if found is not None:
             return found
         levels = names_in(document, "levels")
         if not whole or any(self._raw.model.level(name).unordered for name in levels):
             return None
-        arranged = document if document.keys() & ARRANGEMENT else {**plain, **self._arrangement(plain, answer)}
-        return compare_arranged(arranged, answer, self._subject.cube.query_sync(self._query(arranged)))
+        arranged = document if document.keys() & ARRANGEMENT else {**plain, **self._arrangement(plain, result)}
+        return compare_arranged(arranged, result, self._subject.cube.query_sync(self._query(arranged)))
 
     def _ask(self, other: Counterpart) -> CellSet | None:
-        """Return the answer to the counterpart of a question; None if it cannot be asked."""
+        """Return the result of the counterpart of a query; None if it cannot be run."""
         if self._is_hurried and self._chance.randrange(3):
             return None
         cube = self._subject.find_variant(other.variant, self._raw)
@@ -326,7 +326,7 @@ class Verification:
             return None
 
     def _arrangement(self, document: QueryDocument, answer: CellSet) -> QueryDocument:
-        """Return conditions on measures, an order and limits for an answer."""
+        """Return conditions on measures, an order and limits for a result."""
         levels = names_in(document, "levels")
         # Doubles of two queries may differ in their last digit, so nothing is sorted or selected by them.
         exact = [(place, column.name) for place, column in enumerate(answer.columns) if column.type != "double"]
@@ -336,13 +336,13 @@ class Verification:
         return order | self._generator.selection(levels, values)
 
     def _query(self, document: QueryDocument) -> CubeQuery:
-        """Return a question as a query of the version that the raw rows have."""
+        """Parse a query document for the version that the raw rows have."""
         return CubeQuery.parse({**document, "version": self._subject.versions})
 
 
 @contextmanager
 def _skipping_timeouts() -> Iterator[None]:
-    """Raise `NotVerifiedError` if the time runs out, which says nothing about an answer."""
+    """Raise `NotVerifiedError` if the time runs out, which says nothing about a result."""
     try:
         yield
     except (EngineError, QueryTimeoutError) as error:
@@ -352,7 +352,7 @@ def _skipping_timeouts() -> Iterator[None]:
 
 
 def _described(document: QueryDocument) -> str:
-    """Return the calculation of a question, without its names."""
+    """Return the calculation of a query, without its names."""
     define = cast("Mapping[str, Mapping[str, object]]", document.get("define") or {})
     return " and ".join(f"`{' '.join(body)}`" for body in define.values()) or "a filter"
 
@@ -365,13 +365,13 @@ def verify(
     questions_max: int | None = None,
     stopping: Event | None = None,
 ) -> Report:
-    """Compare random answers of a cube with naive statements over its rows, until one differs or the time is over.
+    """Compare random results of a cube with naive statements over its rows, until one differs or the time is over.
 
     Args:
         cube: the cube. It answers from a copy of some of its rows.
-        seed: decides the questions.
+        seed: decides the queries.
         seconds: the time for it.
-        questions_max: the most questions; None for as many as the time allows.
+        questions_max: the most queries; None for as many as the time allows.
         stopping: set by another thread to end it early.
     """
     if isinstance(cube, Cube) and cube.outside is not None:

@@ -51,10 +51,12 @@ def _write_sign(statement: NaiveStatement, name: str, cell: Cell) -> str:
     tree = model.trees.get(model.hierarchy(name))
     if tree is None:
         raise NotVerifiedError("some levels of its tree are hidden")
-    alike = {place for place, each in model.trees.items() if each.nodes == tree.nodes}
+    alike = {place for place, other in model.trees.items() if other.nodes == tree.nodes}
     depths = [str(len(model.path(level))) for level in cell.members if level.hierarchy in alike]
-    selecting = (each for each in (*cell.filters, *cell.fixed) if each.depth)
-    depths = depths or [each.depth for each in selecting if any(level.hierarchy in alike for level in each.levels)]
+    selecting = (condition for condition in (*cell.filters, *cell.fixed) if condition.depth)
+    depths = depths or [
+        condition.depth for condition in selecting if any(level.hierarchy in alike for level in condition.levels)
+    ]
     depth = f"greatest({', '.join(depths)})" if len(depths) > 1 else "".join(depths) or "0"
     return write_factor(model.signs[tree.hierarchy], depth)
 
@@ -73,7 +75,7 @@ def filtered(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) 
     options = cast("Mapping[str, Any]", measure.options)
     conditions = conditions_of(statement.model, options.get("where", {}))
     conditions += alternatives_of(statement.model, options.get("any", ()))
-    chosen = {level.hierarchy for each in conditions for level in each.levels}
+    chosen = {level.hierarchy for condition in conditions for level in condition.levels}
     return f"SELECT {statement.value(measure.argument, cell.fixed_by(*conditions).without_default(chosen))}"
 
 
@@ -94,7 +96,7 @@ def total(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> 
     sliced = {first.hierarchy for first in model.slicing}
     hierarchies = {model.hierarchy(name) for name in names} or model.hierarchies.keys() - sliced
     shown = [level for level in cell.members if level.hierarchy in hierarchies]
-    if measure.kind.startswith("parent"):  # the finest level of one hierarchy, or the last one of the question
+    if measure.kind.startswith("parent"):  # the finest level of one hierarchy, or the last one of the query
         own = [level for hierarchy in hierarchies if (level := _finest(statement, cell, hierarchy)) is not None]
         shown = own if isinstance(wanted, str) else shown[-1:]
     whole = statement.value(measure.argument, statement.ignoring(measure, cell.without(shown)))
@@ -142,7 +144,7 @@ def per(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> st
     if statement.looks_along_time(measure.argument):
         raise NotVerifiedError("`per` over a measure along time has no naive statement")
     levels = [statement.model.level(name) for name in cast("Sequence[str]", measure.options["per"])]
-    table, other = statement.cells(cell, [each for each in levels if each not in cell.members], [measure.argument])
+    table, other = statement.cells(cell, [level for level in levels if level not in cell.members], [measure.argument])
     value = statement.value(measure.argument, other)
     return f"SELECT {_aggregate(statement, measure)}\nFROM (SELECT {value} AS value FROM {table})"
 
@@ -156,7 +158,7 @@ def extreme_member(statement: NaiveStatement, measure: MeasureDefinition, cell: 
         value = finite(statement, measure.argument, cell)
         return f"SELECT CASE WHEN {value} IS NOT NULL THEN {cell.members[level].sql} END"
     table, other, is_rival = statement.list_rivals(cell, [level], measure.argument)
-    table += "".join(f" WHERE {each}" for each in is_rival)
+    table += "".join(f" WHERE {condition}" for condition in is_rival)
     direction = " DESC" if measure.kind == "max_member" else ""
     members = f"{other.members[level].sql} AS member, {finite(statement, measure.argument, other)} AS value"
     return (

@@ -1,4 +1,4 @@
-"""Routes that compare the answers of a cube with its rows, and prove single numbers.
+"""Routes that compare the results of a cube with its rows, and prove single numbers.
 
 curl -X POST http://localhost:8080/cubes/flights/verify -d '{"seed": 1, "seconds": "30s"}'
 curl -X POST http://localhost:8080/cubes/flights/prove -d '{"measures": ["flights"]}' -o proof.zip
@@ -52,7 +52,7 @@ _running = threading.Lock()
 
 
 class Verification(RequestBody):
-    """The questions of a verification."""
+    """The queries of a verification."""
 
     seed: int = Field(1, ge=0, le=2**53, description="Decides the questions. The same seed asks the same ones.")
     seconds: Seconds = Field(60.0, gt=0, le=SECONDS_MAX, description="The time for it.")
@@ -76,7 +76,7 @@ class VerificationReport(TypedDict):
 async def verify_cube(
     cube: CubeName, verification: JsonBody[Verification], request: Request, manager: Autowired[Manager]
 ) -> Response:
-    """Compare answers to random questions with naive statements over the rows, until one differs or the time is over.
+    """Compare results of random queries with naive statements over the rows, until one differs or the time is over.
 
     A node runs one verification at a time, over a copy of some rows.
     """
@@ -104,8 +104,8 @@ async def verify_cube(
 async def prove_number(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
     """Return the rows that a number counts, and one SQL statement that computes it from them.
 
-    The answer is a zip file with `rows.parquet` and `number.sql`, which DuckDB runs. The number is the first measure of
-    the query in the cell at `coordinates`. The rules for drillthroughs apply.
+    The response is a zip file with `rows.parquet` and `number.sql`, which DuckDB runs. The number is the first measure
+    of the query in the cell at `coordinates`. The rules for drillthroughs apply.
     """
     target = manager.cube(cube)
     document = await read_document(request, lambda document: document)
@@ -122,7 +122,7 @@ async def prove_number(cube: CubeName, request: Request, manager: Autowired[Mana
     )
     try:
         proof = await while_connected(request, asyncio.to_thread(prove, target, query, coordinates))
-    except DifferentNumberError as error:  # the caller may see both numbers, and must know that the answer is in doubt
+    except DifferentNumberError as error:  # the caller may see both numbers, and must know that the result is in doubt
         raise HTTPException(500, str(error)) from error
     read.note(proof.rows)
     return Response(await asyncio.to_thread(proof.to_zip), media_type=ZIP, headers={"X-Count": str(proof.rows)})

@@ -1,1 +1,1 @@
-"""Laws of time, which need no naive statement: for any question (`counterparts.py`), and for two words (`pairs.py`)."""
+"""Laws of time, which need no naive statement: for any query (`counterparts.py`), and for two words (`pairs.py`)."""

@@ -1,6 +1,6 @@
-"""Laws of time: pairs of questions that must have the same numbers.
+"""Laws of time: pairs of queries that must have the same numbers.
 
-They need no naive statement, so they also find a mistake that the cube and the naive side have in common.
+They need no naive statement, so they also find a bug that the cube and the naive side have in common.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from app_framework.verify.raw_rows import RawRows
 
 Variant = Literal["same", "respelled", "descending", "without aggregates"]
-"""The cube that answers the second question: the same one, or one over the same rows that differs in this way."""
+"""The cube that answers the second query: the same one, or one over the same rows that differs in this way."""
 
 ALONG_DAYS = ("cumulative", "closing", "opening", "date_shift")
 SHORTEST_MONTH = 28
@@ -33,7 +33,7 @@ SHORTEST_MONTH = 28
 
 @dataclass(frozen=True, slots=True)
 class Counterpart:
-    """A question that has the same numbers as another one."""
+    """A query that has the same numbers as another one."""
 
     law: str
     question: QueryDocument
@@ -44,13 +44,13 @@ class Counterpart:
 def check_laws(
     raw: RawRows, query: QueryDocument, answer: CellSet, ask: Callable[[Counterpart], CellSet | None], chance: Random
 ) -> Difference | None:
-    """Return the first number of an answer that breaks a law.
+    """Return the first number of a result that breaks a law.
 
     Args:
         raw: the rows.
-        query: the question.
-        answer: its answer.
-        ask: answers another question; None if it is refused, or if there is no such variant of the cube.
+        query: the query.
+        answer: its result.
+        ask: runs another query; None if it is refused, or if there is no such variant of the cube.
         chance: chooses levels and cells.
     """
     levels = names_in(query, "levels")
@@ -79,23 +79,23 @@ def check_laws(
 def _list_counterparts(
     statement: NaiveStatement, query: QueryDocument, details: Sequence[Row], chance: Random
 ) -> Iterator[Counterpart]:
-    """Yield a counterpart for each law that applies to a question."""
+    """Yield a counterpart for each law that applies to a query."""
     model = statement.model
     measures = [*statement.built_on(*statement.asked)]
-    along = [each for each in measures if each.kind in ALONG_DAYS]
-    found = [statement.find_calendar(model.level(str(each.options["level"]))) for each in along]
-    calendars = [each for each in found if each is not None]
+    along = [measure for measure in measures if measure.kind in ALONG_DAYS]
+    found = [statement.find_calendar(model.level(str(measure.options["level"]))) for measure in along]
+    calendars = [calendar for calendar in found if calendar is not None]
     if not calendars:
         return
     yield Counterpart("Another spelling of the calendar changes no number", query, "respelled")
     yield Counterpart("Aggregates change no number", query, "without aggregates")
 
     # The other laws hold for sets of days. Ranks, shares and ways along members depend on the levels that are shown.
-    windows = [Window.read(each.options["window"]) for each in along if "window" in each.options]
+    windows = [Window.read(measure.options["window"]) for measure in along if "window" in measure.options]
     if (
         len(calendars) < len(found)
-        or any(each.kind not in (*ALONG_DAYS, *AGGREGATIONS, "formula", "filter") for each in measures)
-        or any("keep" in each.options for each in along)
+        or any(measure.kind not in (*ALONG_DAYS, *AGGREGATIONS, "formula", "filter") for measure in measures)
+        or any("keep" in measure.options for measure in along)
         or any(window.counts_members for window in windows)
         or not all(_has_place(statement, calendar) for calendar in calendars)
     ):
@@ -103,7 +103,7 @@ def _list_counterparts(
     levels = names_in(query, "levels")
     if len(levels) > 1:
         yield Counterpart("The order of the levels changes no number", {**query, "levels": levels[::-1]})
-    if not any(f"'{bound}'" in repr([query, *(each.options for each in measures)]) for bound in BOUNDS):
+    if not any(f"'{bound}'" in repr([query, *(measure.options for measure in measures)]) for bound in BOUNDS):
         yield Counterpart("The order of the members changes no number", query, "descending")  # a range follows it
     if query.get("all-members") or not details:
         return
@@ -111,7 +111,7 @@ def _list_counterparts(
         more = {**query, "levels": [*levels, chance.choice(decided).name]}
         yield Counterpart("Showing a level that the others decide changes no number", more)
     cell = dict(zip(levels, chance.choice(details), strict=False))
-    shifts = [each.options["by"] for each in along if each.kind == "date_shift"]
+    shifts = [measure.options["by"] for measure in along if measure.kind == "date_shift"]
     if cell and all(_may_select(statement, calendar, cell, shifts) for calendar in calendars):
         where = {**cast("Mapping[str, object]", query.get("where", {})), **{k: in_json(v) for k, v in cell.items()}}
         law = "A cell has the same number when it is shown and when filters select it"
@@ -119,7 +119,7 @@ def _list_counterparts(
 
 
 def _has_place(statement: NaiveStatement, calendar: NaiveCalendar) -> bool:
-    """Return whether a question that shows the level of a measure also shows what tells its members apart."""
+    """Return whether a query that shows the level of a measure also shows what tells its members apart."""
     shown = statement.shown & calendar.decided
     return calendar.level not in shown or statement.calendars.is_stretch(calendar.table, shown)
 

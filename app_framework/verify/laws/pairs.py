@@ -1,4 +1,4 @@
-"""Laws for measures along time together with other words. They ask questions of their own, about two words each.
+"""Laws for measures along time together with other words. They run queries of their own, about two words each.
 
 They need no naive statement, so they also cover lookups and Python functions.
 """
@@ -45,9 +45,9 @@ class PairLaws:
     Args:
         cube: the cube.
         raw: its rows.
-        topics: the names and members that questions can contain.
-        chance: decides the questions.
-        read: returns a question as a query of the verified version.
+        topics: the names and members that queries can contain.
+        chance: decides the queries.
+        read: parses a query document for the verified version.
     """
 
     def __init__(
@@ -57,10 +57,12 @@ class PairLaws:
         self._topics = topics
         self._chance = chance
         self._read = read
-        self._levels = [each for each in list_levels(cube) if each.full_name in raw.model.levels]
-        self._dates = [each for each in self._levels if each.role == "date" and not (each.timed or each.slicing)]
-        self._dates = [each for each in self._dates if not each.order.descending]  # a range follows the order
-        times = {each.dimension for each in self._levels if each.date}
+        self._levels = [level for level in list_levels(cube) if level.full_name in raw.model.levels]
+        self._dates = [level for level in self._levels if level.role == "date" and not (level.timed or level.slicing)]
+        self._dates = [
+            date_level for date_level in self._dates if not date_level.order.descending
+        ]  # a range follows the order
+        times = {level.dimension for level in self._levels if level.date}
         self._accounts = {
             levels[0]: name
             for name, levels in topics.free.items()
@@ -68,15 +70,17 @@ class PairLaws:
         }
         statement = NaiveStatement(raw, {})
         self._sums = [name for name in topics.measures if statement.measures[name].kind in ("sum", "count")]
-        # A measure that ignores filters, or reads another scenario, has other days than the question.
+        # A measure that ignores filters, or reads another scenario, has other days than the query.
         self._measures = [
             name
             for name in statement.measures
-            if not any("ignore" in each.options for each in statement.built_on(name))
-            and not any(each in raw.model.slicing or each.dimension in times for each in statement.fixed_levels(name))
+            if not any("ignore" in measure.options for measure in statement.built_on(name))
+            and not any(
+                level in raw.model.slicing or level.dimension in times for level in statement.fixed_levels(name)
+            )
         ]
-        # With a zone, a day may have 23 or 25 hours, which the times of an answer do not show.
-        self._times = [each for each in self._levels if is_truncated(each) and each.type.family == "timestamp"]
+        # With a zone, a day may have 23 or 25 hours, which the times of a result do not show.
+        self._times = [level for level in self._levels if is_truncated(level) and level.type.family == "timestamp"]
         laws = [self._check_shifted, self._check_rivals, self._check_later, self._check_ruled]
         self._laws = cycle([self._check_intraday, *laws] if self._times else laws)
 
@@ -111,7 +115,7 @@ class PairLaws:
 
     def _check_intraday(self, level: str, days: list[date]) -> Difference | None:
         """Compare yesterday's curve along a level such as the truncated hour with the curve of that day."""
-        way = next(each for each in self._dates if each.full_name == level)
+        way = next(date_level for date_level in self._dates if date_level.full_name == level)
         time = self._chance.choice(self._times)
         if time.date != way.date or time.slicing or not self._sums or len(days) < 2:
             return None
@@ -167,27 +171,27 @@ class PairLaws:
         shown = {**selected, "levels": [level], "all-members": [level]}
         # A count of a day without rows is 0 or null.
         one, other = (
-            {cell[:0]: value or None for cell, value in self._ask(each).items()} for each in (selected, shown)
+            {cell[:0]: value or None for cell, value in self._ask(query).items()} for query in (selected, shown)
         )
         return _compare(LATER, selected, one, shown, other)
 
     def _check_ruled(self, level: str, days: list[date]) -> Difference | None:
         """Compare with a rule that all rows pass, because a user who reads fewer rows may have another last day."""
         cube = self._cube
-        way = next(each for each in self._dates if each.full_name == level)
+        way = next(date_level for date_level in self._dates if date_level.full_name == level)
         listed = [e.full_name for e in self._levels if e.role == "listed" and e.date == way.date and e.period.is_public]
         if not isinstance(cube, Cube) or cube.model.joins.rule or not (listed and self._accounts and self._sums):
             return None
         account = self._chance.choice([*self._accounts])
         shown = [self._chance.choice(listed)]
-        question = {"measures": [CALCULATION], "levels": shown, "all-members": shown, "define": self._draw_pair(level)}
-        whole = self._ask(question)
+        query = {"measures": [CALCULATION], "levels": shown, "all-members": shown, "define": self._draw_pair(level)}
+        whole = self._ask(query)
         with closing(ReadableCube(cube, ReadablePart(({account: [None]}, {account: {"not": [None]}})))) as part:
             try:
-                ruled = dict.fromkeys(whole, "no such cell") | self._ask(question, part)
+                ruled = dict.fromkeys(whole, "no such cell") | self._ask(query, part)
             except QueryError as error:
                 ruled = dict.fromkeys(whole, f"refused: {error}")
-        return _compare(RULED, question, whole, question, ruled)
+        return _compare(RULED, query, whole, query, ruled)
 
     def _draw_pair(self, level: str) -> Mapping[str, Word]:
         outer = self._chance.choice([self._draw_across(INNER), self._draw_along(INNER, level)])
@@ -215,14 +219,14 @@ class PairLaws:
         return self._chance.choice(words)
 
     def _ask(self, query: QueryDocument, cube: Queryable | None = None) -> Values:
-        """Return the values of the only measure of a question, by the members of their cells."""
+        """Return the values of the only measure of a query, by the members of their cells."""
         return {tuple(row[:-1]): row[-1] for row in (cube or self._cube).query_sync(self._read(query)).rows}
 
 
 def _compare(
     law: str, query: QueryDocument, found: Values, other: QueryDocument, expected: Values
 ) -> Difference | None:
-    """Return the first difference in the cells that two answers have."""
+    """Return the first difference in the cells that two results have."""
     for cell, value in found.items():
         if cell in expected and not same(value, expected[cell]):
             members = dict(zip(names_in(query, "levels"), cell, strict=True))

@@ -75,8 +75,8 @@ class NaiveTree:
             while (parent := self._read_key(known[path[0]][1])) in known and parent not in path:
                 path.insert(0, parent)
             if parent not in path[1:]:  # otherwise it is in a circle, or below one
-                signs = "".join("-" if _is_negative(known[each][3]) else "+" for each in path)
-                rows.append({"node": text, "path": [names[each] for each in path], "signs": signs})
+                signs = "".join("-" if _is_negative(known[ancestor][3]) else "+" for ancestor in path)
+                rows.append({"node": text, "path": [names[ancestor] for ancestor in path], "signs": signs})
         shape = literal('[{"node": "VARCHAR", "path": ["VARCHAR"], "signs": "VARCHAR"}]')
         return f"SELECT one.* FROM (SELECT unnest(from_json({literal(json.dumps(rows))}, {shape})) AS one)"
 

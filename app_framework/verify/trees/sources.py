@@ -30,21 +30,25 @@ if TYPE_CHECKING:
 def find_trees(cube: Queryable, definition: CubeDefinition) -> Iterator[NaiveTree]:
     """Yield the trees of a cube, without those of which cube rules hide some levels."""
     for dimension in definition.dimensions:
-        for each in dimension.hierarchies:
-            place = f"{dimension.name}.{each.name}"
-            if each.tree is None or len(each.levels) < _count_levels(cube, place):
+        for hierarchy in dimension.hierarchies:
+            place = f"{dimension.name}.{hierarchy.name}"
+            if hierarchy.tree is None or len(hierarchy.levels) < _count_levels(cube, place):
                 continue
             is_local = isinstance(cube, Cube)
             yield (
-                _find_local(cast("Cube", cube), definition.base, place, each.tree)
+                _find_local(cast("Cube", cube), definition.base, place, hierarchy.tree)
                 if is_local
-                else NaiveTree(place, each.tree.reference)
+                else NaiveTree(place, hierarchy.tree.reference)
             )
 
 
 def _count_levels(cube: Queryable, tree: str) -> int:
     if not isinstance(cube, Cube):
-        return max(len(each.hierarchy[tree].levels) for each in cast("QueryCube", cube).published if tree in each.trees)
+        return max(
+            len(outline.hierarchy[tree].levels)
+            for outline in cast("QueryCube", cube).published
+            if tree in outline.trees
+        )
     (path,) = cube.model.find_hierarchies(tree)[0].levels[0].joins
     flat = cube.model.joins.joins[path].flat
     return flat.depth if flat else 0
@@ -52,7 +56,7 @@ def _count_levels(cube: Queryable, tree: str) -> int:
 
 def _find_local(cube: Cube, base: str, place: str, tree: TreeDefinition) -> NaiveTree:
     tables = cube.database.tables
-    columns = NaiveColumns(base, {name: each.columns for name, each in tables.items()}, cube.database.references)
+    columns = NaiveColumns(base, {name: schema.columns for name, schema in tables.items()}, cube.database.references)
     path, name = columns.find_table(tree.reference)
     table = tables[name]
     own = tree.key or tables[name].key[0]

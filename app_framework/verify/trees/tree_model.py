@@ -35,7 +35,9 @@ class NaiveTreeModel(NaiveModel):
         trees: Iterable[NaiveTree] = (),
     ) -> None:
         self.trees = {tree.hierarchy: tree for tree in trees}
-        self._declared = {f"{one.name}.{each.name}": each for one in definition.dimensions for each in one.hierarchies}
+        self._declared = {
+            f"{one.name}.{hierarchy.name}": hierarchy for one in definition.dimensions for hierarchy in one.hierarchies
+        }
         super().__init__(definition, columns, parser, describe, is_part=is_part)
         signed = [place for place in self.trees if (tree := self._declared[place].tree) and tree.sign]
         self.signs = {place: named(f"signs {place}") for place in signed}
