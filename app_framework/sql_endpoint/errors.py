@@ -41,7 +41,7 @@ class SqlError(UserError):
         reason: what is wrong, as a sentence.
         state: the SQLSTATE.
         hint: how to correct it, "" if the reason says so.
-        position: the place of the mistake in the statement, from 1; 0 if it is not known.
+        position: the place of the error in the statement, from 1; 0 if it is not known.
     """
 
     code = "INVALID_QUERY"

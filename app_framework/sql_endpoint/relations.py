@@ -38,6 +38,6 @@ def relations() -> Mapping[tuple[str, str], Relation]:
     for full_name in (*rows, *lines.keys() - rows.keys()):
         _, oid, kind, *columns = lines[full_name].split()
         schema, _, name = full_name.partition(".")
-        types = dict(each.split(":") for each in columns)
+        types = dict(column.split(":") for column in columns)
         found[schema, name] = Relation(schema, name, int(oid), kind, types, rows.get(full_name, ""))
     return found

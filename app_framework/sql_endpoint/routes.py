@@ -106,7 +106,7 @@ async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -
     settings |= {"partial_answers": "on"} if asked.get("partial") else {}
     values = asked.get("parameters", ())
     # A fraction is a numeric, as in the text of a statement. Other values take the type of their place.
-    given = [arrow_type(NUMERIC.oid) if isinstance(each, float | Decimal) else None for each in values]
+    given = [arrow_type(NUMERIC.oid) if isinstance(value, float | Decimal) else None for value in values]
     statement = await statements.read(asked["sql"], given if any(given) else (), settings)
     rows = _row_set(await statement.run(values))
     rows.missing = statement.missing
@@ -136,7 +136,7 @@ def _row_set(table: pa.Table) -> _StatementResult:
 
 
 def type_name(kind: pa.DataType) -> str:
-    """Return the name that answers have for a type of Arrow.
+    """Return the name that results have for a type of Arrow.
 
     >>> type_name(pa.string()), type_name(pa.decimal128(15, 2)), type_name(pa.timestamp("us", "UTC"))
     ('string', 'decimal(15,2)', 'timestamp[UTC]')

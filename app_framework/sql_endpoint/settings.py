@@ -21,14 +21,14 @@ SERVER_VERSION = "15.0"
 """The version of PostgreSQL whose catalogue and functions clients find here."""
 
 OWN_MAX = 100
-"""The most settings with names of applications, such as `shop.user`."""
+"""The maximum number of custom settings, such as `shop.user`."""
 
 REPORTED = (
     *("server_version", "server_encoding", "client_encoding", "application_name", "is_superuser"),
     *("session_authorization", "DateStyle", "IntervalStyle", "TimeZone", "integer_datetimes"),
     *("standard_conforming_strings", "default_transaction_read_only", "in_hot_standby"),
 )
-"""The settings whose values clients are told at the beginning and after each change."""
+"""The settings whose values are reported to clients at the beginning and after each change."""
 
 _DEFAULTS = MappingProxyType(
     {
@@ -112,7 +112,7 @@ class ConnectionSettings(Mapping[str, str]):
         Args:
             name: its name in any case.
             value: the new value; None for the value at the beginning of the connection.
-            is_local: whether the value before returns at the end of the transaction.
+            is_local: whether the previous value is restored at the end of the transaction.
 
         Raises:
             SqlError: the setting does not exist, or cannot have this value.
@@ -184,8 +184,8 @@ class ConnectionSettings(Mapping[str, str]):
 
 
 def _unknown(name: str) -> SqlError:
-    near = did_you_mean(near_matches(name, _DEFAULTS))
-    return SqlError(f"There is no setting {name!r}.", UNKNOWN_SETTING, near and f"{near}.")
+    suggestion = did_you_mean(near_matches(name, _DEFAULTS))
+    return SqlError(f"There is no setting {name!r}.", UNKNOWN_SETTING, suggestion and f"{suggestion}.")
 
 
 def _invalid(name: str, value: str, hint: str) -> SqlError:
@@ -193,12 +193,12 @@ def _invalid(name: str, value: str, hint: str) -> SqlError:
 
 
 def _one_of(*values: str) -> Callable[[str, str], str]:
-    """Return a check that accepts some values, and writes them like the first one that is equal without punctuation."""
+    """Return a check that accepts only `values`, ignoring case and punctuation, and returns the listed spelling."""
 
     def check(name: str, value: str) -> str:
-        for each in values:
-            if _plain(each) == _plain(value):
-                return each
+        for allowed in values:
+            if _plain(allowed) == _plain(value):
+                return allowed
         raise _invalid(name, value, f"It can be {' or '.join(values)}.")
 
     return check
@@ -243,10 +243,10 @@ def _timeout(name: str, value: str) -> str:
 
 
 def _milliseconds(name: str, value: str) -> float:
-    found = re.fullmatch(r"\s*(\d{1,10}(?:\.\d{1,9})?)\s*(us|ms|s|min|h|d|)\s*", value)
-    if found is None:
+    match = re.fullmatch(r"\s*(\d{1,10}(?:\.\d{1,9})?)\s*(us|ms|s|min|h|d|)\s*", value)
+    if match is None:
         raise _invalid(name, value, "Write milliseconds, or a unit as in 5s.")
-    return float(found[1]) * _UNITS_MS[found[2]]
+    return float(match[1]) * _UNITS_MS[match[2]]
 
 
 def name_zone(setting: str) -> str:
@@ -260,14 +260,14 @@ def name_zone(setting: str) -> str:
 
 def _time_zone(name: str, value: str) -> str:
     """Return the name of a time zone. Offsets become names too: `-7` hours are `Etc/GMT+7`, whose sign is reversed."""
-    if found := re.fullmatch(r"([+-]?)0*(\d{1,2})(?:\.0)?", value):
-        value = _etc("-" if found[1] != "-" else "+", found[2])
-    elif found := re.fullmatch(r"(?:GMT|UTC)([+-])0?(\d{1,2})(?::?00)?", value, re.IGNORECASE):
-        value = _etc(found[1], found[2])
-    elif found := re.fullmatch(r"(?:GMT|UTC|<[^>]+>)?([+-])(\d{1,2}:\d\d)", value, re.IGNORECASE):
+    if match := re.fullmatch(r"([+-]?)0*(\d{1,2})(?:\.0)?", value):
+        value = _etc("-" if match[1] != "-" else "+", match[2])
+    elif match := re.fullmatch(r"(?:GMT|UTC)([+-])0?(\d{1,2})(?::?00)?", value, re.IGNORECASE):
+        value = _etc(match[1], match[2])
+    elif match := re.fullmatch(r"(?:GMT|UTC|<[^>]+>)?([+-])(\d{1,2}:\d\d)", value, re.IGNORECASE):
         # as in POSIX, the offset counts westward
-        sign = found[1]
-        size = found[2].zfill(5)
+        sign = match[1]
+        size = match[2].zfill(5)
         if is_offset(east := f"{'-' if sign == '+' else '+'}{size}"):
             return f"<{east}>{sign}{size}"  # as PostgreSQL shows it
     try:
@@ -275,8 +275,8 @@ def _time_zone(name: str, value: str) -> str:
     except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):
         zones = {zone.lower(): zone for zone in zoneinfo.available_timezones()}
     if value.lower() not in zones:
-        near = did_you_mean(near_matches(value, zones.values()))
-        raise _invalid(name, value, f"{near}." if near else "Write a name such as Europe/Vienna.")
+        suggestion = did_you_mean(near_matches(value, zones.values()))
+        raise _invalid(name, value, f"{suggestion}." if suggestion else "Write a name such as Europe/Vienna.")
     return zones[value.lower()]
 
 

@@ -25,7 +25,7 @@ class CheckedStatement(Protocol):
 
     @property
     def missing(self) -> Sequence[Mapping[str, object]]:
-        """The marks of the partial answers behind the last rows."""
+        """The warnings of the partial results behind the last rows."""
 
     @property
     def notices(self) -> Sequence[str]:
@@ -56,7 +56,7 @@ class StatementReader(Protocol):
                 `statement_timeout` and `measures`.
 
         Raises:
-            SqlError: the statement has a mistake.
+            SqlError: the statement has an error.
         """
 
     def close(self) -> None:

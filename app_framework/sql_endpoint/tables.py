@@ -10,7 +10,7 @@ class CubeColumn:
     """A level or a measure."""
 
     name: str
-    type: str  # the type as in answers: `int64`, `string`, `decimal(15,2)`; see `DataType.parse`
+    type: str  # the type as in results: `int64`, `string`, `decimal(15,2)`; see `DataType.parse`
     is_measure: bool
     description: str = ""
 

@@ -44,7 +44,7 @@ TYPES = (
     *(BOOL, BYTEA, INT8, INT2, INT4, TEXT, JSON, FLOAT4, FLOAT8, VARCHAR, DATE, TIME, TIMESTAMP, TIMESTAMPTZ),
     *(INTERVAL, NUMERIC, OID, UUID),
 )
-BY_OID = MappingProxyType({each.oid: each for each in TYPES})
+BY_OID = MappingProxyType({pg_type.oid: pg_type for pg_type in TYPES})
 
 TYPES_REMEMBERED_MAX = 256
 
@@ -142,7 +142,7 @@ def arrow_type(oid: int) -> pa.DataType | None:
     >>> arrow_type(20), arrow_type(1016), arrow_type(0)
     (DataType(int64), ListType(list<item: int64>), None)
     """
-    element = next((each for each in TYPES if each.array_oid == oid), None)
+    element = next((pg_type for pg_type in TYPES if pg_type.array_oid == oid), None)
     if element is not None:
         kind = _ARROW.get(element)
         return None if kind is None else pa.list_(kind)

@@ -186,7 +186,7 @@ class CatalogCursor:
 
     def oids(self, columns: Sequence[SqlType]) -> ColumnOids:
         """Return the numbers of the types of some columns, for `with_oids`."""
-        return [self._names.type_oids.get(sent_type(each)) for each in columns]
+        return [self._names.type_oids.get(sent_type(column)) for column in columns]
 
     def bind(self, tree: Node) -> ColumnOids:
         """Type a statement that reads only the catalogue, in place, and return the types of its columns.

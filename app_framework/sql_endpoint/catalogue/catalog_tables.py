@@ -21,7 +21,7 @@ SETTINGS = {
     "jit": "off",
     "max_index_keys": "32",
 }
-"""The answers of `current_setting` and `pg_settings` without settings of the connection."""
+"""The values of `current_setting` and `pg_settings` without settings of the connection."""
 
 _NAMESPACES = {"pg_catalog": 11, "information_schema": 13207, "public": 2200}
 _FIRST_OID = 16384  # PostgreSQL's number of the first table that a user creates
@@ -113,13 +113,13 @@ def create(connection: duckdb.DuckDBPyConnection) -> Names:
         0,
         [
             _CatalogTable(
-                each.oid,
-                each.schema,
-                each.name,
-                each.kind,
-                [_CatalogColumn(name, oids[t]) for name, t in each.columns.items()],
+                relation.oid,
+                relation.schema,
+                relation.name,
+                relation.kind,
+                [_CatalogColumn(name, oids[t]) for name, t in relation.columns.items()],
             )
-            for each in relations().values()
+            for relation in relations().values()
         ],
     )
     connection.execute((FOLDER / "functions.sql").read_text(encoding="utf-8"))
@@ -138,8 +138,8 @@ def add_cubes(connection: duckdb.DuckDBPyConnection, owner: int, cubes: Iterable
     tables = []
     for oid, cube in enumerate(cubes, _FIRST_OID):
         columns = [
-            _CatalogColumn(each.name, oid_of(arrow_type(each.type)), _modifier(each.type), each.description)
-            for each in cube.columns
+            _CatalogColumn(column.name, oid_of(arrow_type(column.type)), _modifier(column.type), column.description)
+            for column in cube.columns
         ]
         tables.append(_CatalogTable(oid, "public", cube.name, "r", columns, cube.description))
     _add(connection, owner, tables)
@@ -184,15 +184,15 @@ def _add(connection: duckdb.DuckDBPyConnection, owner: int, tables: Sequence[_Ca
         _ADD_RELATIONS,
         {
             "owner": owner,
-            "oids": [each.oid for each in tables],
-            "namespaces": [_NAMESPACES[each.schema] for each in tables],
-            "names": [each.name for each in tables],
-            "kinds": [each.kind for each in tables],
-            "widths": [len(each.columns) for each in tables],
-            "descriptions": [each.description for each in tables],
+            "oids": [table.oid for table in tables],
+            "namespaces": [_NAMESPACES[table.schema] for table in tables],
+            "names": [table.name for table in tables],
+            "kinds": [table.kind for table in tables],
+            "widths": [len(table.columns) for table in tables],
+            "descriptions": [table.description for table in tables],
         },
     )
-    columns = [(each.oid, number, column) for each in tables for number, column in enumerate(each.columns, 1)]
+    columns = [(table.oid, number, column) for table in tables for number, column in enumerate(table.columns, 1)]
     connection.execute(
         _ADD_COLUMNS,
         {
@@ -218,8 +218,8 @@ def _load(connection: duckdb.DuckDBPyConnection, name: str, relation: Relation) 
     with as_file(FOLDER / f"{name}.csv") as path:
         connection.read_csv(str(path), all_varchar=True).create(f"rows.text_{name}")
     columns = [row[0] for row in connection.execute(f"DESCRIBE rows.text_{name}").fetchall()]
-    types = {each: relation.columns.get(each, "text") for each in columns}
-    values = ", ".join(f"{_cast(each, kind)} AS {each}" for each, kind in types.items())
+    types = {column: relation.columns.get(column, "text") for column in columns}
+    values = ", ".join(f"{_cast(column, kind)} AS {column}" for column, kind in types.items())
     connection.execute(f"CREATE TABLE rows.{name} AS SELECT {values} FROM rows.text_{name}")  # noqa: S608
     connection.execute(f"DROP TABLE rows.text_{name}")
 
@@ -228,14 +228,14 @@ def _definition(connection: duckdb.DuckDBPyConnection, relation: Relation) -> st
     """Return the statement that creates a relation: a view if its rows depend on the connection or the time."""
     name = f'{SCHEMAS[relation.schema]}."{relation.name}"'
     if not relation.rows:
-        columns = ", ".join(f'"{each}" {_TYPES.get(kind, "VARCHAR")}' for each, kind in relation.columns.items())
+        columns = ", ".join(f'"{column}" {_TYPES.get(kind, "VARCHAR")}' for column, kind in relation.columns.items())
         return f"CREATE TABLE {name} ({columns})"
     given = connection.sql(relation.rows).columns
     unknown = set(given) - relation.columns.keys()
     assert not unknown, f"{relation.name} has no columns {', '.join(sorted(unknown))}"
     values = ", ".join(
-        f"{_cast(_quoted(each) if each in given else _DEFAULTS.get(kind, 'NULL'), kind)} AS {_quoted(each)}"
-        for each, kind in relation.columns.items()
+        f"{_cast(_quoted(column) if column in given else _DEFAULTS.get(kind, 'NULL'), kind)} AS {_quoted(column)}"
+        for column, kind in relation.columns.items()
     )
     form = "VIEW" if "getvariable" in relation.rows or "now()" in relation.rows else "TABLE"
     return f"CREATE {form} {name} AS SELECT {values} FROM ({relation.rows})"  # noqa: S608

@@ -54,7 +54,7 @@ class StatementLimits:
         Raises:
             SqlError: the text exceeds a limit.
         """
-        words = [word for each in self.split(sql) for word in each.words]
+        words = [word for statement in self.split(sql) for word in statement.words]
         if "{" in sql:  # a string such as '{1,2}' may be read as an array
             listed = sum(word.count(",") for word in words if "{" in word)
             self._check_count(len(words) + 2 * listed, "The statement has", "tokens (two for each value of an array)")
@@ -74,7 +74,7 @@ class StatementLimits:
         for number, argument in enumerate(arguments, 1):
             values = list(_values(argument))
             count += uses[number] * len(values)
-            size += uses[number] * sum(len(each) for each in values if isinstance(each, str | bytes))
+            size += uses[number] * sum(len(item) for item in values if isinstance(item, str | bytes))
         # A written value has a comma beside it, so it is two tokens.
         self._check_count(2 * count, "The parameters, written into the statement, have", "tokens (two for each value)")
         self.check_size(size, "The parameters, written into the statement, have")
@@ -104,7 +104,7 @@ def check_parameter_numbers(tree: Node) -> None:
 
 def memory_of(value: object) -> int:
     """Return about how many bytes the value of a parameter takes in Python."""
-    return sum(TOKEN_BYTES + (len(each) if isinstance(each, str | bytes) else 0) for each in _values(value))
+    return sum(TOKEN_BYTES + (len(item) if isinstance(item, str | bytes) else 0) for item in _values(value))
 
 
 @contextmanager
@@ -123,8 +123,8 @@ def _parameter_numbers(tree: Node) -> Iterator[int]:
 def _values(value: object) -> Iterator[object]:
     left = [value]
     while left:
-        each = left.pop()
-        if isinstance(each, list | tuple) and each:
-            left += each
+        item = left.pop()
+        if isinstance(item, list | tuple) and item:
+            left += item
         else:
-            yield str(each) if isinstance(each, dict) else each
+            yield str(item) if isinstance(item, dict) else item

@@ -64,14 +64,14 @@ def _checked_node(check: RunTimeCheck) -> Node:
     if check.kind != "series":
         return check.node
     arguments = arguments_of(check.node)
-    return next((each for each in arguments if tree.text_of(each) is None), arguments[0])
+    return next((argument for argument in arguments if tree.text_of(argument) is None), arguments[0])
 
 
 def _checking(check: RunTimeCheck, value: Node) -> Node:
     reason = tree.text(REFUSAL + _REASONS[check.kind].format(function=check.function, limit=check.limit))
     arguments = [value, tree.number(check.limit), reason]
     if check.kind == "series":
-        arguments += [{**each} for each in (*arguments_of(check.node), tree.number(1))[:3]]
+        arguments += [{**argument} for argument in (*arguments_of(check.node), tree.number(1))[:3]]
     return tree.call(SCHEMAS["pg_catalog"], f"limited_{check.kind}", arguments=arguments)
 
 

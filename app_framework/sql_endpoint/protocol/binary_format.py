@@ -154,18 +154,20 @@ def _numerics(column: pa.Array) -> Values:
         digits = _all_digits(column)
     behind = -(-column.type.scale // _DIGITS)  # those behind the point
     is_used = digits != 0
-    is_kept = np.maximum.accumulate(is_used, 1) & np.maximum.accumulate(is_used[:, ::-1], 1)[:, ::-1]
-    counts = is_kept.sum(1)
+    is_significant = np.maximum.accumulate(is_used, 1) & np.maximum.accumulate(is_used[:, ::-1], 1)[:, ::-1]
+    counts = is_significant.sum(1)
     rows, width = digits.shape
     sent = np.empty((rows, _NUMERIC_HEAD + width), ">i2")
     sent[:, 0] = counts
-    sent[:, 1] = np.where(counts, width - behind - 1 - is_kept.argmax(1), 0)  # the power of 10000 of the first digit
+    sent[:, 1] = np.where(
+        counts, width - behind - 1 - is_significant.argmax(1), 0
+    )  # the power of 10000 of the first digit
     sent[:, 2] = pc.fill_null(is_negative(column), False).to_numpy(False) * _NEGATIVE
     sent[:, 3] = column.type.scale
     sent[:, _NUMERIC_HEAD:] = digits
     ends = np.concatenate([[0], np.cumsum(counts + _NUMERIC_HEAD)]).astype("i4") * 2
-    kept = sent[np.hstack([np.ones((rows, _NUMERIC_HEAD), bool), is_kept])]
-    values = pa.BinaryArray.from_buffers(pa.binary(), rows, [None, pa.py_buffer(ends), pa.py_buffer(kept)])
+    significant = sent[np.hstack([np.ones((rows, _NUMERIC_HEAD), bool), is_significant])]
+    values = pa.BinaryArray.from_buffers(pa.binary(), rows, [None, pa.py_buffer(ends), pa.py_buffer(significant)])
     return pc.if_else(column.is_valid(), values, None)
 
 
@@ -210,8 +212,8 @@ def _arrays(column: pa.Array) -> Values:
     column = column.cast(pa.list_(column.type.value_type))
     elements = column.flatten()
     parts = [
-        as_bytes(each) if isinstance(each, np.ndarray) else each
-        for each in with_lengths(elements, binary_values(elements))
+        as_bytes(part) if isinstance(part, np.ndarray) else part
+        for part in with_lengths(elements, binary_values(elements))
     ]
     joined = pc.binary_join_element_wise(*parts, b"")
     counts = pc.fill_null(pc.list_value_length(column), 0).to_numpy()

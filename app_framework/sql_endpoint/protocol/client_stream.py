@@ -109,7 +109,7 @@ class ClientStream:
         self._waiting_bytes += sum(map(len, messages))
 
     async def send_much(self, part: bytes | memoryview) -> None:
-        """Send a part of a long answer. It waits while the client reads slower than the parts come."""
+        """Send a part of a long result. It waits while the client reads slower than the parts come."""
         self.send(part)
         if self._waiting_bytes >= FLUSH_BYTES:
             await self.flush()

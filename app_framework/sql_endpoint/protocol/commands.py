@@ -66,7 +66,7 @@ async def read_command(session: SqlSession, text: SqlText, parameters: Sequence[
         parameters: the types that the client gives to parameters, 0 for those that it leaves open.
 
     Raises:
-        SqlError: the statement has a mistake, or would write.
+        SqlError: the statement has an error, or would write.
     """
     word = text.first_word
     if word in SESSION_COMMANDS:
@@ -286,4 +286,4 @@ async def _declare(session: SqlSession, text: SqlText, parameters: Sequence[int]
 _READERS: Mapping[str, Callable[[SqlSession, SqlText, Sequence[int]], Awaitable[ParsedCommand]]] = MappingProxyType(
     {"EXPLAIN": _explain, "COPY": _copy, "PREPARE": _prepare, "EXECUTE": _execute, "DECLARE": _declare}
 )
-"""The readers of statements with queries in them. The reader of queries explains the mistakes of all others."""
+"""The readers of statements with queries in them. The reader of queries explains the errors of all others."""

@@ -46,7 +46,7 @@ SHORT_ROWS = 1000
 SHORT_BYTES = 1_000_000
 
 _COUNTED = frozenset({"SELECT", "FETCH", "COPY"})
-"""The commands whose clients are told the number of rows."""
+"""The commands that report the number of rows to the client."""
 
 
 class Login(Protocol):
@@ -104,7 +104,7 @@ class ConnectionSetup:
 
 
 class SqlConnection:
-    """Answers the messages of one client.
+    """Handles the messages of one client.
 
     Args:
         setup: what all connections share.
@@ -134,7 +134,7 @@ class SqlConnection:
         self._reported: Mapping[str, str] = {}
         self._waits_for_sync = False  # after an error, the next messages of the client belong to the same request
         self._wait: asyncio.Timeout | None = None  # while the next message is awaited
-        self._work: asyncio.Timeout | None = None  # while a message is answered
+        self._work: asyncio.Timeout | None = None  # while a message is handled
         self._interruption: SqlError | None = None  # the reason to end the present statement
         self._end: SqlError | None = None  # the reason to end the connection
         self._has_left = False
@@ -249,7 +249,7 @@ class SqlConnection:
         return message
 
     async def _handle_message(self, kind: bytes, message: MessageReader) -> None:
-        """Answer a message, with an error if it cannot be done."""
+        """Handle a message, and respond with an error if that fails."""
         self._interruption = None
         try:
             async with asyncio.timeout(self._session.settings.timeout_s) as self._work:
@@ -266,7 +266,7 @@ class SqlConnection:
             await self._get_ready()
 
     async def _report(self, failure: Exception) -> None:
-        """Tell the client why its statement has failed.
+        """Report to the client why its statement has failed.
 
         Raises:
             SqlError: the connection ends.
@@ -280,7 +280,7 @@ class SqlConnection:
         await self._stream.flush()
 
     async def _get_ready(self) -> None:
-        """Tell the client changed settings, and that its next statement can come."""
+        """Report changed settings to the client, and that it can send its next statement."""
         settings = self._session.settings
         if self._reported is not settings.snapshot():
             for name in REPORTED:
@@ -392,7 +392,7 @@ class SqlConnection:
     async def _refuse(self, _message: MessageReader) -> None:
         raise SqlError("Functions are called with SELECT here.", UNSUPPORTED)
 
-    # Answers
+    # Responses
 
     async def _run(self, portal: Portal, rows_max: int = 0, *, describes: bool = False) -> None:
         """Run the command of a portal if that is still to do, and send its rows.

@@ -1,4 +1,4 @@
-"""Answers that clients read in parts, and the memory that all of them use."""
+"""Results that clients read in parts, and the memory that all of them use."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from app_framework.sql_endpoint.errors import NO_MEMORY, WRONG_STATE, SqlError
 
 
 class ResultCursor:
-    """The rows of an answer, and the place up to which a client has read them.
+    """The rows of a result, and the place up to which a client has read them.
 
     Args:
         rows: the rows.
@@ -106,7 +106,7 @@ class Reservation:
 
 
 class ResultMemory:
-    """The memory of all answers that clients have not read completely, and of the statements that they keep.
+    """The memory of all results that clients have not read completely, and of the statements that they keep.
 
     Args:
         bytes_max: the most bytes of all of them together.
@@ -121,10 +121,10 @@ class ResultMemory:
         self._lock = threading.RLock()  # the garbage collector releases memory in any thread, at any time
 
     def keep(self, cursor: ResultCursor) -> ResultCursor:
-        """Count an answer until nobody can read it any more, and return it.
+        """Count a result until nobody can read it any more, and return it.
 
         Raises:
-            SqlError: the answers need too much memory.
+            SqlError: the results need too much memory.
         """
         self._count(cursor, cursor.bytes, "The rows need", "Read fewer rows, or try again.")
         return cursor

@@ -106,30 +106,30 @@ COPY_DONE = message(b"c")
 
 
 def parameter_status(name: str, value: str) -> bytes:
-    """Tell the client the value of a setting."""
+    """Report the value of a setting to the client."""
     return message(b"S", _text(name), _text(value))
 
 
 def backend_key(process: int, secret: bytes) -> bytes:
-    """Tell the client the key with which it can cancel statements."""
+    """Send the client the key with which it can cancel statements."""
     return message(b"K", process.to_bytes(4), secret)
 
 
 def negotiate_version(options: Iterable[str]) -> bytes:
-    """Tell the client that only version 3.0 is spoken, and which of its protocol options are unknown."""
+    """Notify the client that only version 3.0 is spoken, and which of its protocol options are unknown."""
     unknown = list(options)
     return message(b"v", struct.pack("!ii", PROTOCOL, len(unknown)), *map(_text, unknown))
 
 
 def ready_for_query(status: str) -> bytes:
-    """Tell the client that the next statement can come. The status is `I`, `T` or `E`, for no, an open and a failed
+    """Notify the client that the next statement can come. The status is `I`, `T` or `E`, for no, an open and a failed
     transaction.
     """
     return message(b"Z", status.encode())
 
 
 def command_complete(tag: str) -> bytes:
-    """Tell the client that a statement has succeeded."""
+    """Notify the client that a statement has succeeded."""
     return message(b"C", _text(tag))
 
 
@@ -139,7 +139,7 @@ def parameter_description(oids: Sequence[int]) -> bytes:
 
 
 def row_description(columns: pa.Schema, formats: Sequence[int]) -> bytes:
-    """Describe the columns of an answer."""
+    """Describe the columns of a result."""
     return message(
         b"T",
         len(columns).to_bytes(2),

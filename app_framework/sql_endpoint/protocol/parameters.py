@@ -27,7 +27,7 @@ from app_framework.sql_endpoint.types import PostgresType
 
 _EPOCH = datetime(2000, 1, 1)  # noqa: DTZ001  # as timestamps without a time zone
 _DAY_MICROSECONDS = 86_400_000_000
-_ELEMENT_OF = MappingProxyType({each.array_oid: each for each in types.TYPES})
+_ELEMENT_OF = MappingProxyType({pg_type.array_oid: pg_type for pg_type in types.TYPES})
 
 
 def parameter_value(raw: bytes, oid: int, *, is_binary: bool) -> object:
@@ -122,7 +122,7 @@ def _duration(months: int, days: int, us: int) -> object:
 
 
 def _text_elements(text: str, kind: PostgresType) -> Iterator[object]:
-    return (None if each is None else _TEXT.get(kind, str)(each) for each in array_elements(text))
+    return (None if element is None else _TEXT.get(kind, str)(element) for element in array_elements(text))
 
 
 def _binary_elements(raw: bytes) -> Iterator[object]:

@@ -1,4 +1,4 @@
-r"""Rows of an answer as messages of the protocol, many at a time.
+r"""Rows of a result as messages of the protocol, many at a time.
 
 >>> bytes(next(row_messages(pa.table({"n": [7]}), [TEXT_FORMAT])))
 b'D\x00\x00\x00\x0b\x00\x01\x00\x00\x00\x017'
@@ -88,7 +88,7 @@ def _joined(parts: Sequence[Values]) -> Iterator[Values]:
 
 
 def _records(columns: Sequence[np.ndarray[Any, Any]]) -> np.ndarray[Any, Any]:
-    records = np.empty(len(columns[0]), [(f"f{number}", each.dtype) for number, each in enumerate(columns)])
-    for number, each in enumerate(columns):
-        records[f"f{number}"] = each
+    records = np.empty(len(columns[0]), [(f"f{number}", column.dtype) for number, column in enumerate(columns)])
+    for number, column in enumerate(columns):
+        records[f"f{number}"] = column
     return records

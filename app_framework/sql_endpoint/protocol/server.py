@@ -133,7 +133,7 @@ class SqlServer(Lifecycle):
         self._logging_in.pop(connection, None)
 
     def cancel(self, request: CancelRequest) -> None:
-        """Cancel the present statement of the connection that has a key. Nothing tells whether there is one."""
+        """Cancel the present statement of the connection that has a key. Nothing reveals whether there is one."""
         for connection in tuple(self._open):
             key = connection.key
             if key.process == request.process and hmac.compare_digest(key.secret, request.secret):
@@ -179,7 +179,7 @@ class SqlServer(Lifecycle):
 
 
 class _Protocol(asyncio.StreamReaderProtocol):
-    """Tells a connection that its client has left, also while a statement runs."""
+    """Notifies a connection that its client has left, also while a statement runs."""
 
     def __init__(self, serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], SqlConnection]) -> None:
         super().__init__(asyncio.StreamReader(), self._connect)

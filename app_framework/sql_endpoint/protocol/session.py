@@ -57,7 +57,7 @@ class Portal:
     command: ParsedCommand
     arguments: Sequence[object] = ()
     formats: Sequence[int] = ()  # the formats of its columns
-    tag: str = ""  # that of its answer, once it has run
+    tag: str = ""  # that of its result, once it has run
     cursor: ResultCursor | None = None  # its rows, once it has run
     is_held: bool = False  # whether it outlives the transaction
     reservation: object = None  # counts the memory of its arguments
@@ -86,14 +86,14 @@ class SqlSession:
     Args:
         reader: reads queries with the rights of the user.
         settings: the settings with which the connection begins.
-        memory: counts the answers of all connections.
+        memory: counts the results of all connections.
         limits: the limits of this connection.
 
     Attributes:
         statements: the prepared statements by name.
         portals: the cursors and portals by name.
         transaction: the open transaction.
-        warnings: sentences for the client, which come with the next answer.
+        warnings: sentences for the client, which come with the next response.
     """
 
     def __init__(
@@ -128,11 +128,11 @@ class SqlSession:
             return
         if not portal.command.ends_transaction:
             self.check_transaction()
-        answer = await portal.command.run(portal.arguments)
-        if answer.rows is not None:
-            rows = _as_described(answer.rows, portal.command.columns)
+        result = await portal.command.run(portal.arguments)
+        if result.rows is not None:
+            rows = _as_described(result.rows, portal.command.columns)
             portal.cursor = self._memory.keep(ResultCursor(rows, can_go_back=can_go_back))
-        portal.tag = answer.tag
+        portal.tag = result.tag
 
     def check_transaction(self) -> None:
         """Refuse statements after an error in a transaction."""
@@ -193,7 +193,7 @@ class SqlSession:
         return self.transaction
 
     def _savepoint(self, name: str) -> int:
-        names = [each for each, _ in self.transaction.savepoints] if self.transaction else []
+        names = [savepoint for savepoint, _ in self.transaction.savepoints] if self.transaction else []
         if name not in names:
             raise SqlError(f"There is no savepoint {name!r}.", "3B001")
         return len(names) - 1 - names[::-1].index(name)
@@ -249,7 +249,7 @@ class SqlSession:
 
 
 def _as_described(rows: pa.Table, columns: pa.Schema | None) -> pa.Table:
-    """Return rows with the types that the client was told before the statement ran.
+    """Return rows with the types that were described to the client before the statement ran.
 
     Raises:
         ArrowInvalid: a value would change.

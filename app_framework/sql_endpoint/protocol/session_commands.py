@@ -245,10 +245,10 @@ def _fetch(session: SqlSession, text: SqlText) -> ParsedCommand:
 
 
 def _step(direction: str, text: SqlText) -> CursorStep:
-    found = _STEP.fullmatch(direction)
-    if found is None:
+    match = _STEP.fullmatch(direction)
+    if match is None:
         raise incomplete(text)
-    word, number = found.groups()
+    word, number = match.groups()
     if number is None:
         return CursorStep(word or "FORWARD")
     return CursorStep(word or "FORWARD", None if number == "ALL" else int(number.replace(" ", "")))

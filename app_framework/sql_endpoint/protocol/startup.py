@@ -96,7 +96,7 @@ def _options(text: str) -> Iterator[tuple[str, str]]:
     """
     line = re.sub(r"(?<!\S)-c\s+", "-c", text)
     for word in re.findall(r"(?:\\.|[^\s\\])+", line):
-        found = re.fullmatch(r"(?:-c|--)([^=]+)=(.*)", re.sub(r"\\(.)", r"\1", word), re.DOTALL)
-        if found is None:
+        match = re.fullmatch(r"(?:-c|--)([^=]+)=(.*)", re.sub(r"\\(.)", r"\1", word), re.DOTALL)
+        if match is None:
             raise SqlError(f"The option {word!r} cannot be read.", SYNTAX_ERROR, "Write -c NAME=VALUE.")
-        yield found[1].replace("-", "_"), found[2]
+        yield match[1].replace("-", "_"), match[2]

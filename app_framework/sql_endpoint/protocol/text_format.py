@@ -127,7 +127,7 @@ def _moments(column: pa.Array, zone: str) -> pa.Array:
     offsets = pc.subtract(pc.local_timestamp(known.cast(pa.timestamp("us", zone))).cast(pa.int64()), known)
     local = pc.if_else(_is_finite(moments), pc.add(pc.if_else(_is_finite(moments), moments, 0), offsets), moments)
     found = offsets.dictionary_encode()
-    names = pa.array([_offset_text(each // 1_000_000) for each in found.dictionary.to_pylist()], pa.string())
+    names = pa.array([_offset_text(offset // 1_000_000) for offset in found.dictionary.to_pylist()], pa.string())
     return _calendar_text(local.cast(pa.timestamp("us")), local, _DAY_US, names.take(found.indices))
 
 

@@ -15,11 +15,11 @@ _ESCAPED = re.compile(r"\\(.)", _FLAGS)
 
 def array_elements(text: str) -> Iterator[str | None]:
     """Yield the elements of an array such as `{1,NULL,"a b"}`. Raise `ValueError` for other texts."""
-    found = _ARRAY.fullmatch(text)
-    if found is None:
+    match = _ARRAY.fullmatch(text)
+    if match is None:
         raise ValueError(text)
     position = 0
-    inner = found[1]
+    inner = match[1]
     while position < len(inner):
         element = _ELEMENT.match(inner, position)
         if element is None:

@@ -89,7 +89,9 @@ def _of_call(node: Node, statement: bytes) -> str:
     name = name_of(node)[-1]
     if name == "timezone":
         return name
-    measured: list[str] = [each["column_names"][-1] for each in arguments_of(node) if each["class"] == "COLUMN_REF"]
+    measured: list[str] = [
+        argument["column_names"][-1] for argument in arguments_of(node) if argument["class"] == "COLUMN_REF"
+    ]
     if name in MARKERS and len(measured) == 1:
         return measured[0]
     place = place_of(node)

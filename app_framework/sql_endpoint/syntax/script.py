@@ -36,8 +36,8 @@ class SqlToken:
     @property
     def value(self) -> str:
         """The text or name without its quotes."""
-        if found := _DOLLARS.fullmatch(self.text):
-            return found[2]
+        if match := _DOLLARS.fullmatch(self.text):
+            return match[2]
         quote = self.text[-1:]
         if quote not in ("'", '"'):
             return self.text
@@ -56,7 +56,7 @@ class SqlText:
 
     text: str  # the whole text of the client, so that places in it can be named
     spans: Sequence[tuple[int, int, bool]]  # begin and end of each token, and whether it is a string; at least one
-    reservation: object = field(default=None, compare=False)  # counts its memory as long as any part of it is kept
+    reservation: object = field(default=None, compare=False)  # counts its memory as long as any part of it is retained
 
     @property
     def begins(self) -> int:
@@ -70,7 +70,7 @@ class SqlText:
 
     @property
     def first_word(self) -> str:
-        """The word that tells the kind of statement."""
+        """The word that identifies the kind of statement."""
         return self._token(self.spans[0]).word
 
     @cached_property

@@ -99,7 +99,7 @@ def call(*path: str, arguments: Sequence[Node] = ()) -> Node:
         "schema": "".join(path[:-1]),
         "is_operator": not path[-1].replace("_", "").isalnum(),
         "order_bys": {"type": "ORDER_MODIFIER", "orders": []},
-        "arguments": [{"name": "", "expression": each} for each in arguments],
+        "arguments": [{"name": "", "expression": argument} for argument in arguments],
         "qualified_name": {"path": list(path)},
         CHECKED: True,
     }
@@ -201,7 +201,7 @@ def name_of(node: Node) -> tuple[str, ...]:
 
 def arguments_of(node: Node) -> list[Node]:
     """Return the arguments of a function."""
-    return [each["expression"] for each in node.get("arguments") or ()]
+    return [argument["expression"] for argument in node.get("arguments") or ()]
 
 
 def text_of(node: Node) -> str | None:
@@ -234,7 +234,7 @@ def key_of(part: object) -> str:
 
 def _plain(part: object) -> object:
     if isinstance(part, list):
-        return [_plain(each) for each in part]
+        return [_plain(item) for item in part]
     if not isinstance(part, dict):
         return part
     return {key: _plain(value) for key, value in part.items() if value and key not in _NAMELESS}
@@ -242,8 +242,8 @@ def _plain(part: object) -> object:
 
 def replaced(old: Node, new: Node) -> Node:
     """Return a node that keeps the place and the name of the one that it replaces."""
-    kept = {key: value for key, value in old.items() if key in _NAMELESS}
-    return {**new, **kept}
+    preserved = {key: value for key, value in old.items() if key in _NAMELESS}
+    return {**new, **preserved}
 
 
 def place_of(node: Node) -> int | None:
@@ -261,11 +261,11 @@ def nodes(tree: object) -> Iterator[Node]:
     """Yield every node of a tree, each before the nodes below it."""
     if isinstance(tree, dict):
         yield tree
-        for each in tree.values():
-            yield from nodes(each)
+        for value in tree.values():
+            yield from nodes(value)
     elif isinstance(tree, list):
-        for each in tree:
-            yield from nodes(each)
+        for item in tree:
+            yield from nodes(item)
 
 
 def children(node: Node) -> Iterator[Node]:
@@ -274,11 +274,11 @@ def children(node: Node) -> Iterator[Node]:
         if isinstance(value, dict):
             yield value
         elif isinstance(value, list):
-            for each in value:
-                if isinstance(each, dict):
-                    yield each
-                elif isinstance(each, list):  # a row of VALUES
-                    yield from (item for item in each if isinstance(item, dict))
+            for element in value:
+                if isinstance(element, dict):
+                    yield element
+                elif isinstance(element, list):  # a row of VALUES
+                    yield from (item for item in element if isinstance(item, dict))
 
 
 @contextmanager

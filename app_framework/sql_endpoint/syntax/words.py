@@ -38,12 +38,12 @@ _HIDDEN_LETTERS = re.compile("[\ue041-\ue07a]")
 
 
 def quoted_names(sql: str) -> frozenset[str]:
-    """Return the names that have quotes in a statement, without the quotes. DuckDB's trees do not tell them.
+    """Return the names that have quotes in a statement, without the quotes. DuckDB's trees do not record the quotes.
 
     >>> quoted_names('SELECT "A b", $$no "string"$$ AS c /* no "comment" */')
     frozenset({'A b'})
     """
-    return frozenset(each["name"].replace('""', '"') for each in _tokens(sql) if each["name"] is not None)
+    return frozenset(token["name"].replace('""', '"') for token in _tokens(sql) if token["name"] is not None)
 
 
 def with_hidden_keywords(sql: str) -> str:
@@ -86,7 +86,7 @@ def _tokens(sql: str) -> Iterator[re.Match[str]]:
 def _end_of_comment(sql: str, place: int) -> int:
     """Return the place behind a comment, which can have comments in it."""
     depth = 1
-    while depth and (mark := _COMMENT.search(sql, place)):
-        place = mark.end()
-        depth += 1 if mark[0] == "/*" else -1
+    while depth and (delimiter := _COMMENT.search(sql, place)):
+        place = delimiter.end()
+        depth += 1 if delimiter[0] == "/*" else -1
     return len(sql) if depth else place

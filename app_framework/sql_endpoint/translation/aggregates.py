@@ -143,11 +143,11 @@ class AggregateWriter:
         if reads_columns(otherwise):
             parts.append(self._sum(call, otherwise, rest))
         elif not tree.is_null(otherwise):  # the difference needs no negated condition, which few cubes take as a filter
-            counts = [self.count_rows(each) for each in (where, *before)]
+            counts = [self.count_rows(condition) for condition in (where, *before)]
             parts.append(self._times(otherwise, reduce(lambda a, b: tree.call("-", arguments=[a, b]), counts)))
         if len(parts) == 1:
             return parts[0]
-        known = tree.any_of([tree.operator("OPERATOR_IS_NOT_NULL", self._copy(each)) for each in parts])
+        known = tree.any_of([tree.operator("OPERATOR_IS_NOT_NULL", self._copy(part)) for part in parts])
         return tree.case([(known, reduce(lambda a, b: tree.call("+", arguments=[a, b]), map(_or_zero, parts)))])
 
     def _checked(self, call: Node, column: Node, *, is_lenient: bool) -> str:
@@ -173,7 +173,7 @@ class AggregateWriter:
         return SqlError(text, UNSUPPORTED, "Write MEASURE(…) and compute with its value.", locate(call))
 
     def _has_measure(self, node: Node) -> bool:
-        return any(each in self._kinds for each in _columns_of(node))
+        return any(column in self._kinds for column in _columns_of(node))
 
     # Levels
 
@@ -208,12 +208,12 @@ class AggregateWriter:
     def _collect(self, call: Node, arguments: Sequence[Node], orders: Sequence[Node]) -> Node:
         """Return `string_agg` or `array_agg` of distinct members as a subquery, whose size is limited like others."""
         value, *others = arguments
-        is_own_order = all(key_of(each["expression"]) == key_of(value) for each in orders)
+        is_own_order = all(key_of(order["expression"]) == key_of(value) for order in orders)
         if self._has_measure(value) or not reads_columns(value) or reads_columns(others) or not is_own_order:
             raise _refusal(call)
         members = self._level(LevelRead("", "list", value, distinct=True, where=call.get("filter")))
         source = tree.subquery(tree.select(tree.call("unnest", arguments=[members])), "members", ["member"])
-        sort = [{**each, "expression": tree.column("members", "member")} for each in orders or [_ASCENDING]]
+        sort = [{**order, "expression": tree.column("members", "member")} for order in orders or [_ASCENDING]]
         item = tree.call(name_of(call)[-1], arguments=[tree.column("members", "member"), *others])
         query = {**tree.select({**item, "order_bys": {"type": "ORDER_MODIFIER", "orders": sort}}), "from_table": source}
         return tree.scalar(query)
@@ -251,7 +251,7 @@ _ASCENDING = {"type": "ORDER_DEFAULT", "null_order": "ORDER_DEFAULT"}
 
 
 def _columns_of(node: Node) -> list[str]:
-    return [each["column_names"][-1] for each in own_nodes(node) if each.get("class") == "COLUMN_REF"]
+    return [part["column_names"][-1] for part in own_nodes(node) if part.get("class") == "COLUMN_REF"]
 
 
 def _both(where: Node | None, condition: Node) -> Node:

@@ -90,7 +90,7 @@ class Constants:
     def listed(self, node: Any) -> Any:
         """Return an expression in which columns are compared with the values of subqueries, not with subqueries."""
         if isinstance(node, list):
-            return [self.listed(each) for each in node]
+            return [self.listed(item) for item in node]
         if not isinstance(node, dict):
             return node
         if node.get("class") != "SUBQUERY":
@@ -104,8 +104,10 @@ class Constants:
         kinds = node.get(COMPARISONS) or [node["comparison_type"]] * len(sides)
         if len(sides) == 1:
             return _compare_with_any(sides[0], kinds[0], rows.column(0))
-        values = dict.fromkeys(zip(*(_values_of(each) for each in rows.columns), strict=True))
-        parts = [(side, kind, each) for side, kind, each in zip(sides, kinds, rows.schema.types, strict=False)]
+        values = dict.fromkeys(zip(*(_values_of(column) for column in rows.columns), strict=True))
+        parts = [
+            (side, kind, arrow_type) for side, kind, arrow_type in zip(sides, kinds, rows.schema.types, strict=False)
+        ]
         return tree.any_of(
             [
                 tree.all_of([tree.compare(k, side, _literal(v, t)) for (side, k, t), v in zip(parts, row, strict=True)])
@@ -121,7 +123,7 @@ class Constants:
             name: returns the name of a column in the result.
         """
         if isinstance(node, list):
-            return [self.folded(each, name) for each in node]
+            return [self.folded(item, name) for item in node]
         if not isinstance(node, dict) or node.get("class") == "TYPE":
             return node
         if node.get("class") == "COLUMN_REF":
@@ -135,15 +137,17 @@ class Constants:
 def _compare_with_any(side: Node, kind: str, column: pa.ChunkedArray) -> Node:
     """Return the condition that a comparison holds with one of some values. It reads `side` even without values."""
     values = list(dict.fromkeys(_values_of(column)))
-    known = [each for each in values if each is not None]
+    known = [value for value in values if value is not None]
     never = tree.all_of([tree.operator("OPERATOR_IS_NULL", side), tree.boolean(False)])
     if kind == "COMPARE_EQUAL":
-        return tree.operator("COMPARE_IN", side, *(_literal(each, column.type) for each in values)) if values else never
+        return (
+            tree.operator("COMPARE_IN", side, *(_literal(value, column.type) for value in values)) if values else never
+        )
     if kind == "COMPARE_NOT_DISTINCT_FROM":  # only where null counts as false
         among = _compare_with_any(side, "COMPARE_EQUAL", column.drop_null())
         return tree.any_of([among, tree.operator("OPERATOR_IS_NULL", side)]) if None in values else among
     deciding = [*([min(known), max(known)] if known else []), *([None] if None in values else [])]
-    return tree.any_of([tree.compare(kind, side, _literal(each, column.type)) for each in deciding] or [never])
+    return tree.any_of([tree.compare(kind, side, _literal(value, column.type)) for value in deciding] or [never])
 
 
 def _values_of(column: pa.ChunkedArray) -> list[Any]:
@@ -164,7 +168,7 @@ def _literal(value: object, arrow: pa.DataType, *, is_cast: bool = False) -> Nod
     """Return a value as an expression. Numbers in comparisons need no cast."""
     kind = type_of_arrow(arrow)
     if isinstance(value, list):
-        return tree.call("list_value", arguments=[_literal(each, arrow.value_type, is_cast=True) for each in value])
+        return tree.call("list_value", arguments=[_literal(item, arrow.value_type, is_cast=True) for item in value])
     if isinstance(value, bool):
         return tree.boolean(value)
     if kind.family == "text" and value is not None:

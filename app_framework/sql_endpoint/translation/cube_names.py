@@ -43,9 +43,11 @@ class CubeNames:
                 ordered |= {name} if level["order"] else set()
                 columns.append(CubeColumn(name, level["type"], False, level["description"] or ""))
         shown = [measure for measure in described["measures"] if measure["visible"]]
-        columns += [CubeColumn(each["name"], each["type"], True, each["description"] or "") for each in shown]
+        columns += [
+            CubeColumn(measure["name"], measure["type"], True, measure["description"] or "") for measure in shown
+        ]
         table = CubeTable(described["name"], tuple(columns), described["description"] or "")
-        kinds = {each["name"]: each["kind"] for each in shown}
+        kinds = {measure["name"]: measure["kind"] for measure in shown}
         return CubeNames(
             table,
             levels,
@@ -69,7 +71,7 @@ class CubeNames:
     def stored(self) -> StoredTable:
         """The columns with PostgreSQL's types."""
         measures = {name: RowMeasure(name) for name in self.kinds}
-        columns = [(each.name, type_of_arrow(each.type), measures.get(each.name)) for each in self.schema]
+        columns = [(field.name, type_of_arrow(field.type), measures.get(field.name)) for field in self.schema]
         return StoredTable(self.table.name, columns)
 
     @cached_property

@@ -42,11 +42,11 @@ class CubeQueryBuilder:
     def measures_of(self, read: CubeRead) -> list[str]:
         """Return the name of each measure of a read in the query."""
         measures = []
-        for each in read.measures:
-            measure = each.measure or self.defined(ROW_COUNT)
-            if each.where is not None:
+        for read_measure in read.measures:
+            measure = read_measure.measure or self.defined(ROW_COUNT)
+            if read_measure.where is not None:
                 own = CubeQueryBuilder(self.cube, self.constants, self.connection, self.time_zone, define=self.define)
-                own.filter(parts_of(each.where))
+                own.filter(parts_of(read_measure.where))
                 measure = self.defined({"filter": measure, "where": own.where}) if own.where else measure
             measures.append(measure)
         return measures
@@ -114,7 +114,9 @@ class CubeQueryBuilder:
             if known == body:
                 return name
         names = (f"expression {i}" for i in count(1))
-        name = next(each for each in names if each not in self.define and self.cube.column(each) is None)
+        name = next(
+            candidate for candidate in names if candidate not in self.define and self.cube.column(candidate) is None
+        )
         self.define[name] = body
         return name
 

@@ -48,7 +48,7 @@ class FirstRows:
 
 @dataclass(slots=True)
 class CubeRead:
-    """A `SELECT` over a cube, whose answer becomes a table of the statement around it."""
+    """A `SELECT` over a cube, whose result becomes a table of the statement around it."""
 
     table: str  # the name of that table
     cube: CubeNames

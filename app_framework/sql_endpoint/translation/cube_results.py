@@ -120,9 +120,9 @@ class CubeResults:
         self._cursor = cursor
         self._zone = name_zone(settings.get("timezone", "UTC"))
         self._known: list[str] = []
-        self.asked: list[ExecutedQuery] = []  # the queries of the last answer
+        self.asked: list[ExecutedQuery] = []  # the queries of the last result
         self._numbers = count(1)
-        self.missing: list[ResultWarning] = []  # its marks
+        self.missing: list[ResultWarning] = []  # its warnings
         self.null_measures: set[str] = set()  # the measures that its single rows show as null
         self._allows_partial = settings.get("partial_answers") == "on"
 
@@ -155,26 +155,26 @@ class CubeResults:
         return read_rows(self._cursor.connection, sql, self._cursor.limits.result_bytes_max)
 
     async def are_current(self, asked: Sequence[ExecutedQuery]) -> bool:
-        """Return whether queries would have the same answers again. If so, they are logged as reads."""
+        """Return whether queries would have the same results again. If so, they are logged as reads."""
         try:
-            for each in asked:
-                cube = self._manager.cube(each.cube)
-                await catch_up(cube, each.query)
-                if (read_state(cube), dict(cube.versions(each.query))) != (each.model, each.versions):
+            for executed in asked:
+                cube = self._manager.cube(executed.cube)
+                await catch_up(cube, executed.query)
+                if (read_state(cube), dict(cube.versions(executed.query))) != (executed.model, executed.versions):
                     return False
         except (ServiceUnavailableError, UserError):  # nodes are missing, or the cube is gone: ask again
             return False
-        for each in asked:
-            self._access.check_query(each.cube, each.query).note(each.rows)
+        for executed in asked:
+            self._access.check_query(executed.cube, executed.query).note(executed.rows)
         return True
 
     async def explain(self) -> str:
         """Return how the last queries were answered."""
         parts = []
-        for each in self.asked:
-            found = await self._manager.explain(each.cube, each.query)
-            written = json.dumps(each.query.to_dict(), ensure_ascii=False, default=str)
-            parts.append(f"Query of cube {each.cube}: {written}\n{indented(str(found['plan']))}")
+        for executed in self.asked:
+            found = await self._manager.explain(executed.cube, executed.query)
+            written = json.dumps(executed.query.to_dict(), ensure_ascii=False, default=str)
+            parts.append(f"Query of cube {executed.cube}: {written}\n{indented(str(found['plan']))}")
         return "\n".join(parts)
 
     # Without rows
@@ -184,8 +184,10 @@ class CubeResults:
         cube = read.cube
         if not read.is_grouped:
             return cube.schema.empty_table().select(read.columns)
-        plain = {name: each["column_names"][-1] for name, each in read.groups.items() if each["class"] == "COLUMN_REF"}
-        values = [pa.field(each.column, self._type(cube, each.measure)) for each in read.measures]
+        plain = {
+            name: group["column_names"][-1] for name, group in read.groups.items() if group["class"] == "COLUMN_REF"
+        }
+        values = [pa.field(measure.column, self._type(cube, measure.measure)) for measure in read.measures]
         if len(plain) < len(read.groups) or read.levels:
             self.register(COLUMNS, cube.schema.empty_table())
         found = pa.schema(
@@ -196,9 +198,9 @@ class CubeResults:
         )
         main = pa.schema([*found, *values] or [pa.field(ROWS, pa.int64())]).empty_table()
         parts = []
-        for each in read.levels:
-            own = pa.field(ARGUMENT, self._type_of(each.argument))
-            parts.append(pa.schema([*found, own, pa.field(ROWS, self._type(cube, each.weight))]).empty_table())
+        for level in read.levels:
+            own = pa.field(ARGUMENT, self._type_of(level.argument))
+            parts.append(pa.schema([*found, own, pa.field(ROWS, self._type(cube, level.weight))]).empty_table())
         empty = self._combined(read, main, parts)
         return empty.append_column(GROUPING_SET, pa.array([], pa.int32())) if read.sets else empty
 
@@ -219,16 +221,16 @@ class CubeResults:
         if not read.is_grouped:
             return await self._rows(read)
         self.null_measures.update(read.null_measures)
-        for each in await self.in_thread(lambda: find_row_errors(read)):
-            rows = await self._groups(CubeRead(read.table, read.cube, each.conditions))
+        for row_error in await self.in_thread(lambda: find_row_errors(read)):
+            rows = await self._groups(CubeRead(read.table, read.cube, row_error.conditions))
             if any(rows.column(ROWS).to_pylist()):
-                raise each.error()
+                raise row_error.error()
         return await (self._grouping_sets(read) if read.sets else self._aggregated(read))
 
     async def _aggregated(self, read: CubeRead) -> pa.Table:
         """Return the groups with their measures and the aggregates of levels."""
         main = await self._groups(read)
-        parts = [await self._members(read, each) for each in read.levels]
+        parts = [await self._members(read, level) for level in read.levels]
         return await self.in_thread(lambda: self._combined(read, main, parts)) if parts else main
 
     async def _grouping_sets(self, read: CubeRead) -> pa.Table:
@@ -247,7 +249,7 @@ class CubeResults:
             return builder, builder.measures_of(read) or [builder.defined(ROW_COUNT)]
 
         builder, measures = await self.in_thread(write)
-        columns = [*read.groups, *(each.column for each in read.measures)] or [ROWS]
+        columns = [*read.groups, *(measure.column for measure in read.measures)] or [ROWS]
         return await self._run_query(builder, measures, columns, read.first)
 
     async def _members(self, read: CubeRead, level: LevelRead) -> pa.Table:
@@ -298,7 +300,7 @@ class CubeResults:
         """Return rows of the cube. Of its measures, only sums and counts have values."""
         cube = read.cube
         builder = await self.in_thread(lambda: self._begin_query(read, read.conditions, defines=False))
-        needed = {name for each in builder.left for name in _columns_of(each)}
+        needed = {name for condition in builder.left for name in _columns_of(condition)}
         levels = [name for name in dict.fromkeys([*read.columns, *sorted(needed)]) if name in cube.levels]
         levels = levels or [next(iter(cube.levels))]
         shared = [name for name in read.columns if cube.kinds.get(name) in SHARED_KINDS]
@@ -335,24 +337,24 @@ class CubeResults:
         return await self.in_thread(lambda: self._passing(table, builder.left)) if builder.left else table
 
     def _accept_warnings(self, missing: Sequence[ResultWarning]) -> None:
-        """Keep the marks of an answer. Tools hide warnings, so serious ones need the client's consent."""
+        """Keep the warnings of a result. Tools hide warnings, so serious ones need the client's consent."""
         if not self._allows_partial and any(map(needs_consent, missing)):
             action = 'To read it anyway, run SET partial_answers = on, or send "partial": true to /sql.'
             raise IncompleteAnswerError(missing, action)
-        self.missing += [each for each in missing if each not in self.missing]
+        self.missing += [warning for warning in missing if warning not in self.missing]
 
     def _passing(self, table: pa.Table, conditions: Sequence[Node]) -> pa.Table:
         """Return the rows that pass conditions which a drillthrough cannot have."""
         name = f"rows {next(self._numbers)}"
         self.register(name, table)
-        tree = select_of([column(each) for each in table.column_names], name)
+        tree = select_of([column(column_name) for column_name in table.column_names], name)
         tree["statements"][0]["node"]["where_clause"] = all_of(conditions)
         return self.constants.table(tree)
 
     def _begin_query(self, read: CubeRead, conditions: Sequence[Node], *, defines: bool = True) -> CubeQueryBuilder:
         builder = CubeQueryBuilder(read.cube, self.constants, self._cursor.connection, self._zone, defines)
         builder.filter(conditions)
-        builder.levels = [builder.level(each) for each in read.groups.values()]
+        builder.levels = [builder.level(group) for group in read.groups.values()]
         return builder
 
     def _combined(self, read: CubeRead, main: pa.Table, parts: Sequence[pa.Table]) -> pa.Table:
@@ -361,14 +363,14 @@ class CubeResults:
             return main
         names = [f"members {next(self._numbers)}" for _ in parts]
         groups = f"groups {next(self._numbers)}"
-        for name, each in zip([groups, *names], [main, *parts], strict=True):
-            self.register(name, each)
+        for name, part in zip([groups, *names], [main, *parts], strict=True):
+            self.register(name, part)
         return self.rows(write_aggregates(read, groups, names))
 
 
 def _columns_of(node: object) -> list[str]:
     if isinstance(node, list):
-        return [name for each in node for name in _columns_of(each)]
+        return [name for item in node for name in _columns_of(item)]
     if not isinstance(node, dict):
         return []
     if node.get("class") == "COLUMN_REF":

@@ -33,13 +33,13 @@ from app_framework.sql_endpoint.typing.sql_types import SqlType, type_of_arrow
 from app_framework.web.access import AccessCheck
 
 STATEMENTS_MAX = 100
-"""The most statements that a connection keeps. Tools repeat theirs, and reading one takes as long as a small query."""
+"""The most statements that a connection caches. Tools repeat theirs, and reading one takes as long as a small query."""
 
 CACHED_CHARS_MAX = 2 * LONG_CHARS
 """The most characters of these statements together."""
 
 CACHED_BYTES_MAX = 64 * 1024
-"""The largest answer that a statement keeps."""
+"""The largest result that a statement caches."""
 
 UNSTEADY = ("now", *RANDOM)
 """Functions with another result each time."""
@@ -157,13 +157,13 @@ class _Plan:
 
     reads: Sequence[CubeRead]
     sql: str  # the statement over the results
-    columns: pa.Schema  # the columns of its answer
-    is_steady: bool  # whether the same rows give the same answer each time
+    columns: pa.Schema  # the columns of its result
+    is_steady: bool  # whether the same rows give the same result each time
 
 
 @dataclass(frozen=True, slots=True)
 class _CachedResult:
-    """The last answer to a statement."""
+    """The last result of a statement."""
 
     arguments: tuple[object, ...]
     rows: pa.Table
@@ -209,7 +209,7 @@ class CubeStatement:
 
     @property
     def missing(self) -> Sequence[Mapping[str, object]]:
-        """The marks of the partial answers behind the last rows."""
+        """The warnings of the partial results behind the last rows."""
         return self._results.missing
 
     @property
@@ -225,7 +225,7 @@ class CubeStatement:
 
         def work() -> None:
             tree = self._read_tree()
-            self._types = [None if each is None else type_of_arrow(each) for each in given]
+            self._types = [None if arrow is None else type_of_arrow(arrow) for arrow in given]
             if given or any(node.get("class") == "PARAMETER" for node in nodes(tree)):
                 self._types = found = self._typed(tree, None).parameters
                 self.parameters = [kind or own.arrow() for kind, own in zip_longest(given, found)]
@@ -243,10 +243,14 @@ class CubeStatement:
         if len(arguments) != len(self.parameters):
             text = f"The statement has {len(self.parameters)} parameters, and {len(arguments)} values came."
             raise SqlError(text, INVALID_VALUE)
-        kept = self._cached
+        cached = self._cached
         self._results.missing = []
-        if kept is not None and kept.arguments == tuple(arguments) and await self._results.are_current(kept.asked):
-            return kept.rows
+        if (
+            cached is not None
+            and cached.arguments == tuple(arguments)
+            and await self._results.are_current(cached.asked)
+        ):
+            return cached.rows
         async with self._limited(arguments):
             plan = await self._plan_for(arguments)
             self._results.asked = []
@@ -279,7 +283,7 @@ class CubeStatement:
         return await self._results.in_thread(lambda: self._plan(self._read_tree(), arguments))
 
     def _keep(self, arguments: tuple[object, ...], plan: _Plan, rows: pa.Table) -> None:
-        """Keep a small answer until the data changes, if it depends on nothing else."""
+        """Cache a small result until the data changes, if it depends on nothing else."""
         self._cached = None
         if self.missing:
             return

@@ -1,7 +1,7 @@
 """Conditions of a statement as filters of a query.
 
 A comparison of a level with a value becomes a filter, which nodes and aggregates know. Every other condition becomes a
-level that the query defines, of which only the member `true` is kept.
+level that the query defines, of which only the member `true` is retained.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def parts_of(condition: Node | None) -> Sequence[Node]:
     if condition is None:
         return ()
     if condition["type"] == "CONJUNCTION_AND":
-        return tuple(part for each in condition["children"] for part in parts_of(each))
+        return tuple(part for child in condition["children"] for part in parts_of(child))
     return (condition,)
 
 
@@ -77,7 +77,7 @@ class FilterReader:
         if not reads_columns(condition):
             return ALL_ROWS if self._constants.value(condition) is wanted else NO_ROWS
         if condition["class"] == "CONJUNCTION":
-            found = [self.read(each, wanted=wanted) for each in children]
+            found = [self.read(child, wanted=wanted) for child in children]
             return _intersection(found) if (kind == "CONJUNCTION_AND") == wanted else _union(found)
         if condition["class"] == "COMPARISON":
             return self._comparison(condition, wanted)
@@ -87,7 +87,7 @@ class FilterReader:
             return name, [] if None in bounds else {"from": bounds[0], "to": bounds[1]}
         if kind == "COMPARE_IN":
             name = self._level(children[0])
-            return name, _among([self._value(name, each) for each in children[1:]], wanted)
+            return name, _among([self._value(name, child) for child in children[1:]], wanted)
         if kind in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"):
             return self._level(children[0]), [None] if (kind == "OPERATOR_IS_NULL") == wanted else {"not": [None]}
         if condition["class"] == "COLUMN_REF":
@@ -185,23 +185,25 @@ def _complement(found: LevelFilter) -> LevelFilter:
 def _union(found: Sequence[LevelFilter]) -> LevelFilter:
     if ALL_ROWS in found:
         return ALL_ROWS
-    found = [each for each in found if each[1] != []]
+    found = [level_filter for level_filter in found if level_filter[1] != []]
     if len(found) < 2:
         return found[0] if found else NO_ROWS
-    return _complement(_intersection([_complement(each) for each in found]))
+    return _complement(_intersection([_complement(level_filter) for level_filter in found]))
 
 
 def _intersection(found: Sequence[LevelFilter]) -> LevelFilter:
     if NO_ROWS in found:
         return NO_ROWS
-    found = [each for each in found if each != ALL_ROWS]
+    found = [level_filter for level_filter in found if level_filter != ALL_ROWS]
     if len(found) < 2:
         return found[0] if found else ALL_ROWS
     if len({name for name, _ in found}) > 1:
         raise Unfit
     name = found[0][0]
     lists = [filter_ for _, filter_ in found if isinstance(filter_, list)]
-    left_out = dict.fromkeys(member for each in found if isinstance(each[1], dict) for member in _complement(each)[1])
+    left_out = dict.fromkeys(
+        member for level_filter in found if isinstance(level_filter[1], dict) for member in _complement(level_filter)[1]
+    )
     if not lists:
         return name, {"not": list(left_out)}
     shared = set(lists[0]).intersection(*lists[1:])

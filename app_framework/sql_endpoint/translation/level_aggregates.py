@@ -33,24 +33,24 @@ def write_aggregates(read: CubeRead, main: str, members: Sequence[str]) -> str:
     """
     groups = names(read.groups)
     joined = f"{quote(main)} AS groups"
-    for number, (each, table) in enumerate(zip(read.levels, members, strict=True)):
+    for number, (level, table) in enumerate(zip(read.levels, members, strict=True)):
         by = f" GROUP BY {groups}" if groups else ""
-        columns = f"{groups}, {_aggregate(each)}" if groups else _aggregate(each)
+        columns = f"{groups}, {_aggregate(level)}" if groups else _aggregate(level)
         same = [f"groups.{quote(name)} IS NOT DISTINCT FROM own{number}.{quote(name)}" for name in read.groups]
-        repeated = f", range({quote(ROWS)})" if each.function in OF_ROWS and not each.distinct else ""
+        repeated = f", range({quote(ROWS)})" if level.function in OF_ROWS and not level.distinct else ""
         own = f"(SELECT {columns} FROM {quote(table)}{repeated}{by}) AS own{number}"  # noqa: S608 - names are quoted
         joined += f" LEFT JOIN {own} ON {' AND '.join(same) or 'true'}"
     shown: Iterable[str] = [
         *(f"groups.{quote(name)}" for name in read.groups),
-        *(quote(each.column) for each in read.measures),
+        *(quote(measure.column) for measure in read.measures),
         # a group without such rows has none of them, not an unknown number
-        *(f"coalesce({each}, 0) AS {each}" if of == "count" else each for each, of in _columns(read)),
+        *(f"coalesce({column}, 0) AS {column}" if of == "count" else column for column, of in _columns(read)),
     ]
     return f"SELECT {', '.join(shown)} FROM {joined}"  # noqa: S608 - names are quoted
 
 
 def _columns(read: CubeRead) -> list[tuple[str, str]]:
-    return [(quote(each.column), each.function) for each in read.levels]
+    return [(quote(level.column), level.function) for level in read.levels]
 
 
 def _aggregate(level: LevelRead) -> str:

@@ -30,7 +30,7 @@ def replace_choosing_join(select: Node, named: Mapping[str, Node]) -> None:
     join = select["from_table"]
     if join["type"] != "JOIN" or join["join_type"] != "INNER" or not join["condition"]:
         return
-    cube, chosen = sorted((join["left"], join["right"]), key=lambda each: CUBE not in each)
+    cube, chosen = sorted((join["left"], join["right"]), key=lambda side: CUBE not in side)
     query = query_behind(chosen, named)
     if CUBE not in cube or query is None or reads_table([select[part] for part in OWN_PARTS], chosen["alias"]):
         return
@@ -44,14 +44,14 @@ def replace_choosing_join(select: Node, named: Mapping[str, Node]) -> None:
 def replace_exists(select: Node) -> None:
     """Make the subqueries of `EXISTS` in the `WHERE` of a cube independent of its rows, where they only test keys."""
     alias = select["from_table"]["alias"]
-    for node in [each for each in own_nodes(select["where_clause"]) if each.get("subquery_type") == "EXISTS"]:
+    for node in [part for part in own_nodes(select["where_clause"]) if part.get("subquery_type") == "EXISTS"]:
         query = node["subquery"]["node"]
         if not query.get(ROW_BY_ROW) or reads_table([query["from_table"], query["cte_map"]], alias):
             continue
         conditions = parts_of(query["where_clause"])
-        matches = _matches([each for each in conditions if reads_table(each, alias)], alias)
+        matches = _matches([condition for condition in conditions if reads_table(condition, alias)], alias)
         if matches:
-            own = tree.all_of([each for each in conditions if not reads_table(each, alias)])
+            own = tree.all_of([condition for condition in conditions if not reads_table(condition, alias)])
             among = _is_among(matches, {**query, "where_clause": own})
             node.clear()
             node.update(tree.compare("COMPARE_NOT_DISTINCT_FROM", among, tree.boolean(True)))
@@ -63,8 +63,8 @@ def _matches(conditions: Sequence[Node], cube: str) -> list[Match] | None:
     for condition in conditions:
         if condition["type"] not in ("COMPARE_EQUAL", "COMPARE_NOT_DISTINCT_FROM"):
             return None
-        own, other = sorted((condition["left"], condition["right"]), key=lambda each: not reads_table(each, cube))
-        if reads_table(other, cube) or {table_of(each) for each in nodes(own)} - {""} != {cube}:
+        own, other = sorted((condition["left"], condition["right"]), key=lambda side: not reads_table(side, cube))
+        if reads_table(other, cube) or {table_of(node) for node in nodes(own)} - {""} != {cube}:
             return None
         found.append((own, condition["type"], other))
     return found
@@ -72,13 +72,16 @@ def _matches(conditions: Sequence[Node], cube: str) -> list[Match] | None:
 
 def _is_unique(query: Node, names: Sequence[str], keys: Sequence[Node]) -> bool:
     """Return whether a query has at most one row for each combination of some of its columns."""
-    if query["type"] != "SELECT_NODE" or any(each["class"] != "COLUMN_REF" for each in keys):
+    if query["type"] != "SELECT_NODE" or any(key["class"] != "COLUMN_REF" for key in keys):
         return False
     items = dict(zip(names, query["select_list"], strict=True))
-    compared = {key_of(items.get(each["column_names"][-1])) for each in keys}
-    if any(each["type"] == "DISTINCT_MODIFIER" and not each["distinct_on_targets"] for each in query["modifiers"]):
+    compared = {key_of(items.get(key["column_names"][-1])) for key in keys}
+    if any(
+        modifier["type"] == "DISTINCT_MODIFIER" and not modifier["distinct_on_targets"]
+        for modifier in query["modifiers"]
+    ):
         return compared >= set(map(key_of, items.values()))
-    has_sets = any(each.get("function_name") == "unnest" for each in own_nodes(query["select_list"]))
+    has_sets = any(node.get("function_name") == "unnest" for node in own_nodes(query["select_list"]))
     return len(query["group_sets"]) == 1 and not has_sets and compared >= set(map(key_of, query["group_expressions"]))
 
 

@@ -1,7 +1,7 @@
 """Merges plain subqueries over a cube into the `SELECT` around them.
 
 Tools write `SELECT a, sum(m) FROM (SELECT a, m FROM cube) x GROUP BY a`. Answered from the inside, the outer `sum`
-would add up the rows of an answer. So a subquery that neither groups nor limits is no step of its own.
+would add up the rows of a result. So a subquery that neither groups nor limits is no step of its own.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ def queries_of(node: Node) -> Iterator[Node]:
 
 def named_queries(statement: Node) -> dict[str, Node]:
     """Return the entries of every `WITH` by their names, each after those that it can read."""
-    entries = {id(each["value"]["query_node"]): each for q in queries_of(statement) for each in q["cte_map"]["map"]}
-    return {entries[id(each)]["key"]: entries[id(each)] for each in queries_of(statement) if id(each) in entries}
+    entries = {id(entry["value"]["query_node"]): entry for q in queries_of(statement) for entry in q["cte_map"]["map"]}
+    return {entries[id(query)]["key"]: entries[id(query)] for query in queries_of(statement) if id(query) in entries}
 
 
 def query_behind(source: Node, named: Mapping[str, Node]) -> Node | None:
@@ -53,15 +53,15 @@ def names_read(part: object, named: Mapping[str, Node]) -> set[str]:
     found: set[str] = set()
     left = [part]
     while left:
-        each = left.pop()
-        if isinstance(each, list):
-            left += each
-        elif isinstance(each, dict):
-            name = each["table_name"] if each.get("type") == "BASE_TABLE" else ""
+        item = left.pop()
+        if isinstance(item, list):
+            left += item
+        elif isinstance(item, dict):
+            name = item["table_name"] if item.get("type") == "BASE_TABLE" else ""
             if name in named and name not in found:
                 found.add(name)
                 left.append(named[name]["value"])
-            left += (value for key, value in each.items() if key != "cte_map")
+            left += (value for key, value in item.items() if key != "cte_map")
     return found
 
 
@@ -71,15 +71,15 @@ def own_nodes(part: object) -> Iterator[Node]:
         yield part
         yield from own_nodes([value for key, value in part.items() if key != "subquery"])
     elif isinstance(part, list | tuple):
-        for each in part:
-            if isinstance(each, dict | list | tuple):
-                yield from own_nodes(each)
+        for item in part:
+            if isinstance(item, dict | list | tuple):
+                yield from own_nodes(item)
 
 
 def aggregates(select: Node) -> bool:
     """Return whether a `SELECT` groups its rows or has an aggregate."""
     is_written = select["group_sets"] or select["having"] or select["aggregate_handling"] != "STANDARD_HANDLING"
-    return bool(is_written) or any(each.get(AGGREGATE) for each in own_nodes([select[part] for part in OWN_PARTS]))
+    return bool(is_written) or any(node.get(AGGREGATE) for node in own_nodes([select[part] for part in OWN_PARTS]))
 
 
 def table_of(node: Node) -> str:
@@ -89,18 +89,18 @@ def table_of(node: Node) -> str:
 
 def reads_table(part: object, alias: str) -> bool:
     """Return whether a part of a tree has a column of a table."""
-    return any(table_of(each) == alias for each in nodes(part))
+    return any(table_of(node) == alias for node in nodes(part))
 
 
 def with_columns(part: Any, alias: str, value: Callable[[Node], Node]) -> Any:
     """Return a part of a tree with other expressions in the place of a table's columns."""
     if isinstance(part, list):
-        return [with_columns(each, alias, value) for each in part]
+        return [with_columns(item, alias, value) for item in part]
     if not isinstance(part, dict):
         return part
     if table_of(part) == alias:
         return tree.replaced(part, value(part))
-    return {key: with_columns(each, alias, value) for key, each in part.items()}
+    return {key: with_columns(item, alias, value) for key, item in part.items()}
 
 
 def merge_subquery(select: Node, named: Mapping[str, Node], budget: CopyBudget) -> None:
@@ -116,7 +116,7 @@ def merge_subquery(select: Node, named: Mapping[str, Node], budget: CopyBudget) 
     if inner is None or not inner.get(ROW_BY_ROW) or CUBE not in inner["from_table"]:
         return
     alias = source["alias"]
-    if any(each.get("column_names") == [alias] for each in nodes([select[part] for part in OWN_PARTS])):
+    if any(node.get("column_names") == [alias] for node in nodes([select[part] for part in OWN_PARTS])):
         return  # a whole row is read
 
     def moved(part: Any) -> Any:
@@ -126,13 +126,15 @@ def merge_subquery(select: Node, named: Mapping[str, Node], budget: CopyBudget) 
     items = dict(zip(source["column_name_alias"], inner["select_list"], strict=True))
     for part in OWN_PARTS:
         select[part] = with_columns(select[part], alias, lambda column: moved(items[column["column_names"][-1]]))
-    conditions = [each for each in (moved(inner["where_clause"]), select["where_clause"]) if each]
+    conditions = [condition for condition in (moved(inner["where_clause"]), select["where_clause"]) if condition]
     select["where_clause"] = tree.all_of(conditions) if conditions else None
     select["from_table"] = {**inner["from_table"], "alias": alias}
     select["cte_map"]["map"] += budget.copy(inner["cte_map"]["map"])
-    keeps_order = all(each["type"] == "LIMIT_MODIFIER" for each in select["modifiers"]) and not aggregates(select)
+    keeps_order = all(modifier["type"] == "LIMIT_MODIFIER" for modifier in select["modifiers"]) and not aggregates(
+        select
+    )
     if inner["modifiers"] and keeps_order:  # editors put a LIMIT around a sorted statement
-        orders = [{**each, "expression": _sorted_by(each, inner)} for each in inner["modifiers"][0]["orders"]]
+        orders = [{**order, "expression": _sorted_by(order, inner)} for order in inner["modifiers"][0]["orders"]]
         select["modifiers"].insert(0, moved({**inner["modifiers"][0], "orders": orders}))
 
 
@@ -143,8 +145,8 @@ def merge_for_measures(select: Node, named: Mapping[str, Node], budget: CopyBudg
         SqlError: an outer join makes that impossible.
     """
     while True:
-        calls = [each for each in nodes([select[part] for part in OWN_PARTS]) if each.get(AGGREGATE)]
-        read = [each["column_names"] for each in nodes(calls) if table_of(each)]
+        calls = [node for node in nodes([select[part] for part in OWN_PARTS]) if node.get(AGGREGATE)]
+        read = [node["column_names"] for node in nodes(calls) if table_of(node)]
         for source, nulling in tables_in(select["from_table"]):
             if any([source["alias"], name] in read for name in source.get(MEASURES, ())):
                 _merge_table(select, source, nulling, budget.copy(query_behind(source, named)), budget)
@@ -159,25 +161,25 @@ def tables_in(source: Node, nulling: Sequence[Node] = ()) -> Iterator[tuple[Node
         yield source, nulling
         return
     for side in ("left", "right"):
-        is_kept = source["join_type"] in ("INNER", side.upper())
-        yield from tables_in(source[side], nulling if is_kept else [*nulling, source])
+        is_preserved = source["join_type"] in ("INNER", side.upper())
+        yield from tables_in(source[side], nulling if is_preserved else [*nulling, source])
 
 
 def _merge_table(select: Node, source: Node, nulling: Sequence[Node], inner: Node, budget: CopyBudget) -> None:
     """Put the `FROM` of a copy of a subquery in the place of that subquery."""
     alias = source["alias"]
-    renamed = {each["alias"]: f"{each['alias']} in {alias}" for each, _ in tables_in(inner["from_table"])}
+    renamed = {table["alias"]: f"{table['alias']} in {alias}" for table, _ in tables_in(inner["from_table"])}
     for node in nodes(inner):
         if table_of(node) in renamed:
             node["column_names"] = [renamed[table_of(node)], *node["column_names"][1:]]
         elif "class" not in node and node.get("alias") in renamed:
             node["alias"] = renamed[node["alias"]]
     items = dict(zip(source["column_name_alias"], inner["select_list"], strict=True))
-    columns = [each for each in nodes(select) if table_of(each) == alias]
-    used = [items.get(each["column_names"][-1]) for each in columns]
+    columns = [node for node in nodes(select) if table_of(node) == alias]
+    used = [items.get(column["column_names"][-1]) for column in columns]
     is_filtered_late = bool(nulling) and inner["where_clause"] and nulling[-1]["join_type"] not in ("LEFT", "RIGHT")
     # A computed column would have a value in the rows that an outer join adds.
-    if is_filtered_late or any(each is None or (nulling and not table_of(tree.uncast(each))) for each in used):
+    if is_filtered_late or any(item is None or (nulling and not table_of(tree.uncast(item))) for item in used):
         text = "The measures of this subquery cannot be aggregated after it is joined."
         raise SqlError(text, UNSUPPORTED, "Aggregate them in the subquery, with GROUP BY.")
     for column, item in zip(columns, used, strict=True):
@@ -186,7 +188,7 @@ def _merge_table(select: Node, source: Node, nulling: Sequence[Node], inner: Nod
         column.update(written)
     if inner["where_clause"]:
         holder, key = (nulling[-1], "condition") if nulling else (select, "where_clause")
-        holder[key] = tree.all_of([each for each in (inner["where_clause"], holder[key]) if each])
+        holder[key] = tree.all_of([condition for condition in (inner["where_clause"], holder[key]) if condition])
     select["cte_map"]["map"] += inner["cte_map"]["map"]
     source.clear()
     source.update(inner["from_table"])

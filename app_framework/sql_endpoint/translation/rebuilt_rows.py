@@ -48,14 +48,14 @@ def rebuild_rows(select: Node, cubes: Mapping[str, CubeNames], reads: list[CubeR
     use = _MeasureUse(measures, is_joined=CUBE not in select["from_table"])
     if not all(cubes[source[CUBE]].has_one_base for source, _ in sources) or not use.is_regroupable(select):
         return False
-    for call in [each for each in own_nodes([select[part] for part in OWN_PARTS]) if each.get(AGGREGATE)]:
+    for call in [node for node in own_nodes([select[part] for part in OWN_PARTS]) if node.get(AGGREGATE)]:
         if name_of(call)[-1] in MARKERS:
             _write_out_marker(call, cubes[select["from_table"][CUBE]])
-    for source, is_kept in sources:
+    for source, is_preserved in sources:
         alias = source["alias"]
         cube = cubes[source[CUBE]]
-        read = CubeRead(f"result {len(reads) + 1}", cube, _take_conditions(select, alias) if is_kept else ())
-        names = dict.fromkeys(each["column_names"][-1] for each in nodes(select) if table_of(each) == alias)
+        read = CubeRead(f"result {len(reads) + 1}", cube, _take_conditions(select, alias) if is_preserved else ())
+        names = dict.fromkeys(node["column_names"][-1] for node in nodes(select) if table_of(node) == alias)
         read.groups = {f"group {n}": tree.column(name) for n, name in enumerate(names, 1) if name in cube.levels}
         read.measures = [MeasureRead(ROWS, "")]
         if aggregates(select):
@@ -87,14 +87,14 @@ def _take_conditions(select: Node, alias: str) -> tuple[Node, ...]:
     others = list[Node]()
     for condition in parts_of(select["where_clause"]):
         parts = [*nodes(condition)]
-        is_plain = not any(each.get("class") == "SUBQUERY" or is_beyond_cubes(each) for each in parts)
-        (own if is_plain and {table_of(each) for each in parts} - {""} == {alias} else others).append(condition)
+        is_plain = not any(part.get("class") == "SUBQUERY" or is_beyond_cubes(part) for part in parts)
+        (own if is_plain and {table_of(part) for part in parts} - {""} == {alias} else others).append(condition)
     select["where_clause"] = tree.all_of(others) if others else None
     return tuple(with_columns(own, alias, lambda column: tree.column(column["column_names"][-1])))
 
 
 def _counts_rows(select: Node, alias: str, cube: CubeNames) -> bool:
-    """Return whether the answer depends on the number of rows in a group of a cube."""
+    """Return whether the result depends on the number of rows in a group of a cube."""
 
     def counts(call: Node) -> bool:
         if call.get("distinct") or name_of(call)[-1] in OF_MEMBERS:
@@ -104,12 +104,12 @@ def _counts_rows(select: Node, alias: str, cube: CubeNames) -> bool:
 
     if not aggregates(select) or _is_random(select):
         return True
-    calls = [each for each in nodes([select[part] for part in OWN_PARTS]) if each.get(AGGREGATE)]
+    calls = [node for node in nodes([select[part] for part in OWN_PARTS]) if node.get(AGGREGATE)]
     return any(map(counts, calls))
 
 
 def _is_random(select: Node) -> bool:
-    return any(each.get("function_name") in RANDOM for each in nodes(select))
+    return any(node.get("function_name") in RANDOM for node in nodes(select))
 
 
 def _rows_of(read: CubeRead, names: list[str], *, are_repeated: bool) -> Node:
@@ -118,11 +118,11 @@ def _rows_of(read: CubeRead, names: list[str], *, are_repeated: bool) -> Node:
     copies = f"copies of {read.table}"
     count = tree.column(groups, ROWS)
     source = {**tree.table(read.table, groups), CHECKED: True}
-    values = {each["column_names"][-1]: tree.column(groups, name) for name, each in read.groups.items()}
-    for each in read.measures[1:]:
-        value = tree.column(groups, each.column)
+    values = {group["column_names"][-1]: tree.column(groups, name) for name, group in read.groups.items()}
+    for measure in read.measures[1:]:
+        value = tree.column(groups, measure.column)
         is_first = tree.compare("COMPARE_EQUAL", tree.column(copies, "copy"), tree.number(1))
-        values[each.measure] = tree.case([(is_first, value)]) if are_repeated else value
+        values[measure.measure] = tree.case([(is_first, value)]) if are_repeated else value
     for name, kind, _ in read.cube.stored.columns:  # a measure of single rows is shown as null
         values.setdefault(name, tree.cast(tree.null(), kind.node()))
     if are_repeated:
@@ -152,11 +152,11 @@ class _MeasureUse:
         """Return whether every measure is only shown as null, or is aggregated once more by its own aggregation."""
         parts = [select["from_table"], *(select[part] for part in OWN_PARTS)]
         if not aggregates(select):
-            return self._count(parts) == sum(bool(self._kind(uncast(each))) for each in select["select_list"])
-        calls = [each for each in own_nodes(parts) if each.get(AGGREGATE) and self._count(each)]
+            return self._count(parts) == sum(bool(self._kind(uncast(item))) for item in select["select_list"])
+        calls = [node for node in own_nodes(parts) if node.get(AGGREGATE) and self._count(node)]
         if calls and _is_random(select):  # it would choose among the copies
             return False
-        own = sum(self._count(arguments_of(each)) for each in calls)
+        own = sum(self._count(arguments_of(call)) for call in calls)
         return own == self._count(parts) and all(map(self._is_own_aggregate, calls))
 
     def _is_own_aggregate(self, call: Node) -> bool:
@@ -175,7 +175,7 @@ class _MeasureUse:
         if node["class"] == "COLUMN_REF":
             return self._kind(node) in SAME_KINDS[function]
         if node["class"] == "CASE":
-            results = [node["else_expr"], *(each["then_expr"] for each in node["case_checks"])]
+            results = [node["else_expr"], *(check["then_expr"] for check in node["case_checks"])]
             return self._count(results) == self._count(node) and all(self._is_linear(e, function) for e in results)
         operands = list_operands(node)
         if function != "sum" or len(operands) != 2:
@@ -191,4 +191,4 @@ class _MeasureUse:
 
     def _count(self, part: object) -> int:
         """Return how often a part of a tree reads a measure."""
-        return sum(bool(self._kind(each)) for each in nodes(part))
+        return sum(bool(self._kind(node)) for node in nodes(part))

@@ -45,8 +45,8 @@ def find_row_errors(read: CubeRead) -> list[RowError]:
         SqlError: there are too many.
     """
     found: dict[str, RowError] = {}
-    for each in _of_read(read):
-        found.setdefault(key_of([*each.conditions]), each)
+    for row_error in _of_read(read):
+        found.setdefault(key_of([*row_error.conditions]), row_error)
         if len(found) > CHECKS_MAX:
             text = (
                 f"A query of a cube has at most {CHECKS_MAX} divisions, roots and logarithms that can fail for a row."
@@ -59,16 +59,16 @@ def _of_read(read: CubeRead) -> Iterator[RowError]:
     yield from _of_conditions(read.conditions, ())
     for group in read.groups.values():
         yield from _of_value(group, read.conditions)
-    for where in (*(each.where for each in read.measures), *(each.where for each in read.levels)):
+    for where in (*(measure.where for measure in read.measures), *(level.where for level in read.levels)):
         yield from _of_conditions(parts_of(where), read.conditions)
     for level in read.levels:
         yield from _of_value(level.argument, (*read.conditions, *parts_of(level.where)))
 
 
 def _of_conditions(conditions: Sequence[Node], reached: tuple[Node, ...]) -> Iterator[RowError]:
-    """Yield the errors of required conditions. As in PostgreSQL, their order is open, so safe ones come first."""
-    may_fail = [next(_of_value(each, ()), None) is not None for each in conditions]
-    reached += tuple(each for each, fails in zip(conditions, may_fail, strict=True) if not fails)
+    """Yield the errors of required conditions. PostgreSQL leaves their order undefined, so safe ones come first."""
+    may_fail = [next(_of_value(condition, ()), None) is not None for condition in conditions]
+    reached += tuple(condition for condition, fails in zip(conditions, may_fail, strict=True) if not fails)
     for condition, fails in zip(conditions, may_fail, strict=True):
         if fails:
             yield from _of_value(condition, reached)
@@ -99,7 +99,7 @@ def _failing(call: Node) -> Sequence[Node]:
     """Return the conditions under which a call has no result, none if it always has one."""
     arguments = list_operands(call)
     if call.get(HAS_DOMAIN):
-        finite = [tree.call("isfinite", arguments=[each]) for each in (call, *arguments)]
+        finite = [tree.call("isfinite", arguments=[operand]) for operand in (call, *arguments)]
         return [tree.all_of([tree.operator("OPERATOR_NOT", finite[0]), *finite[1:]])]
     if name_of(call)[-1] not in _DIVISIONS or _is_never_zero(arguments[1]):
         return ()

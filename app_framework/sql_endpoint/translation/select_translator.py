@@ -55,7 +55,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
         is_lenient: whether `sum` returns any measure as it is.
     """
     root = statement.tree
-    if not any(CUBE in each for each in nodes(root)):
+    if not any(CUBE in node for node in nodes(root)):
         return []
     named = named_queries(root)
     for select in _selects(root):
@@ -68,7 +68,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
         named = named_queries(root)
         used = names_read(root, named)
         for query in queries_of(root):
-            query["cte_map"]["map"] = [each for each in query["cte_map"]["map"] if each["key"] in used]
+            query["cte_map"]["map"] = [entry for entry in query["cte_map"]["map"] if entry["key"] in used]
     reads: list[CubeRead] = []
     for select in _selects(root):
         source = select["from_table"]
@@ -81,7 +81,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
                 _CubeSelect(translated, read, named, statement.budget, is_lenient=is_lenient).translate()
                 select.update(translated)
                 reads.append(read)
-            elif joined := next((each for each in own_nodes(source) if CUBE in each), None):
+            elif joined := next((node for node in own_nodes(source) if CUBE in node), None):
                 raise _joined(joined)
         except RowsNeededError:
             if not rebuild_rows(select, cubes, reads):
@@ -90,7 +90,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
 
 
 def _selects(root: Node) -> list[Node]:
-    return [each for each in queries_of(root) if each["type"] == "SELECT_NODE"]
+    return [query for query in queries_of(root) if query["type"] == "SELECT_NODE"]
 
 
 class _CubeSelect:
@@ -114,7 +114,7 @@ class _CubeSelect:
         node = self._node
         read = self._read
         read.is_grouped = aggregates(node)
-        read.conditions = tuple(self._for_cube(each) for each in parts_of(node["where_clause"]))
+        read.conditions = tuple(self._for_cube(condition) for condition in parts_of(node["where_clause"]))
         conditions = self._read_groups()
         for part in ("select_list", "qualify", "having", "modifiers"):
             node[part] = self._over_groups(node[part]) if read.is_grouped else self._over_rows(node[part])
@@ -132,7 +132,7 @@ class _CubeSelect:
         """Return an expression that is computed for the rows of the cube, apart from the rest of the statement."""
         found: Node = {**with_columns(expression, self._table, dict), "alias": ""}
         # The row before IN (SELECT …) becomes comparisons of its values.
-        compared = {id(each.get("child")) for each in own_nodes(found) if each.get("class") == "SUBQUERY"}
+        compared = {id(node.get("child")) for node in own_nodes(found) if node.get("class") == "SUBQUERY"}
         for node in [*own_nodes(found)]:
             if node.get("class") == "FUNCTION" and name_of(node)[-1] in _PER_ROW:
                 text = f"{name_of(node)[-1]} cannot be computed for the rows of a cube."
@@ -151,11 +151,13 @@ class _CubeSelect:
     def _detach(self, node: Node) -> None:
         """Give a subquery the queries of `WITH` that it reads, so that it runs by itself."""
         query = node["subquery"]["node"]
-        inside = {each["key"] for q in queries_of(query) for each in q["cte_map"]["map"]}
+        inside = {entry["key"] for q in queries_of(query) for entry in q["cte_map"]["map"]}
         needed = names_read(query, self._named) - inside
-        query["cte_map"]["map"][:0] = [self._budget.copy(each) for name, each in self._named.items() if name in needed]
-        tables = {each["alias"] for each in nodes(query) if "alias" in each and "class" not in each}
-        if outer := next((each for each in nodes(query) if table_of(each) and table_of(each) not in tables), None):
+        query["cte_map"]["map"][:0] = [
+            self._budget.copy(entry) for name, entry in self._named.items() if name in needed
+        ]
+        tables = {part["alias"] for part in nodes(query) if "alias" in part and "class" not in part}
+        if outer := next((part for part in nodes(query) if table_of(part) and table_of(part) not in tables), None):
             raise _correlated(outer)
 
     # Groups
@@ -167,16 +169,16 @@ class _CubeSelect:
         written = node["group_expressions"]
         sets = node["group_sets"] or [[]]
         if node["aggregate_handling"] == "FORCE_AGGREGATES" or (not read.is_grouped and self._is_distinct()):
-            written = [e for e in node["select_list"] if not any(each.get(AGGREGATE) for each in own_nodes(e))]
+            written = [e for e in node["select_list"] if not any(part.get(AGGREGATE) for part in own_nodes(e))]
             sets = [range(len(written))]
             read.is_grouped = True
         if len(sets) > GROUPING_SETS_MAX:
             raise SqlError(f"A query of a cube has at most {GROUPING_SETS_MAX} grouping sets.", TOO_LARGE)
-        keys = [key_of(each) for each in written]
-        self._sets = [{keys[place] for place in each} for each in sets]
+        keys = [key_of(expression) for expression in written]
+        self._sets = [{keys[place] for place in places} for places in sets]
         columns: dict[str, str] = {}
         for key, expression in dict(zip(keys, written, strict=True)).items():
-            if any(each.get(AGGREGATE) or each.get("class") == "WINDOW" for each in own_nodes(expression)):
+            if any(part.get(AGGREGATE) or part.get("class") == "WINDOW" for part in own_nodes(expression)):
                 raise SqlError("GROUP BY cannot contain aggregates.", NOT_GROUPED, position=locate(expression))
             own = self._for_cube(expression)
             if reads_columns(own):
@@ -184,12 +186,16 @@ class _CubeSelect:
                 read.groups[columns[key]] = own
                 self._groups[key] = tree.column(self._table, columns[key])
             elif len(sets) > 1:
-                self._groups[key] = tree.case([(self._is_in([key in each for each in self._sets]), own)])
+                self._groups[key] = tree.case(
+                    [(self._is_in([key in grouping_set for grouping_set in self._sets]), own)]
+                )
             self._classes.add(expression["class"])
         if len(sets) > 1:
-            read.sets = [tuple(name for key, name in columns.items() if key in each) for each in self._sets]
+            read.sets = [
+                tuple(name for key, name in columns.items() if key in grouping_set) for grouping_set in self._sets
+            ]
         # A cube has a total even without rows, but a group of constants exists only with rows.
-        is_real = [not each or not each.isdisjoint(columns) for each in self._sets]
+        is_real = [not grouping_set or not grouping_set.isdisjoint(columns) for grouping_set in self._sets]
         if all(is_real):
             return []
         has_rows = tree.compare("COMPARE_GREATERTHAN", self._aggregates.count_rows(None), tree.number(0))
@@ -199,12 +205,13 @@ class _CubeSelect:
         """Return whether it is a `SELECT DISTINCT` that can group by its columns."""
         node = self._node
         if not any(
-            each["type"] == "DISTINCT_MODIFIER" and not each["distinct_on_targets"] for each in node["modifiers"]
+            modifier["type"] == "DISTINCT_MODIFIER" and not modifier["distinct_on_targets"]
+            for modifier in node["modifiers"]
         ):
             return False
         return not any(
-            each.get("class") in ("WINDOW", "SUBQUERY") or each.get("function_name") in _PER_ROW
-            for each in own_nodes(node["select_list"])
+            part.get("class") in ("WINDOW", "SUBQUERY") or part.get("function_name") in _PER_ROW
+            for part in own_nodes(node["select_list"])
         )
 
     def _is_in(self, chosen: Sequence[bool]) -> Node:
@@ -216,19 +223,22 @@ class _CubeSelect:
 
     def _grouping(self, node: Node) -> Node:
         """Return `GROUPING(…)`: one bit for each argument, which is set in the grouping sets that do not have it."""
-        keys = [key_of(tree.uncast(each)) for each in node["children"]]
+        keys = [key_of(tree.uncast(child)) for child in node["children"]]
         sets = [{key_of(tree.uncast(e)) for e in self._node["group_expressions"] if key_of(e) in s} for s in self._sets]
         if not set(keys) <= set().union(*sets):
             raise SqlError("The arguments of GROUPING must be in GROUP BY.", NOT_GROUPED, position=locate(node))
-        bits = [sum(1 << place for place, key in enumerate(reversed(keys)) if key not in each) for each in sets]
-        return tree.case([(self._is_in([each == value for each in bits]), tree.number(value)) for value in {*bits}])
+        bits = [
+            sum(1 << place for place, key in enumerate(reversed(keys)) if key not in grouping_set)
+            for grouping_set in sets
+        ]
+        return tree.case([(self._is_in([mask == value for mask in bits]), tree.number(value)) for value in {*bits}])
 
     # Expressions
 
     def _over_groups(self, part: Any, *, is_own: bool = True) -> Any:
         """Return a part of the `SELECT` over the rows of groups. Aggregates in its subqueries are not its own."""
         if isinstance(part, list):
-            return [self._over_groups(each, is_own=is_own) for each in part]
+            return [self._over_groups(item, is_own=is_own) for item in part]
         if not isinstance(part, dict):
             return part
         if part.get("class") in self._classes and (group := self._groups.get(key_of(part))) is not None:
@@ -241,7 +251,7 @@ class _CubeSelect:
             name = part["column_names"][-1]
             hint = f"Write MEASURE({name})." if name in self._read.cube.kinds else "Add it to GROUP BY."
             raise SqlError(f"Column {name!r} is neither aggregated nor in GROUP BY.", NOT_GROUPED, hint, locate(part))
-        return {key: self._over_groups(each, is_own=is_own and key != "subquery") for key, each in part.items()}
+        return {key: self._over_groups(item, is_own=is_own and key != "subquery") for key, item in part.items()}
 
     def _over_rows(self, part: Any) -> Any:
         """Return a part of the `SELECT` over single rows, and note the columns that it reads."""

@@ -41,7 +41,7 @@ _KEEP_PADDING = ("~~", "~~*", "!~~", "!~~*", "~", "~*", "!~", "!~*", "similar_to
 """The functions that see the spaces at the end of a `char(n)`."""
 
 _CATALOGUE_RESULTS = {
-    **{each: each for each in CATALOGUE_TYPES},
+    **{name: name for name in CATALOGUE_TYPES},
     **dict.fromkeys(("current_user", "session_user", "current_role", "user", "current_schema"), "name"),
     **dict.fromkeys(("current_database", "current_catalog", "pg_get_userbyid", "pg_encoding_to_char"), "name"),
     **dict.fromkeys(("array_length", "array_lower", "array_upper"), "int4"),
@@ -52,8 +52,8 @@ _CATALOGUE_RESULTS = {
 """The results of functions of the catalogue for which DuckDB has another type."""
 
 _UNITS = {
-    **{f"{each}s": each for each in ("second", "minute", "hour", "day", "week", "month", "quarter", "year", "decade")},
-    **{each: f"{each}s" for each in ("millisecond", "microsecond")},
+    **{f"{unit}s": unit for unit in ("second", "minute", "hour", "day", "week", "month", "quarter", "year", "decade")},
+    **{unit: f"{unit}s" for unit in ("millisecond", "microsecond")},
 }
 """Other spellings of the fields of a time."""
 
@@ -75,7 +75,7 @@ class Calls:
         *schema, name = path
         is_known = name in signatures() or name in self._catalogue
         if not is_known or schema not in ([], ["pg_catalog"], ["information_schema"]):
-            names = [each for each in (*signatures(), *self._catalogue) if each[0].isalpha()]
+            names = [known for known in (*signatures(), *self._catalogue) if known[0].isalpha()]
             what = "function" if name[:1].isalnum() or name[:1] == "_" else "operator"
             hint = did_you_mean(near_matches(name, names))
             raise SqlError(f"There is no {what} {'.'.join(path)!r}.", UNKNOWN_FUNCTION, hint)
@@ -102,7 +102,8 @@ class Calls:
         if row.template == "@digits":
             arguments = [self._casts.to_decimal(arguments[0], int(tree.float_of(arguments[1].node) or 0)), arguments[1]]
         values = [
-            self._convert(each, wanted, chosen) for each, wanted in zip(arguments, chosen.parameters, strict=True)
+            self._convert(argument, wanted, chosen)
+            for argument, wanted in zip(arguments, chosen.parameters, strict=True)
         ]
         values, result = self._align(values, chosen)
         if row.template in RULES:
@@ -114,9 +115,13 @@ class Calls:
             node = self._write_scalar(chosen, values, result)
         else:
             node = _write_aggregate(
-                chosen, [each.unrounded or each.node if is_computed else each.node for each in values], call
+                chosen, [value.unrounded or value.node if is_computed else value.node for value in values], call
             )
-        if UNTYPED in (each.type for each in arguments) and result.family not in ("bool", "text") and _is_sign(name):
+        if (
+            UNTYPED in (argument.type for argument in arguments)
+            and result.family not in ("bool", "text")
+            and _is_sign(name)
+        ):
             return TypedValue(node, UNTYPED)
         if result.family in NUMBERS and not _is_sign(name) and row.result != "T":  # DuckDB has other types for many
             node = tree.cast(node, result.node(), keeps_value=row.kind == "aggregate")
@@ -133,7 +138,7 @@ class Calls:
         copy = self._casts.templates.budget.copy
 
         def of_chosen(scales: list[Node]) -> Node:
-            equal = [tree.compare("COMPARE_EQUAL", copy(result.node), copy(each.node)) for each in values]
+            equal = [tree.compare("COMPARE_EQUAL", copy(result.node), copy(value.node)) for value in values]
             return tree.case([*zip(equal, scales, strict=True)])
 
         if name in ("greatest", "least"):
@@ -141,7 +146,7 @@ class Calls:
         if name in ("nullif", "abs", "*", "+", "-", "%", "mod"):
             parts = values[:1] if name == "nullif" else values
             return with_row_scale(
-                result, parts, lambda each: tree.call("+" if name == "*" else "greatest", arguments=each)
+                result, parts, lambda scales: tree.call("+" if name == "*" else "greatest", arguments=scales)
             )
         return result
 
@@ -163,23 +168,23 @@ class Calls:
         return fill("$1 * (1 // CAST(nullif($2, 0) AS DOUBLE))", total, aggregate("count", "day($1)"))
 
     def _write_catalogue(self, name: str, arguments: Sequence[TypedValue]) -> TypedValue:
-        node = call_catalogue(name, *(each.node for each in arguments))
+        node = call_catalogue(name, *(argument.node for argument in arguments))
         result = named_type(_CATALOGUE_RESULTS[name]) if name in _CATALOGUE_RESULTS else UNTYPED
         return TypedValue(tree.cast(node, result.node()) if result.name == "int4" else node, result)
 
     def _choose(self, name: str, arguments: Sequence[TypedValue]) -> tuple[ChosenSignature, Sequence[TypedValue]]:
-        given = tuple(each.type for each in arguments)
+        given = tuple(argument.type for argument in arguments)
         chosen = choose_signature(name, given)
         if chosen is None:  # some drivers send every parameter as a text
             arguments = [
                 replace(e, type=UNKNOWN) if e.type == TEXT and (e.text or e.parameter) else e for e in arguments
             ]
-            chosen = choose_signature(name, tuple(each.type for each in arguments))
+            chosen = choose_signature(name, tuple(argument.type for argument in arguments))
         if chosen is None:
             shown = f" {name} ".join(map(str, given)) if _is_sign(name) else f"{name}({', '.join(map(str, given))})"
             what = "operator" if _is_sign(name) else "function"
             raise SqlError(f"There is no {what} {shown}.", UNKNOWN_FUNCTION, "You might need to add a cast.")
-        place = next((n for n, each in enumerate(chosen.parameters) if each.startswith("'")), None)
+        place = next((n for n, parameter in enumerate(chosen.parameters) if parameter.startswith("'")), None)
         if place is None:
             return chosen, arguments
         written = arguments[place]
@@ -188,10 +193,12 @@ class Calls:
         self._casts.read(written, TEXT)
         word = (written.text or chosen.parameters[place].strip("'").split("|")[0]).lower()
         word = _UNITS.get(word, word)
-        chosen = choose_signature(name, tuple(each.type for each in arguments), word[:20])
+        chosen = choose_signature(name, tuple(argument.type for argument in arguments), word[:20])
         if chosen is None:
             raise SqlError(f"{name} does not support {word!r} for the type {given[-1]}.", UNSUPPORTED)
-        return chosen, [TypedValue(tree.text(word), TEXT, word) if each is written else each for each in arguments]
+        return chosen, [
+            TypedValue(tree.text(word), TEXT, word) if argument is written else argument for argument in arguments
+        ]
 
     def _convert(self, value: TypedValue, wanted: str, chosen: ChosenSignature) -> TypedValue:
         casts = self._casts
@@ -214,12 +221,12 @@ class Calls:
         if "T" in chosen.parameters or "T[]" in chosen.parameters:
             pairs = list(zip(values, chosen.parameters, strict=True))
             members = [e.type.element if p == "T[]" else e.type for e, p in pairs if p in ("T", "T[]")]
-            common = common_type([each or chosen.common for each in members]) or chosen.common
+            common = common_type([member_type or chosen.common for member_type in members]) or chosen.common
             typed = [
                 replace(e, type=e.type.element or common) if p == "T[]" else e for e, p in pairs if p in ("T", "T[]")
             ]
             common = with_scales_of(common, typed)
-            values = [self._casts.convert(each, common) if wanted == "T" else each for each, wanted in pairs]
+            values = [self._casts.convert(value, common) if wanted == "T" else value for value, wanted in pairs]
             if result in ("T", "T[]"):
                 return values, common if result == "T" else common.array
         if not result.startswith("numeric"):
@@ -227,24 +234,24 @@ class Calls:
         rule = result.removeprefix("numeric").strip("()")
         if rule.isdecimal():
             return values, numeric(int(rule))
-        scales = [each.type.scale or 0 for each in values]
+        scales = [value.type.scale or 0 for value in values]
         scale = sum(scales) if rule == "+" else max(scales)
-        is_inexact = rule == "~" or scale > SCALE_MAX or any(each.type in (INEXACT, UNTYPED) for each in values)
-        varies = any(each.type.scale_varies for each in values)
+        is_inexact = rule == "~" or scale > SCALE_MAX or any(value.type in (INEXACT, UNTYPED) for value in values)
+        varies = any(value.type.scale_varies for value in values)
         return values, INEXACT if is_inexact else replace(numeric(scale), scale_varies=varies)
 
     def _write_scalar(self, chosen: ChosenSignature, values: Sequence[TypedValue], result: SqlType) -> Node:
         row = chosen.signature
-        nodes = [each.node for each in values]
+        nodes = [value.node for value in values]
         if row.result.startswith("numeric") and result.is_inexact:
-            nodes = [self._casts.to_double(each) for each in values]
-            scales = [each.type.scale for each in values if each.type.scale is not None]
+            nodes = [self._casts.to_double(value) for value in values]
+            scales = [value.type.scale for value in values if value.type.scale is not None]
             if row.name == "/" and len(scales) == 2 and any(scales):
                 # Doubles hold whole numbers exactly, so equal quotients get the same last digit.
-                whole = [self._casts.templates.fill(f"round($1 * 1e{max(scales)})", each) for each in nodes]
+                whole = [self._casts.templates.fill(f"round($1 * 1e{max(scales)})", operand) for operand in nodes]
                 return {**tree.call("//", arguments=whole), _IS_SCALED: True}
         elif row.name in ("%", "mod") and result.scale is not None:  # DuckDB would use doubles for different scales
-            nodes = [tree.cast(each, result.node(), keeps_value=True) for each in nodes]
+            nodes = [tree.cast(operand, result.node(), keeps_value=True) for operand in nodes]
         elif row.result.startswith("numeric") and _is_sign(row.name) and not _is_wide(nodes[0]):
             # DuckDB computes with the 18 digits of small decimals, and fails beyond them.
             nodes[0] = tree.cast(nodes[0], values[0].type.node(), keeps_value=True)
@@ -260,7 +267,7 @@ class Calls:
 def list_operands(node: Node) -> Sequence[Node]:
     """Return the operands of an operator or a call, those of a division without their common factor."""
     operands = node.get("children") or arguments_of(node)
-    return [arguments_of(arguments_of(each)[0])[0] for each in operands] if _IS_SCALED in node else operands
+    return [arguments_of(arguments_of(operand)[0])[0] for operand in operands] if _IS_SCALED in node else operands
 
 
 def _write_aggregate(chosen: ChosenSignature, arguments: list[Node], call: Node) -> Node:

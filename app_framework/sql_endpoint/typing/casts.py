@@ -97,19 +97,19 @@ class Casts:
             SqlError: they have none.
         """
         values, kind = self.find_common(values, what)
-        return [self.convert(each, kind) for each in values]
+        return [self.convert(value, kind) for value in values]
 
     def find_common(self, values: Sequence[TypedValue], what: str) -> tuple[Sequence[TypedValue], SqlType]:
         """Return values with their strings read, and the type that holds all of them."""
-        kind = common_type([each.type for each in values])
+        kind = common_type([value.type for value in values])
         if kind is None:  # some drivers send every parameter as a text
             values = [replace(e, type=UNKNOWN) if e.type == TEXT and _is_constant(e) else e for e in values]
-            kind = common_type([each.type for each in values])
+            kind = common_type([value.type for value in values])
         if kind is None:
-            names = " and ".join(dict.fromkeys(str(each.type) for each in values if each.type != UNKNOWN))
+            names = " and ".join(dict.fromkeys(str(value.type) for value in values if value.type != UNKNOWN))
             raise SqlError(f"{what} cannot mix the types {names}.", TYPE_MISMATCH, "Add a cast.")
-        values = [self.read(each, TEXT if kind == UNKNOWN else kind) for each in values]
-        return values, with_scales_of(common_type([each.type for each in values]) or kind, values)
+        values = [self.read(value, TEXT if kind == UNKNOWN else kind) for value in values]
+        return values, with_scales_of(common_type([value.type for value in values]) or kind, values)
 
     def read(self, value: TypedValue, kind: SqlType) -> TypedValue:
         """Return a string, NULL or open parameter as a value of a type. Other values stay as they are."""
@@ -120,7 +120,7 @@ class Casts:
         if kind.name in CATALOGUE_TYPES:
             return TypedValue(call_catalogue(kind.name, value.node), kind)
         if value.items is not None:
-            return self.array([self.read(each, kind.element or kind) for each in value.items], kind.element)
+            return self.array([self.read(item, kind.element or kind) for item in value.items], kind.element)
         if value.text is None:
             kind = numeric(0) if kind.name == "numeric" else kind
             return TypedValue(tree.cast(value.node, kind.node(), keeps_value=True), kind, parameter=value.parameter)
@@ -131,7 +131,7 @@ class Casts:
     def array(self, items: Sequence[TypedValue], element: SqlType | None = None) -> TypedValue:
         """Return an array of values. `element` is the type of an empty one."""
         items = self.unify(items, "An array")
-        node = tree.operator("ARRAY_CONSTRUCTOR", *(each.node for each in items))
+        node = tree.operator("ARRAY_CONSTRUCTOR", *(item.node for item in items))
         if items:
             return TypedValue(node, items[0].type.array, items=tuple(items))
         if element is None:
@@ -190,8 +190,8 @@ class Casts:
             places = tree.number(kind.scale or 0)
             return TypedValue(self.templates.fill(_OWN_DIGITS, node, value.row_scale(), places), TEXT)
         if kind == RECORD and value.items:
-            fields = [self.templates.fill(_FIELD, self.output(each)) for each in value.items]
-            parts = [part for each in fields for part in (tree.text(","), each)]
+            fields = [self.templates.fill(_FIELD, self.output(item)) for item in value.items]
+            parts = [part for field in fields for part in (tree.text(","), field)]
             return TypedValue(tree.call("concat", arguments=[tree.text("("), *parts[1:], tree.text(")")]), TEXT)
         check_writable(kind)
         if kind.element is not None:
@@ -211,7 +211,7 @@ class Casts:
             SqlError: there is no such type.
         """
         kind = _written_type(written)
-        sizes = [] if kind.element else [_size(each) for each in written["children"]]
+        sizes = [] if kind.element else [_size(child) for child in written["children"]]
         if kind.name == "numeric" and sizes:
             return self._limit_digits(value, sizes[0], sizes[1] if len(sizes) > 1 else 0)
         found = self._cast(value, kind)
@@ -265,7 +265,7 @@ class Casts:
         if element.name == "regtype":
             return TypedValue(call_catalogue("regtype_names", value.node), TEXT.array)
         if value.items:
-            return self.array([self._cast(each, element) for each in value.items])
+            return self.array([self._cast(item, element) for item in value.items])
         return TypedValue(tree.cast(value.node, kind.node()), kind)
 
     def _to_numeric(self, value: TypedValue) -> TypedValue:
@@ -303,7 +303,7 @@ def _items(written: str) -> tuple[TypedValue, ...]:
         texts = list(array_elements(written))
     except ValueError:
         raise SqlError(f"The array {written!r} is not supported.", UNSUPPORTED, "Write ARRAY[…].") from None
-    return tuple(TypedValue(tree.null() if each is None else tree.text(each), UNKNOWN, each) for each in texts)
+    return tuple(TypedValue(tree.null() if text is None else tree.text(text), UNKNOWN, text) for text in texts)
 
 
 def _written_type(written: Node) -> SqlType:

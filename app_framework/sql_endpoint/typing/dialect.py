@@ -26,7 +26,7 @@ def parse(connection: duckdb.DuckDBPyConnection, sql: str) -> Node:
         sql: a `SELECT`, `WITH`, `VALUES` or `TABLE` statement in PostgreSQL's dialect.
 
     Raises:
-        SqlError: the statement has a mistake, or changes something.
+        SqlError: the statement has an error, or changes something.
     """
     with limited_nesting():
         parsed = json.loads(serialized(connection, sql))
@@ -42,15 +42,15 @@ def parse(connection: duckdb.DuckDBPyConnection, sql: str) -> Node:
 
 def serialized(connection: duckdb.DuckDBPyConnection, sql: str) -> str:
     """Return DuckDB's tree of a text as JSON."""
-    ((answer,),) = connection.execute("SELECT json_serialize_sql(?)", [sql]).fetchall()
-    return cast(str, answer)
+    ((serialized_json,),) = connection.execute("SELECT json_serialize_sql(?)", [sql]).fetchall()
+    return cast(str, serialized_json)
 
 
 def sql_of(connection: duckdb.DuckDBPyConnection, parsed: Node) -> str:
     """Return the text of a tree in DuckDB's dialect."""
     with limited_nesting():
-        ((answer,),) = connection.execute("SELECT json_deserialize_sql(?)", [json.dumps(parsed)]).fetchall()
-    return cast(str, answer)
+        ((text,),) = connection.execute("SELECT json_deserialize_sql(?)", [json.dumps(parsed)]).fetchall()
+    return cast(str, text)
 
 
 def _refusal(parsed: Node, sql: str) -> SqlError:
@@ -98,12 +98,12 @@ class _StatementTranslation:
         if node.get("class") == "COLUMN_REF":
             found = self._column(node)
         else:
-            names = [self._missing_name(each) for each in node.get("select_list", ())]
+            names = [self._missing_name(item) for item in node.get("select_list", ())]
             self._replace_below(node)
             for item, name in zip(node.get("select_list", ()), names, strict=False):
                 item["alias"] = name or self._folded(item["alias"])
             for key in {"aliases", "column_name_alias"} & node.keys():
-                node[key] = [self._folded(each) for each in node[key]]
+                node[key] = [self._folded(item) for item in node[key]]
             found = self._renamed(node)
         if not self._is_ascii and (place := place_of(node)) is not None:
             found["query_location"] = self._characters[min(place, len(self._statement))]
@@ -114,11 +114,11 @@ class _StatementTranslation:
             if isinstance(value, dict):
                 node[key] = self.of(value)
             elif isinstance(value, list):
-                for place, each in enumerate(value):
-                    if isinstance(each, dict):
-                        value[place] = self.of(each)
-                    elif isinstance(each, list):  # a row of VALUES
-                        value[place] = [self.of(item) if isinstance(item, dict) else item for item in each]
+                for place, element in enumerate(value):
+                    if isinstance(element, dict):
+                        value[place] = self.of(element)
+                    elif isinstance(element, list):  # a row of VALUES
+                        value[place] = [self.of(item) if isinstance(item, dict) else item for item in element]
 
     def _renamed(self, node: Node) -> Node:
         kind = node.get("class")

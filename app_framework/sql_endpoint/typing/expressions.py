@@ -51,7 +51,7 @@ class StatementParameters:
 
 
 TypeSubquery = Callable[[Node, Scope, bool], tuple[Node, list[SqlType]]]
-"""Returns a typed query and the types of its columns. The flag tells whether their values are used."""
+"""Returns a typed query and the types of its columns. The flag says whether their values are used."""
 
 
 class ExpressionTyper:
@@ -88,7 +88,7 @@ class ExpressionTyper:
         """Return an expression with its type. The given tree is not changed.
 
         Raises:
-            SqlError: it has a mistake, or is not supported.
+            SqlError: it has an error, or is not supported.
         """
         self._budget.given += 1
         try:
@@ -131,26 +131,26 @@ class ExpressionTyper:
                 return tree.all_of(parts) if kind == "COMPARE_EQUAL" else tree.any_of(parts)
             sides = [self._comparable(pair) for pair in pairs]
             if "DISTINCT" in kind:
-                parts = [tree.compare(kind, *each) for each in sides]
+                parts = [tree.compare(kind, *pair) for pair in sides]
                 return tree.any_of(parts) if kind == "COMPARE_DISTINCT_FROM" else tree.all_of(parts)
             # The first values that are not known to be equal decide.
-            differ = [tree.compare("COMPARE_EQUAL", *self._budget.copy(each)) for each in sides[:-1]]
-            decided = [tree.compare("COMPARE_DISTINCT_FROM", each, tree.boolean(True)) for each in differ]
-            *results, last = (tree.compare(kind, *each) for each in sides)
+            differ = [tree.compare("COMPARE_EQUAL", *self._budget.copy(pair)) for pair in sides[:-1]]
+            decided = [tree.compare("COMPARE_DISTINCT_FROM", equal, tree.boolean(True)) for equal in differ]
+            *results, last = (tree.compare(kind, *pair) for pair in sides)
             return tree.case([*zip(decided, results, strict=True)], last) if decided else last
         return tree.compare(kind, *self._comparable([left, right]))
 
     def _comparable(self, values: Sequence[TypedValue]) -> list[Node]:
         values, kind = self._casts.find_common(values, "A comparison")
-        if kind.name == "float4" and any(each.type != kind for each in values):
+        if kind.name == "float4" and any(value.type != kind for value in values):
             kind = SqlType("float8")
-        if any(each.type.name == "bpchar" for each in values) and all(e.type != TEXT for e in values):
+        if any(value.type.name == "bpchar" for value in values) and all(e.type != TEXT for e in values):
             # compared without padding
-            values = [replace(each, type=SqlType("bpchar")) for each in values]
+            values = [replace(value, type=SqlType("bpchar")) for value in values]
             kind = TEXT
         if kind.family in ("int2", "int4", "int8"):  # DuckDB compares all integers exactly
-            return [each.node for each in values]
-        return [self._casts.convert(each, kind).node for each in values]
+            return [value.node for value in values]
+        return [self._casts.convert(value, kind).node for value in values]
 
     # Leaves
 
@@ -193,8 +193,8 @@ class ExpressionTyper:
         table = scope.table(name) if name else None
         if table is None or table.cube:
             return _refuse(node, scope)
-        scope.measures += [replace(each.measure, is_aggregable=False) for each in table.columns if each.measure]
-        items = tuple(TypedValue(dict(each.node), each.type) for each in table.columns)
+        scope.measures += [replace(column.measure, is_aggregable=False) for column in table.columns if column.measure]
+        items = tuple(TypedValue(dict(column.node), column.type) for column in table.columns)
         return TypedValue(tree.column(table.alias), RECORD, items=items)
 
     def _positional(self, node: Node, scope: Scope) -> TypedValue:
@@ -210,8 +210,8 @@ class ExpressionTyper:
             raise SqlError("TRY_CAST is not supported.", UNSUPPORTED, "Use CAST inside CASE.")
         child = node["child"]
         if child["type"] == "ARRAY_CONSTRUCTOR":  # its strings are read in the type of the cast
-            items = [self.value(each, scope) for each in child["children"]]
-            if all(each.type == UNKNOWN for each in items):
+            items = [self.value(operand, scope) for operand in child["children"]]
+            if all(item.type == UNKNOWN for item in items):
                 return self._casts.cast(TypedValue(tree.null(), UNKNOWN, items=tuple(items)), node["type_expr"])
             return self._casts.cast(self._casts.array(items), node["type_expr"])
         return self._casts.cast(self.value(child, scope), node["type_expr"])
@@ -234,13 +234,13 @@ class ExpressionTyper:
         return TypedValue({**node, "alias": "", **dict(zip(parts, values, strict=True))}, BOOL)
 
     def _conjunction(self, node: Node, scope: Scope) -> TypedValue:
-        conditions = [self.condition(each, scope) for each in node["children"]]
+        conditions = [self.condition(operand, scope) for operand in node["children"]]
         return TypedValue({**node, "alias": "", "children": conditions}, BOOL)
 
     def _case(self, node: Node, scope: Scope) -> TypedValue:
-        conditions = [self.condition(each["when_expr"], scope) for each in node["case_checks"]]
-        written = [node["else_expr"], *(each["then_expr"] for each in node["case_checks"])]
-        otherwise, *results = self._casts.unify([self.value(each, scope) for each in written], "CASE")
+        conditions = [self.condition(check["when_expr"], scope) for check in node["case_checks"]]
+        written = [node["else_expr"], *(check["then_expr"] for check in node["case_checks"])]
+        otherwise, *results = self._casts.unify([self.value(branch, scope) for branch in written], "CASE")
         branches = [(when, then.node) for when, then in zip(conditions, results, strict=True)]
         found = TypedValue(tree.case(branches, otherwise.node), _result_type([otherwise, *results]))
 
@@ -251,10 +251,10 @@ class ExpressionTyper:
 
     def _coalesce(self, given: Sequence[TypedValue]) -> TypedValue:
         values = self._casts.unify(given, "COALESCE")
-        found = TypedValue(tree.operator("OPERATOR_COALESCE", *(each.node for each in values)), _result_type(values))
+        found = TypedValue(tree.operator("OPERATOR_COALESCE", *(value.node for value in values)), _result_type(values))
 
         def choose(scales: list[Node]) -> Node:
-            known = [tree.operator("OPERATOR_IS_NOT_NULL", self._budget.copy(each.node)) for each in values[:-1]]
+            known = [tree.operator("OPERATOR_IS_NOT_NULL", self._budget.copy(value.node)) for value in values[:-1]]
             return tree.case([*zip(known, scales, strict=False)], scales[-1]) if known else scales[0]
 
         return with_row_scale(found, values, choose)
@@ -263,7 +263,7 @@ class ExpressionTyper:
         kind = node["type"]
         if kind == "OPERATOR_NOT":
             return TypedValue(tree.operator(kind, self.condition(node["children"][0], scope)), BOOL)
-        values = [self.value(each, scope) for each in node.get("children", ())]
+        values = [self.value(operand, scope) for operand in node.get("children", ())]
         if kind == "COMPARE_IN":
             return self._among(values[0], values[1:])
         if kind == "COMPARE_NOT_IN":
@@ -273,10 +273,10 @@ class ExpressionTyper:
         if kind == "OPERATOR_COALESCE":
             return self._coalesce(values)
         if kind in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL") and values[0].type == RECORD and values[0].items:
-            return TypedValue(tree.all_of([tree.operator(kind, each.node) for each in values[0].items]), BOOL)
+            return TypedValue(tree.all_of([tree.operator(kind, item.node) for item in values[0].items]), BOOL)
         if kind in ("ARRAY_EXTRACT", "ARRAY_SLICE") and values[0].type.element:
             values[1:] = map(self._place_in_array, values[1:])
-        written = tree.operator(kind, *(each.node for each in values))
+        written = tree.operator(kind, *(value.node for value in values))
         if kind == "GROUPING_FUNCTION":
             return TypedValue(tree.cast(written, INT4.node(), keeps_value=True), INT4)
         first = values[0].type if values else UNTYPED
@@ -294,12 +294,12 @@ class ExpressionTyper:
 
     def _among(self, value: TypedValue, listed: Sequence[TypedValue]) -> TypedValue:
         if value.type == RECORD and value.items:
-            rows = [self.compare("COMPARE_EQUAL", self._copy(value), each) for each in listed]
+            rows = [self.compare("COMPARE_EQUAL", self._copy(value), item) for item in listed]
             return TypedValue(tree.any_of(rows), BOOL)
         return TypedValue(tree.operator("COMPARE_IN", *self._comparable([value, *listed])), BOOL)
 
     def _copy(self, row: TypedValue) -> TypedValue:
-        return replace(row, items=tuple(replace(each, node=self._budget.copy(each.node)) for each in row.items or ()))
+        return replace(row, items=tuple(replace(item, node=self._budget.copy(item.node)) for item in row.items or ()))
 
     # Subqueries
 
@@ -344,13 +344,13 @@ class ExpressionTyper:
         before, scope.measures = scope.measures, []
         node = self._with_clauses(node, scope) if kind in ("aggregate", "ordered", "window") else node
         written = _arguments(node, name) + ([node["order_bys"]["orders"][0]["expression"]] if kind == "ordered" else [])
-        arguments = [self.value(each, scope) for each in written]
+        arguments = [self.value(argument, scope) for argument in written]
         read, scope.measures = scope.measures, before
         if kind in ("aggregate", "ordered") and not read:
-            scope.has_intervals |= any(each.type.name == "interval" for each in arguments)
+            scope.has_intervals |= any(argument.type.name == "interval" for argument in arguments)
         if kind not in ("aggregate", "ordered") or node["class"] == "WINDOW":
             scope.measures += read
-        elif lost := next((each for each in read if not each.is_aggregable), None):
+        elif lost := next((measure for measure in read if not measure.is_aggregable), None):
             hint = "Aggregate it in the subquery that reads the cube, before any LIMIT, UNION, DISTINCT or window."
             text = f"The measure {lost.name!r} has no values in the rows of this subquery."
             raise SqlError(text, UNSUPPORTED, hint, lost.position)
@@ -365,8 +365,10 @@ class ExpressionTyper:
         if patterns.items is None and not patterns.parameter:
             raise SqlError(f"The patterns of {word.upper()} must be a list, such as ARRAY['a%', 'b%'].", UNSUPPORTED)
         parts = [
-            self._calls.write(name_of(node)[-1], [replace(value, node=self._budget.copy(value.node)), each], node).node
-            for each in patterns.items or ()
+            self._calls.write(
+                name_of(node)[-1], [replace(value, node=self._budget.copy(value.node)), pattern], node
+            ).node
+            for pattern in patterns.items or ()
         ]
         found = tree.all_of(parts) if word == "all" else tree.any_of(parts)
         return TypedValue(found if parts else tree.regardless(value.node, found), BOOL)
@@ -388,7 +390,9 @@ class ExpressionTyper:
 
     def table_function(self, node: Node, scope: Scope) -> tuple[Node, SqlType]:
         """Return the call of a function that returns rows in `FROM`, and the type of its values."""
-        found = self._calls.write(name_of(node)[-1], [self.value(each, scope) for each in arguments_of(node)], node)
+        found = self._calls.write(
+            name_of(node)[-1], [self.value(argument, scope) for argument in arguments_of(node)], node
+        )
         return _call_in(found.node), found.type
 
     def _with_clauses(self, call: Node, scope: Scope) -> Node:
@@ -401,7 +405,7 @@ class ExpressionTyper:
         if call.get("order_bys"):
             orders = call["order_bys"].get("orders") or ()
             if kind_of(name_of(call)[-1]) == "ordered":  # its value is typed as an argument
-                orders = [dict(each) for each in orders]
+                orders = [dict(order) for order in orders]
             else:
                 orders = self._orders(orders, scope)
             call["order_bys"] = {**call["order_bys"], "orders": orders}
@@ -409,7 +413,7 @@ class ExpressionTyper:
             if call.get(key):
                 call[key] = self._orders(call[key], scope)
         if call.get("partitions"):
-            call["partitions"] = [self.settled(each, scope).node for each in call["partitions"]]
+            call["partitions"] = [self.settled(partition, scope).node for partition in call["partitions"]]
         for key in ("start_expr", "end_expr"):
             if call.get(key):
                 is_range = "RANGE" in call[key.removesuffix("_expr")]
@@ -419,7 +423,7 @@ class ExpressionTyper:
         return call
 
     def _orders(self, orders: Sequence[Node], scope: Scope) -> list[Node]:
-        return [{**each, "expression": self.settled(each["expression"], scope).node} for each in orders]
+        return [{**order, "expression": self.settled(order["expression"], scope).node} for order in orders]
 
 
 def _refuse(node: Node, scope: Scope) -> TypedValue:
@@ -428,7 +432,7 @@ def _refuse(node: Node, scope: Scope) -> TypedValue:
 
 def _result_type(values: Sequence[TypedValue]) -> SqlType:
     """Return the type of a choice between unified values."""
-    return UNTYPED if any(each.type == UNTYPED for each in values) else values[0].type
+    return UNTYPED if any(value.type == UNTYPED for value in values) else values[0].type
 
 
 def _argument(value: object) -> TypedValue:
@@ -476,13 +480,15 @@ def _check_form(call: Node, name: str, kind: str) -> None:
 
 def _arguments(call: Node, name: str) -> list[Node]:
     """Return the arguments of a call in the order of its parameters."""
-    named = {each["name"].lower(): each["expression"] for each in call.get("arguments") or () if each["name"]}
+    named = {
+        argument["name"].lower(): argument["expression"] for argument in call.get("arguments") or () if argument["name"]
+    }
     if name == "make_interval" and named.keys() <= {*_INTERVAL_PARTS}:
-        given = [each["expression"] for each in call.get("arguments") or () if not each["name"]]
-        return given + [named.get(each, tree.number(0)) for each in _INTERVAL_PARTS[len(given) :]]
+        given = [argument["expression"] for argument in call.get("arguments") or () if not argument["name"]]
+        return given + [named.get(part, tree.number(0)) for part in _INTERVAL_PARTS[len(given) :]]
     if named:
         raise SqlError(f"{name} does not support the named argument {min(named)!r}.", UNSUPPORTED)
-    return [each for each in arguments_of(call) if name != "count" or each["class"] != "STAR"]
+    return [argument for argument in arguments_of(call) if name != "count" or argument["class"] != "STAR"]
 
 
 def _is_measure_itself(name: str, arguments: Sequence[TypedValue]) -> bool:

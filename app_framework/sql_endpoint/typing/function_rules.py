@@ -40,7 +40,7 @@ class RuleCall:
 
     def write(self, template: str, *more: Node) -> TypedValue:
         """Return the result from a template over the arguments and some more values."""
-        nodes = [each.node for each in self.arguments]
+        nodes = [argument.node for argument in self.arguments]
         return TypedValue(self.casts.templates.fill(template, *nodes, *more), self.result)
 
     def constant(self, place: int, what: str, example: str = "") -> str:
@@ -63,7 +63,9 @@ def _round_to_digits(call: RuleCall) -> TypedValue:
 
 
 def _raise_to_power(call: RuleCall) -> TypedValue:
-    base, exponent = (call.casts.to_double(each) if call.result.is_inexact else each.node for each in call.arguments)
+    base, exponent = (
+        call.casts.to_double(argument) if call.result.is_inexact else argument.node for argument in call.arguments
+    )
     if tree.float_of(exponent) in range(10):  # the usual squares need no checks
         found = tree.call("power", arguments=[base, exponent])
     else:
@@ -80,7 +82,7 @@ def _round_now(call: RuleCall) -> TypedValue:
 
 def _find_bucket(call: RuleCall) -> TypedValue:
     share = "($1 - $2) * $4 // ($3 - $2)"
-    nodes = [call.casts.convert(each, FLOAT8).node for each in call.arguments]
+    nodes = [call.casts.convert(argument, FLOAT8).node for argument in call.arguments]
     place = call.casts.from_double(call.casts.templates.fill(share, *nodes)).node
     bucket = (
         "CAST(CASE WHEN $2 < 1 THEN refuse('less than one bucket') WHEN $1 < 0 THEN 0 WHEN $1 >= $2 THEN $2 + 1"
@@ -90,7 +92,9 @@ def _find_bucket(call: RuleCall) -> TypedValue:
 
 
 def _concatenate(call: RuleCall) -> TypedValue:
-    return TypedValue(tree.call(call.name, arguments=[call.casts.output(each) for each in call.arguments]), TEXT)
+    return TypedValue(
+        tree.call(call.name, arguments=[call.casts.output(argument) for argument in call.arguments]), TEXT
+    )
 
 
 def _format_text(call: RuleCall) -> TypedValue:
@@ -111,7 +115,7 @@ def _format_text(call: RuleCall) -> TypedValue:
 
 def _cut_text(call: RuleCall) -> TypedValue:
     """Count from the first character if a part begins before it, where DuckDB counts from the end."""
-    first, length = (each.text for each in call.arguments[1:])
+    first, length = (argument.text for argument in call.arguments[1:])
     if first is not None and length is not None and int(first) > 0 and int(length) >= 0:
         return call.write("substring($1, $2, $3)")
     return call.write(
@@ -144,7 +148,7 @@ def _pattern(value: TypedValue, *, is_test: bool = False) -> Node:
 
 def _match_pattern(call: RuleCall) -> TypedValue:
     value, pattern, *flags = call.arguments
-    options = tree.text("si" if "*" in call.name or any(each.text == "i" for each in flags) else "s")
+    options = tree.text("si" if "*" in call.name or any(flag.text == "i" for flag in flags) else "s")
     found = tree.call("regexp_matches", arguments=[value.node, _pattern(pattern, is_test=True), options])
     return TypedValue(tree.operator("OPERATOR_NOT", found) if "!" in call.name else found, call.result)
 
@@ -182,7 +186,7 @@ def _count_matches(call: RuleCall) -> TypedValue:
 
 def _count_nulls(call: RuleCall) -> TypedValue:
     test = "OPERATOR_IS_NULL" if call.name == "num_nulls" else "OPERATOR_IS_NOT_NULL"
-    ones = [tree.cast(tree.operator(test, each.node), "INTEGER") for each in call.arguments]
+    ones = [tree.cast(tree.operator(test, argument.node), "INTEGER") for argument in call.arguments]
     return TypedValue(reduce(lambda one, other: tree.call("+", arguments=[one, other]), ones), INT4)
 
 
@@ -198,7 +202,7 @@ def _justify(call: RuleCall) -> TypedValue:
     """Carry 24 hours over into days, 30 days into months, or both, and give these parts one sign."""
     fill = call.casts.templates.fill
     copy = call.casts.templates.budget.copy
-    months, days, time = (fill(each, copy(call.arguments[0].node)) for each in INTERVAL_PARTS.values())
+    months, days, time = (fill(part, copy(call.arguments[0].node)) for part in INTERVAL_PARTS.values())
     template = {
         "justify_hours": "to_months($1) + to_days(($2 * $4 + $3) // $4) + to_microseconds(($2 * $4 + $3) % $4)",
         "justify_days": "to_months(($1 * 30 + $2) // 30) + to_days(($1 * 30 + $2) % 30) + to_microseconds($3)",
@@ -213,7 +217,7 @@ def _move(call: RuleCall) -> TypedValue:
 
     DuckDB goes backwards in the opposite order, and keeps the offset in the hour that comes twice.
     """
-    moment, interval = sorted(call.arguments, key=lambda each: each.type.name == "interval")
+    moment, interval = sorted(call.arguments, key=lambda argument: argument.type.name == "interval")
     fill = call.casts.templates.fill
     copy = call.casts.templates.budget.copy
     sign = call.name
@@ -235,7 +239,7 @@ def _move(call: RuleCall) -> TypedValue:
 def _replace_matches(call: RuleCall) -> TypedValue:
     value, pattern, new, *options = call.arguments
     written = new.node if new.text is None else tree.text(re.sub(r"\\.", lambda e: e[0].replace("&", "0"), new.text))
-    flags = tree.text("s" + "".join(each.text or "" for each in options))
+    flags = tree.text("s" + "".join(option.text or "" for option in options))
     return TypedValue(tree.call("regexp_replace", arguments=[value.node, _pattern(pattern), written, flags]), TEXT)
 
 

@@ -109,22 +109,22 @@ def _relative_moment(word: str, family: str) -> Node:
 
 def _iso_moment(text: str, family: str) -> str:
     """Return a date or a timestamp in ISO format, without the parts that its type ignores."""
-    found = _MOMENT.fullmatch(text)
-    if found is None:
+    match = _MOMENT.fullmatch(text)
+    if match is None:
         return text
-    day = found["date"]
+    day = match["date"]
     for form in _DATE_FORMATS:
         with suppress(ValueError):
-            day = datetime.strptime(re.sub(r"[-/, ]+", " ", found["date"]), form).date().isoformat()  # noqa: DTZ007
+            day = datetime.strptime(re.sub(r"[-/, ]+", " ", match["date"]), form).date().isoformat()  # noqa: DTZ007
             break
-    if (found["zone"] or "").lower() == "bc":
-        return f"{day} (BC) {found['time'] or '00:00'}"
+    if (match["zone"] or "").lower() == "bc":
+        return f"{day} (BC) {match['time'] or '00:00'}"
     if family == "date":
         return day
-    time = found["time"] or "00:00"
-    if found["half"]:
-        time = _in_24_hours(time, found["half"])
-    zone = found["zone"] if family == "timestamptz" and found["zone"] else ""
+    time = match["time"] or "00:00"
+    if match["half"]:
+        time = _in_24_hours(time, match["half"])
+    zone = match["zone"] if family == "timestamptz" and match["zone"] else ""
     if zone.isalpha():  # DuckDB takes CET for a place, which has daylight saving time
         zone = f"{known // 3600:+03}" if isinstance(known := read_zone(zone), int) else f" {known}"
     return f"{day} {time}{':00' * (2 - time.count(':'))}{re.sub(r'(?<=[+-])(?=[0-9](:|$))', '0', zone)}"
@@ -139,8 +139,8 @@ def _in_24_hours(time: str, half: str) -> str:
 
 def _iso_interval(text: str) -> str:
     """Return an interval in the words that DuckDB reads."""
-    if found := _ISO_INTERVAL.fullmatch(text):
-        return " ".join(f"{count} {unit}" for unit, count in found.groupdict().items() if count)
+    if match := _ISO_INTERVAL.fullmatch(text):
+        return " ".join(f"{count} {unit}" for unit, count in match.groupdict().items() if count)
     text = re.sub(r"^(\d+)-(\d+)(?!\S)", r"\1 years \2 months", text)
     return re.sub(r"\+\s*|(?<=-)\s+", "", text)  # it reads no plus, and no space behind a minus
 

@@ -26,13 +26,13 @@ def write_number(value: Node, pattern: str, templates: Templates, *, is_float: b
     Raises:
         SqlError: the format has other parts.
     """
-    found = _FORMAT.fullmatch(pattern)
-    if found is None:
+    match = _FORMAT.fullmatch(pattern)
+    if match is None:
         hint = "Formats may have FM, a leading S, 9, 0, a comma between thousands, a point, and texts around them."
         raise SqlError(f"The number format {pattern!r} is not supported.", UNSUPPORTED, hint)
-    text = _write_digits(value, found, templates, is_float=is_float)
-    before, after = (tree.text(found[part].replace('"', "")) for part in ("prefix", "suffix"))
-    return templates.fill("$1 || $2 || $3", before, text, after) if found["prefix"] or found["suffix"] else text
+    text = _write_digits(value, match, templates, is_float=is_float)
+    before, after = (tree.text(match[part].replace('"', "")) for part in ("prefix", "suffix"))
+    return templates.fill("$1 || $2 || $3", before, text, after) if match["prefix"] or match["suffix"] else text
 
 
 def _write_digits(value: Node, found: re.Match[str], templates: Templates, *, is_float: bool) -> Node:

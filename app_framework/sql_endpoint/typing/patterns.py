@@ -37,7 +37,7 @@ def translate_pattern(pattern: str, *, is_test: bool = False) -> str:
 
     def translate(part: re.Match[str]) -> str:
         if part[0].startswith("["):
-            return re.sub(r"\[:\w+:\]|\\.", lambda each: _IN_LISTS.get(each[0], each[0]), part[0])
+            return re.sub(r"\[:\w+:\]|\\.", lambda match: _IN_LISTS.get(match[0], match[0]), part[0])
         before = part.string[part.start() - 1 : part.start()]
         after = part.string[part.end() : part.end() + 2]
         is_start = bool(re.fullmatch(r"\w[^?*{]?", after))
@@ -51,7 +51,9 @@ def translate_pattern(pattern: str, *, is_test: bool = False) -> str:
         return _ESCAPES.get(part[0], part[0])
 
     # PostgreSQL prefers the longest alternative, RE2 the first.
-    longest_first = _ALTERNATIVES.sub(lambda each: "|".join(sorted(each[0].split("|"), key=len, reverse=True)), pattern)
+    longest_first = _ALTERNATIVES.sub(
+        lambda match: "|".join(sorted(match[0].split("|"), key=len, reverse=True)), pattern
+    )
     return _PARTS.sub(translate, longest_first)
 
 

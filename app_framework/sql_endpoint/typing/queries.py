@@ -65,7 +65,7 @@ def type_statement(
         parameters: the types and values of the parameters, as far as they are known.
 
     Raises:
-        SqlError: the statement has a mistake, or uses something that is not supported.
+        SqlError: the statement has an error, or uses something that is not supported.
     """
     budget = CopyBudget()
     casts = Casts(Templates(connection, budget))
@@ -102,32 +102,32 @@ class _QueryTyper:
                 item.clear()
                 item.update(shown)
         is_select = query["type"] == "SELECT_NODE"
-        return query, [TEXT if is_select and each.type.name in CATALOGUE_TYPES else each.type for each in columns]
+        return query, [TEXT if is_select and column.type.name in CATALOGUE_TYPES else column.type for column in columns]
 
     def _subquery(self, node: Node, scope: Scope, is_read: bool) -> tuple[Node, list[SqlType]]:
         query, columns = self._settled(node, scope)
         if is_read:
             _refuse_measures(columns, "a subquery in an expression")
-        return query, [each.type for each in columns]
+        return query, [column.type for column in columns]
 
     def _settled(self, node: Node, outer: Scope) -> tuple[Node, list[ResultColumn]]:
         """Return a query in which the strings of the select list are texts."""
         query, columns = self._query(node, outer)
-        return query, [self._convert(each, TEXT) if each.type == UNKNOWN else each for each in columns]
+        return query, [self._convert(column, TEXT) if column.type == UNKNOWN else column for column in columns]
 
     def _query(self, node: Node, outer: Scope) -> tuple[Node, list[ResultColumn]]:
         scope = Scope(outer, outer.queries)
-        query = {**node, "cte_map": {"map": [self._with(each, scope) for each in node["cte_map"]["map"]]}}
+        query = {**node, "cte_map": {"map": [self._with(entry, scope) for entry in node["cte_map"]["map"]]}}
         if node["type"] == "SELECT_NODE":
             return query, self._select(query, scope)
         if node["type"] != "SET_OPERATION_NODE" or node["setop_type"] not in ("UNION", "EXCEPT", "INTERSECT"):
             raise SqlError("This kind of query is not supported.", UNSUPPORTED)
-        parts = [self._query(each, scope) for each in node["children"]]
-        query["children"] = [each for each, _ in parts]
-        columns = self._unite([each for _, each in parts], node["setop_type"])
+        parts = [self._query(child, scope) for child in node["children"]]
+        query["children"] = [child_query for child_query, _ in parts]
+        columns = self._unite([child_columns for _, child_columns in parts], node["setop_type"])
         if node["setop_type"] != "UNION" or not node["setop_all"]:
             _refuse_measures(columns, node["setop_type"])
-        query["modifiers"] = [self._modifier(each, scope, columns) for each in node["modifiers"]]
+        query["modifiers"] = [self._modifier(modifier, scope, columns) for modifier in node["modifiers"]]
         return query, columns
 
     def _with(self, entry: Node, scope: Scope) -> Node:
@@ -141,12 +141,12 @@ class _QueryTyper:
             query, columns = self._settled(node, scope)
         named = self._sources.name_query(name, columns, value["aliases"])
         scope.queries = {**scope.queries, entry["key"].casefold(): named}
-        aliases = self._sources.unique_columns([each for each, _, _ in named.columns])
+        aliases = self._sources.unique_columns([column_name for column_name, _, _ in named.columns])
         return {**entry, "key": name, "value": {**value, "aliases": aliases, "query_node": query}}
 
     def _recursive(self, node: Node, written: str, name: str, outer: Scope) -> tuple[Node, list[ResultColumn]]:
         scope = Scope(outer, outer.queries)
-        own = {"map": [self._with(each, scope) for each in node["cte_map"]["map"]]}
+        own = {"map": [self._with(entry, scope) for entry in node["cte_map"]["map"]]}
         first, columns = self._settled(node["left"], scope)
         named = self._sources.name_query(name, columns, node["aliases"])
         step, others = self._query(node["right"], Scope(scope, {**scope.queries, written: named}))
@@ -164,19 +164,19 @@ class _QueryTyper:
             replace(one, value=replace(one.value, type=with_scales_of(one.type, [one.value, other.value])))
             for one, other in zip(columns, others, strict=False)
         ]
-        aliases = self._sources.unique_columns([each for each, _, _ in named.columns])
+        aliases = self._sources.unique_columns([column_name for column_name, _, _ in named.columns])
         return {**node, "cte_map": own, "cte_name": name, "left": first, "right": step, "aliases": aliases}, columns
 
     def _unite(self, parts: Sequence[Sequence[ResultColumn]], word: str) -> list[ResultColumn]:
         """Return the columns of a UNION, after converting those of its parts to their common types."""
-        if len({len(each) for each in parts}) > 1:
+        if len({len(part) for part in parts}) > 1:
             raise SqlError(f"Each query of {word} must have the same number of columns.")
         found = []
         for same in zip(*parts, strict=True):
-            values, kind = self._casts.find_common([each.value for each in same], word)
+            values, kind = self._casts.find_common([part.value for part in same], word)
             columns = [self._convert(replace(c, value=value), kind) for c, value in zip(same, values, strict=True)]
-            measure = max((each.measure for each in same if each.measure), key=lambda m: m.is_computed, default=None)
-            items = tuple(item for each in columns for item in each.items)
+            measure = max((part.measure for part in same if part.measure), key=lambda m: m.is_computed, default=None)
+            items = tuple(item for column in columns for item in column.items)
             value = TypedValue(tree.null(), kind)
             found.append(ResultColumn(same[0].name, value, items, measure and replace(measure, is_aggregable=False)))
         return found
@@ -198,22 +198,22 @@ class _QueryTyper:
         if query.get("sample"):
             raise SqlError("Samples are not supported.", UNSUPPORTED)
         query["from_table"] = self._sources.source(query["from_table"], scope)
-        written = [each for item in query["select_list"] for each in self._sources.expand(item, scope)]
+        written = [expanded for item in query["select_list"] for expanded in self._sources.expand(item, scope)]
         check_width(len(written))
         query["where_clause"] = self._clause(query["where_clause"], scope, "WHERE")
-        query["group_expressions"] = [self._group(each, written, scope) for each in query["group_expressions"]]
-        columns = [self._column(each, scope) for each in written]
-        query["select_list"] = [each.items[0] for each in columns]
+        query["group_expressions"] = [self._group(group, written, scope) for group in query["group_expressions"]]
+        columns = [self._column(item, scope) for item in written]
+        query["select_list"] = [column.items[0] for column in columns]
         query["having"] = self._clause(query["having"], scope, "HAVING")
         query["qualify"] = self._clause(query["qualify"], scope, "QUALIFY")
-        query["modifiers"] = [self._modifier(each, scope, columns) for each in query["modifiers"]]
-        is_distinct = any(each["type"] == "DISTINCT_MODIFIER" for each in query["modifiers"])
+        query["modifiers"] = [self._modifier(modifier, scope, columns) for modifier in query["modifiers"]]
+        is_distinct = any(modifier["type"] == "DISTINCT_MODIFIER" for modifier in query["modifiers"])
         query[HAS_INTERVALS] = scope.has_intervals or (is_distinct and any(e.type.name == "interval" for e in columns))
         passes_rows = (
             scope.is_row_by_row
             and not any(query[part] for part in ("group_sets", "group_expressions", "having", "qualify"))
             and query["aggregate_handling"] == "STANDARD_HANDLING"
-            and all(each["type"] == "ORDER_MODIFIER" for each in query["modifiers"])
+            and all(modifier["type"] == "ORDER_MODIFIER" for modifier in query["modifiers"])
         )
         query[ROW_BY_ROW] = passes_rows and query["from_table"]["type"] in ("BASE_TABLE", "SUBQUERY")
         if passes_rows:
@@ -238,8 +238,8 @@ class _QueryTyper:
         names = node.get("column_names", ())
         if (position := tree.integer_of(node)) is not None:
             node = items[_place(position, len(items), "GROUP BY", node)]
-        elif len(names) == 1 and not any(each.name.casefold() == names[0].casefold() for each in scope.columns):
-            node = next((each for each in items if each["alias"].casefold() == names[0].casefold()), node)
+        elif len(names) == 1 and not any(column.name.casefold() == names[0].casefold() for column in scope.columns):
+            node = next((item for item in items if item["alias"].casefold() == names[0].casefold()), node)
         value = self._casts.read(self._sources.item_value(node, scope), TEXT)
         scope.refuse_measures("GROUP BY")
         scope.has_intervals |= value.type.name == "interval"
@@ -254,19 +254,21 @@ class _QueryTyper:
             ]
             return {**node, "orders": orders}
         if node["type"] == "DISTINCT_MODIFIER":
-            keys = [self._key(each, scope, columns, "DISTINCT ON") for each in node["distinct_on_targets"]]
+            keys = [self._key(target, scope, columns, "DISTINCT ON") for target in node["distinct_on_targets"]]
             _refuse_measures([] if keys else columns, "DISTINCT")
             return {**node, "distinct_on_targets": keys}
         counts = {part: self.expressions.value(node[part], scope) for part in ("limit", "offset") if node.get(part)}
-        return {**node, **{part: tree.uncast(self._casts.convert(each, INT8).node) for part, each in counts.items()}}
+        return {**node, **{part: tree.uncast(self._casts.convert(count, INT8).node) for part, count in counts.items()}}
 
     def _key(self, node: Node, scope: Scope, columns: Sequence[ResultColumn], clause: str) -> Node:
         """Return an entry of `ORDER BY`: the position of a column of the result, or an expression."""
         position = tree.integer_of(node)
         names = node.get("column_names", ())
         if len(names) == 1:
-            places = [n for n, each in enumerate(columns, 1) if each.name == names[0]]
-            places = places or [n for n, each in enumerate(columns, 1) if each.name.casefold() == names[0].casefold()]
+            places = [n for n, column in enumerate(columns, 1) if column.name == names[0]]
+            places = places or [
+                n for n, column in enumerate(columns, 1) if column.name.casefold() == names[0].casefold()
+            ]
             if len({tree.key_of(columns[n - 1].items[0]) for n in places}) > 1:
                 raise SqlError(f"{clause} {names[0]!r} is ambiguous.", AMBIGUOUS_COLUMN, position=locate(node))
             position = places[0] if places else None

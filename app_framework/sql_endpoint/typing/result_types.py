@@ -1,4 +1,4 @@
-"""The types in which clients receive the columns of a result, where those of DuckDB do not tell them."""
+"""The types in which clients receive the columns of a result, where those of DuckDB do not show them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from app_framework.sql_endpoint.errors import INVALID_VALUE, SqlError
 from app_framework.sql_endpoint.typing.sql_types import DIGITS_MAX, SqlType
 
 ColumnOids = Sequence[int | None]
-"""The numbers of the types of a result's columns, None for those of which the Arrow type tells enough."""
+"""The numbers of the types of a result's columns, None for those of which the Arrow type is enough."""
 
 _SAME_IN_ARROW = (
     *("bool", "bytea", "date", "float4", "float8", "int2", "int4", "int8", "interval", "numeric", "record", "text"),
@@ -24,7 +24,7 @@ _SCALE = 16
 
 
 def sent_type(kind: SqlType) -> str:
-    """Return the name of a column's type, "" if its Arrow type tells it."""
+    """Return the name of a column's type, "" if its Arrow type determines it."""
     return "" if kind.name.removeprefix("_") in _SAME_IN_ARROW else kind.name
 
 
@@ -63,7 +63,7 @@ def _decimals(values: pa.ChunkedArray) -> pa.ChunkedArray:
     ends = pc.min_max(sizes.filter(pc.not_equal(sizes, 0))).as_py()
     if pc.all(pc.less(sizes, 10.0**DIGITS_MAX)).as_py() is False:
         raise SqlError(f"A numeric has more than {DIGITS_MAX} digits, or is not finite.", INVALID_VALUE, "Use float8.")
-    least, most = (math.floor(math.log10(ends[each] or 1)) for each in ("min", "max"))
+    least, most = (math.floor(math.log10(ends[end] or 1)) for end in ("min", "max"))
     kind = pa.decimal128(DIGITS_MAX, min(max(_SCALE, _SCALE - 2 - least), DIGITS_MAX - 1 - max(most, 0)))
     texts = values.cast(pa.string())
     try:

@@ -18,12 +18,14 @@ from app_framework.sql_endpoint.typing.values import TypedValue
 def with_scales_of(kind: SqlType, values: Sequence[TypedValue]) -> SqlType:
     """Return the common type of some values, with whether they have several scales."""
     if kind.element is not None:
-        elements = [replace(each, type=each.type.element) for each in values if each.type.element]
+        elements = [replace(value, type=value.type.element) for value in values if value.type.element]
         return replace(kind, element=with_scales_of(kind.element, elements))
     if kind.scale is None:
         return kind
-    known = [each.type for each in values if not tree.is_null(each.node)]
-    return replace(kind, scale_varies=any(each.scale_varies or (each.scale or 0) != kind.scale for each in known))
+    known = [value.type for value in values if not tree.is_null(value.node)]
+    return replace(
+        kind, scale_varies=any(known_type.scale_varies or (known_type.scale or 0) != kind.scale for known_type in known)
+    )
 
 
 def scale_of(value: TypedValue) -> Callable[[], Node] | None:
@@ -35,7 +37,9 @@ def with_row_scale(result: TypedValue, parts: Sequence[TypedValue], write: Calla
     """Return a result whose scale in each row is computed from those of its parts."""
     if not result.type.scale_varies:
         return result
-    scales = [scale for each in parts if (scale := scale_of(each)) is not None]
+    scales = [scale for part in parts if (scale := scale_of(part)) is not None]
     return (
-        replace(result, row_scale=lambda: write([each() for each in scales])) if len(scales) == len(parts) else result
+        replace(result, row_scale=lambda: write([write_scale() for write_scale in scales]))
+        if len(scales) == len(parts)
+        else result
     )

@@ -82,7 +82,7 @@ class Scope:
 
     def table(self, name: str) -> ScopeTable | None:
         """Return a table of this query or of one around it."""
-        found = next((each for each in self.tables if each.name == name.casefold()), None)
+        found = next((table for table in self.tables if table.name == name.casefold()), None)
         return found or (self.outer.table(name) if self.outer else None)
 
     def unknown(self, path: Sequence[str]) -> SqlError:
@@ -92,14 +92,14 @@ class Scope:
         if before and table is None:
             return SqlError(f"There is no table {before[-1]!r} in FROM.", UNKNOWN_TABLE)
         candidates = table.columns if table else self.columns
-        near = did_you_mean(near_matches(name, [each.name for each in candidates]))
+        suggestion = did_you_mean(near_matches(name, [candidate.name for candidate in candidates]))
         if table is not None and table.cube:
-            return SqlError(f"Cube {table.cube!r} has no column {name!r}.", UNKNOWN_COLUMN, near)
-        return SqlError(f"There is no column {'.'.join(path)!r}.", UNKNOWN_COLUMN, near)
+            return SqlError(f"Cube {table.cube!r} has no column {name!r}.", UNKNOWN_COLUMN, suggestion)
+        return SqlError(f"There is no column {'.'.join(path)!r}.", UNKNOWN_COLUMN, suggestion)
 
     def take_measure(self) -> RowMeasure | None:
         """Return a measure that the last expression reads outside of aggregates, and forget all of them."""
-        found = min(self.measures, key=lambda each: each.is_aggregable, default=None)
+        found = min(self.measures, key=lambda measure: measure.is_aggregable, default=None)
         self.measures.clear()
         return found
 
@@ -116,7 +116,7 @@ def find_column(columns: Sequence[ScopeColumn], name: str) -> ScopeColumn | None
         SqlError: several columns have the name.
     """
     folded = name.casefold()
-    found = [each for each in columns if each.name == name] or [e for e in columns if e.name.casefold() == folded]
+    found = [column for column in columns if column.name == name] or [e for e in columns if e.name.casefold() == folded]
     if len(found) > 1:
         raise SqlError(f"The column name {name!r} is ambiguous.", AMBIGUOUS_COLUMN, "Write its table before it.")
     return found[0] if found else None

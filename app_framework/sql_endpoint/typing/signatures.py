@@ -54,8 +54,8 @@ def signatures() -> Mapping[str, Sequence[Signature]]:
         if line.startswith("["):
             kind = line.strip("[]")
         elif line and not line.startswith("#"):
-            for each in _read_row(line, kind):
-                found.setdefault(each.name, []).append(each)
+            for signature in _read_row(line, kind):
+                found.setdefault(signature.name, []).append(signature)
     return found
 
 
@@ -63,16 +63,16 @@ def _read_row(line: str, kind: str) -> Iterator[Signature]:
     row = _ROW.fullmatch(line)
     assert row is not None, line
     words = [*filter(None, row["parameters"].split(", ")), row["result"]]
-    variable = next((each for each in words if each in _VARIABLES), "")
+    variable = next((word for word in words if word in _VARIABLES), "")
     for name in row["names"].split("|"):
         for choice in _VARIABLES.get(variable, ("",)):
-            *parameters, result = (choice if each == variable else each for each in words)
+            *parameters, result = (choice if word == variable else word for word in words)
             yield Signature(OPERATORS.get(name, name), kind, tuple(parameters), result, row["template"] or "")
 
 
 def text_template(family: str) -> str:
     """Return the SQL that writes `$1`, a value of a type, as PostgreSQL does."""
-    rows = (each.template for each in signatures()["::text"] if each.parameters == (family,))
+    rows = (signature.template for signature in signatures()["::text"] if signature.parameters == (family,))
     return next(rows, "CAST($1 AS VARCHAR)")
 
 
@@ -100,7 +100,7 @@ def choose_signature(name: str, given: tuple[SqlType, ...], word: str | None = N
         given: the types of the arguments.
         word: the constant for a parameter that lists constants; None to accept each.
     """
-    known = [each for each in given if each not in (UNKNOWN, UNTYPED)]
+    known = [given_type for given_type in given if given_type not in (UNKNOWN, UNTYPED)]
     # Beside an operator, a string is first taken for a value of the other side's type.
     assumed = known[0].family if len(given) == 2 and len(known) == 1 and not name[0].isalpha() else ""
     best: tuple[tuple[int, ...], ChosenSignature] | None = None
@@ -108,12 +108,14 @@ def choose_signature(name: str, given: tuple[SqlType, ...], word: str | None = N
         parameters = signature.parameters_for(len(given))
         if parameters is None or (common := _common(parameters, given)) is None:
             continue
-        arrays = [each for parameter, each in zip(parameters, given, strict=True) if parameter == "T[]"]
-        if name == "||" and arrays and not any(each.element for each in arrays):
+        arrays = [given_type for parameter, given_type in zip(parameters, given, strict=True) if parameter == "T[]"]
+        if name == "||" and arrays and not any(array.element for array in arrays):
             continue  # a string beside || is no array
-        fits = [_fit(parameter, each, common, word) for parameter, each in zip(parameters, given, strict=True)]
+        fits = [
+            _fit(parameter, given_type, common, word) for parameter, given_type in zip(parameters, given, strict=True)
+        ]
         if None not in fits:
-            score = (parameters == (assumed, assumed), *(fits.count(each) for each in _FITS))
+            score = (parameters == (assumed, assumed), *(fits.count(fit) for fit in _FITS))
             if best is None or score > best[0]:
                 best = score, ChosenSignature(signature, parameters, common)
     return best[1] if best else None
@@ -122,13 +124,13 @@ def choose_signature(name: str, given: tuple[SqlType, ...], word: str | None = N
 def _common(parameters: Sequence[str], given: Sequence[SqlType]) -> SqlType | None:
     """Return the type that T stands for, None if the arguments have none."""
     found = []
-    for parameter, each in zip(parameters, given, strict=True):
-        if parameter == "T" or (parameter == "T[]" and each in (UNKNOWN, UNTYPED)):
-            found.append(each)
+    for parameter, given_type in zip(parameters, given, strict=True):
+        if parameter == "T" or (parameter == "T[]" and given_type in (UNKNOWN, UNTYPED)):
+            found.append(given_type)
         elif parameter == "T[]":
-            if each.element is None:
+            if given_type.element is None:
                 return None
-            found.append(each.element)
+            found.append(given_type.element)
     common = common_type(found)
     return TEXT if common == UNKNOWN else common
 

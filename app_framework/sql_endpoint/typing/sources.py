@@ -102,7 +102,7 @@ class SourceTyper:
 
     def name_query(self, name: str, columns: Sequence[ResultColumn], names: Sequence[str]) -> NamedQuery:
         """Return a query of `WITH`, which has other names for its first columns."""
-        return NamedQuery(name, _renamed([(each.name, each.type, each.measure) for each in columns], names))
+        return NamedQuery(name, _renamed([(column.name, column.type, column.measure) for column in columns], names))
 
     def source(self, node: Node, scope: Scope) -> Node:
         """Return a part of `FROM`, and add its tables and columns to a scope."""
@@ -132,7 +132,11 @@ class SourceTyper:
         name = node["alias"] or name
         alias = self.unique_name(name)
         shown = _renamed(columns, node.get("column_name_alias") or ())
-        stored = [each for each, _, _ in columns] if cube else self.unique_columns([each for each, _, _ in shown])
+        stored = (
+            [column_name for column_name, _, _ in columns]
+            if cube
+            else self.unique_columns([column_name for column_name, _, _ in shown])
+        )
         own = [
             ScopeColumn(name, kind, tree.column(alias, column), measure)
             for (name, kind, measure), column in zip(shown, stored, strict=True)
@@ -155,27 +159,31 @@ class SourceTyper:
         found = relations().get((schema[-1] if schema else "pg_catalog", name))
         if found is None:
             written = node["qualified_name"]["path"]
-            near = did_you_mean(near_matches(written[-1], [each.name for each in self._cubes.values()]))
-            raise SqlError(f"There is no table {'.'.join(written)!r}.", UNKNOWN_TABLE, near)
+            suggestion = did_you_mean(
+                near_matches(written[-1], [known_cube.name for known_cube in self._cubes.values()])
+            )
+            raise SqlError(f"There is no table {'.'.join(written)!r}.", UNKNOWN_TABLE, suggestion)
         stored = {**node, "qualified_name": {"path": [SCHEMAS[found.schema], found.name]}, CHECKED: True}
-        table = self._add(stored, name, [(each, named_type(kind), None) for each, kind in found.columns.items()], scope)
+        table = self._add(
+            stored, name, [(column_name, named_type(kind), None) for column_name, kind in found.columns.items()], scope
+        )
         scope.tables[-1] = replace(scope.tables[-1], hidden=_SYSTEM_COLUMNS)
         return table
 
     def _subquery(self, node: Node, written: Node, scope: Scope) -> Node:
-        query, columns = self._query(written, scope)  # the parser does not tell whether it is LATERAL
+        query, columns = self._query(written, scope)  # the parser does not show whether it is LATERAL
         source = tree.subquery(query, node["alias"], node["column_name_alias"])
-        return self._add(source, "subquery", [(each.name, each.type, each.measure) for each in columns], scope)
+        return self._add(source, "subquery", [(column.name, column.type, column.measure) for column in columns], scope)
 
     def _values(self, node: Node, scope: Scope) -> Node:
         if len({len(row) for row in node["values"]}) > 1:
             raise SqlError("The rows of VALUES must all have the same length.")
-        rows = [[self._expressions.value(each, scope) for each in row] for row in node["values"]]
+        rows = [[self._expressions.value(value, scope) for value in row] for row in node["values"]]
         scope.refuse_measures("VALUES")
-        columns = [self._casts.unify(each, "VALUES") for each in zip(*rows, strict=True)]
-        listed = {**node, "values": [[each.node for each in row] for row in zip(*columns, strict=True)]}
+        columns = [self._casts.unify(values, "VALUES") for values in zip(*rows, strict=True)]
+        listed = {**node, "values": [[value.node for value in row] for row in zip(*columns, strict=True)]}
         query = {**tree.select(tree.star()), "from_table": listed}
-        named = [(f"column{place}", each[0].type, None) for place, each in enumerate(columns, 1)]
+        named = [(f"column{place}", column[0].type, None) for place, column in enumerate(columns, 1)]
         return self._add(tree.subquery(query, ""), "values", named, scope)
 
     def _function(self, node: Node, scope: Scope) -> Node:
@@ -183,7 +191,7 @@ class SourceTyper:
         name = name_of(node["function"])[-1]
         is_numbered = node["with_ordinality"] != "WITHOUT_ORDINALITY"
         if name in _CATALOGUE_TABLES:
-            pairs = (each.split(":") for each in _CATALOGUE_TABLES[name].split())
+            pairs = (entry.split(":") for entry in _CATALOGUE_TABLES[name].split())
             columns: Columns = [(column, named_type(kind), None) for column, kind in pairs]
             return self._add({**node, "function": call_catalogue(name)}, name, columns, scope)
         if name not in _SETS:  # PostgreSQL takes any function for a table
@@ -209,7 +217,7 @@ class SourceTyper:
         sides = scope.columns[start:middle], scope.columns[middle:]
         names = node["using_columns"]
         if node["ref_type"] == "NATURAL":
-            names = [each.name for each in sides[0] if find_column(sides[1], each.name)]
+            names = [column.name for column in sides[0] if find_column(sides[1], column.name)]
         condition = node["condition"] and self._expressions.condition(node["condition"], scope)
         if names or node["ref_type"] == "NATURAL":
             condition, scope.columns[start:] = self._using(names, *sides, node["join_type"], scope)
@@ -230,13 +238,13 @@ class SourceTyper:
             if one is None or other is None:
                 raise SqlError(f"Column {name!r} of USING is not in both tables.", UNKNOWN_COLUMN)
             used |= {id(one), id(other)}
-            values = [self._expressions.read_column(each, scope) for each in (one, other, one, other)]
+            values = [self._expressions.read_column(column, scope) for column in (one, other, one, other)]
             conditions.append(self._expressions.compare("COMPARE_EQUAL", *values[:2]))
             first, second = self._casts.unify(values[2:], "USING")
             both = tree.operator("OPERATOR_COALESCE", first.node, second.node)
             value = both if kind in ("FULL", "OUTER") else second.node if kind == "RIGHT" else first.node
             shared.append(ScopeColumn(one.name, first.type, value))
-        return tree.all_of(conditions), [*shared, *(each for each in (*left, *right) if id(each) not in used)]
+        return tree.all_of(conditions), [*shared, *(column for column in (*left, *right) if id(column) not in used)]
 
     # Select lists
 
@@ -244,17 +252,17 @@ class SourceTyper:
         """Return an item of a select list, or the columns for which it stands if it is `*`."""
         if item["class"] != "STAR":
             return [item]
-        if any(item.get(each) for each in ("replace_list", "rename_list", "columns", "expr", "qualified_exclude_list")):
+        if any(item.get(key) for key in ("replace_list", "rename_list", "columns", "expr", "qualified_exclude_list")):
             raise SqlError("This form of * is not supported.", UNSUPPORTED, position=locate(item))
         name = item["relation_name"]
         table = scope.table(name) if name else None
         if name and table is None:
             raise SqlError(f"There is no table {name!r} in FROM.", UNKNOWN_TABLE, position=locate(item))
-        left_out = {str(each).casefold() for each in item["exclude_list"]}
+        left_out = {str(excluded).casefold() for excluded in item["exclude_list"]}
         available = table.columns if table else scope.columns
-        columns = [each for each in available if each.name.casefold() not in left_out]
+        columns = [column for column in available if column.name.casefold() not in left_out]
         check_width(len(columns))
-        return [{"alias": each.name, _RESOLVED: each} for each in columns]
+        return [{"alias": column.name, _RESOLVED: column} for column in columns]
 
     def item_value(self, item: Node, scope: Scope) -> TypedValue:
         """Return the value of an item that `expand` has returned."""

@@ -105,7 +105,7 @@ INT8 = SqlType("int8")
 FLOAT8 = SqlType("float8")
 INEXACT = SqlType("numeric")
 
-_OIDS = {each.name: each.oid for each in types.TYPES}
+_OIDS = {pg_type.name: pg_type.oid for pg_type in types.TYPES}
 
 
 def numeric(scale: int) -> SqlType:
@@ -143,17 +143,17 @@ def converts(given: str, wanted: str) -> bool:
 
 def common_type(given: Sequence[SqlType]) -> SqlType | None:
     """Return the type that holds the values of a CASE, a UNION or a list, None if there is none."""
-    known = [each for each in dict.fromkeys(given) if each != UNKNOWN]
+    known = [kind for kind in dict.fromkeys(given) if kind != UNKNOWN]
     if len(known) < 2:
         return known[0] if known else UNKNOWN
     if UNTYPED in known:
         return UNTYPED
-    if all(each.element for each in known):
-        element = common_type([each.element for each in known if each.element])
+    if all(kind.element for kind in known):
+        element = common_type([kind.element for kind in known if kind.element])
         return element and element.array
-    families = [each.family for each in known]
-    widest = next((each for each in families if all(converts(other, each) for other in families)), None)
+    families = [kind.family for kind in known]
+    widest = next((family for family in families if all(converts(other, family) for other in families)), None)
     if widest == "numeric":
-        return INEXACT if INEXACT in known else numeric(max(each.scale or 0 for each in known))
-    fitting = [each for each in known if each.family == widest]
-    return min(fitting, key=lambda each: each.name in ("char", "bpchar", "int8"), default=None)
+        return INEXACT if INEXACT in known else numeric(max(kind.scale or 0 for kind in known))
+    fitting = [kind for kind in known if kind.family == widest]
+    return min(fitting, key=lambda kind: kind.name in ("char", "bpchar", "int8"), default=None)

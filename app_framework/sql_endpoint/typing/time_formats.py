@@ -65,7 +65,7 @@ _UNKNOWN = (
 )
 
 _WORDS = sorted(
-    {*_CODES, *_COMPUTED, *_UNKNOWN, "FMMON", "FMDY", *(f"TM{each}" for each in ("MONTH", "MON", "DAY", "DY"))},
+    {*_CODES, *_COMPUTED, *_UNKNOWN, "FMMON", "FMDY", *(f"TM{code}" for code in ("MONTH", "MON", "DAY", "DY"))},
     key=len,
     reverse=True,
 )

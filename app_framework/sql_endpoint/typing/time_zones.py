@@ -31,8 +31,8 @@ def read_zone(written: str) -> str | int:
     name = written.strip().lower()
     if name in _ABBREVIATIONS:
         return _ABBREVIATIONS[name] * 3600
-    if found := _OFFSET.fullmatch(name):
-        return (int(found["hours"]) * 3600 + int(found["minutes"] or 0) * 60) * (1 if found["sign"] == "-" else -1)
+    if match := _OFFSET.fullmatch(name):
+        return (int(match["hours"]) * 3600 + int(match["minutes"] or 0) * 60) * (1 if match["sign"] == "-" else -1)
     if name not in _zones():
         raise SqlError(f"There is no time zone {written!r}.", INVALID_VALUE, "Write a name such as 'Europe/Vienna'.")
     return _zones()[name]

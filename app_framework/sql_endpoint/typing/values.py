@@ -56,7 +56,7 @@ class CopyBudget:
         if isinstance(part, dict):
             self._copied += "class" in part
             return {key: self._copy(value) for key, value in part.items()}
-        return [self._copy(each) for each in part] if isinstance(part, list) else part
+        return [self._copy(item) for item in part] if isinstance(part, list) else part
 
 
 _PARSED: dict[str, Node] = {}
@@ -79,7 +79,7 @@ class Templates:
 
         def filled(part: Any) -> Any:
             if isinstance(part, list):
-                return [filled(each) for each in part]
+                return [filled(item) for item in part]
             if not isinstance(part, dict):
                 return part
             if part.get("class") != "PARAMETER":
