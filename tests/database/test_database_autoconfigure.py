@@ -1,4 +1,4 @@
-"""The database starter: what it makes of a YAML file, when it steps back, and how a mistake is explained."""
+"""The database starter: what it makes of a YAML file, when it steps back, and how an error is explained."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_the_health_watches_the_disks_of_all_data(tmp_path: Path) -> None:
     assert (full.status, full.details["reason"]) == (Status.DOWN, said)
 
 
-def test_every_mistake_of_the_model_is_shown_with_its_line(tmp_path: Path) -> None:
+def test_every_error_of_the_model_is_shown_with_its_line(tmp_path: Path) -> None:
     """Near names, colliding rows and all."""
     write(tmp_path / "data" / "orders.csv", "id,at\n1,a\n1,b\n")
     write(

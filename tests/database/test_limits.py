@@ -80,7 +80,7 @@ def test_a_write_beyond_a_limit_is_refused(
     assert (refused.is_error, f"`database.{setting}`" in refused.text) == (True, True), refused.text
 
 
-def test_a_further_streamed_answer_is_refused() -> None:
+def test_a_further_streamed_result_is_refused() -> None:
     with RUNNER.properties({"database.max-streams": 1}).run() as context, Client(context) as client:
         context[Database].commit([Insert("sales", [{"revenue": 1}])])
         with context.call(context[Manager].drillthrough("sales", Drillthrough())):

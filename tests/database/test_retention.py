@@ -129,7 +129,7 @@ def test_the_first_run_does_not_empty_a_table(node):
         ({"keep": KEEP, "source": {"delta": "lake", "every": "1m"}}, "mirrors its source"),
     ],
 )
-def test_mistakes_are_refused(node, table, words):
+def test_errors_are_refused(node, table, words):
     assert words in " ".join(node(**table).fails().description.split())
 
 

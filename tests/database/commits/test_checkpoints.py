@@ -46,7 +46,7 @@ def test_a_log_is_replayed_only_once(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_idle", [True, False])
-def test_a_checkpoint_that_a_reader_prevented_is_repeated(
+def test_a_checkpoint_that_a_reader_prevented_is_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_idle: bool
 ) -> None:
     monkeypatch.setattr(checkpoints, "IDLE_S", 0.1 if is_idle else 600)

@@ -101,8 +101,8 @@ def test_a_commit_that_changes_nothing_is_no_version(database: Database) -> None
     assert database.versions == (before,)
 
 
-def test_only_so_many_versions_are_kept(tmp_path: Path) -> None:
-    """What no kept version needs is removed; a version that is let go of is refused by name."""
+def test_only_so_many_versions_are_retained(tmp_path: Path) -> None:
+    """What no retained version needs is removed; a version that is let go of is refused by name."""
     with Database.open(tables=[ORDERS], limits=DatabaseLimits(versions_kept=3)) as database:
         made = [database.commit([Insert("orders", [{"id": 1, "price": n}])]).version for n in range(5)]
         assert database.versions == tuple(made[-3:])
@@ -147,7 +147,7 @@ def test_names_of_ours_are_refused_in_a_model(tmp_path: Path) -> None:
             Database.open(tables=[table])
 
 
-def test_every_bad_row_is_told_with_its_number_and_column(database: Database) -> None:
+def test_every_bad_row_is_reported_with_its_number_and_column(database: Database) -> None:
     assert refusal(
         database,
         [
@@ -173,7 +173,7 @@ def test_every_bad_row_is_told_with_its_number_and_column(database: Database) ->
     ]
 
 
-def test_of_many_bad_rows_the_first_are_told(database: Database) -> None:
+def test_of_many_bad_rows_the_first_are_reported(database: Database) -> None:
     told = refusal(database, [{"id": "x"} for _ in range(50_000)])
     assert (len(told), told[0]) == (20, "row 1, column 'id': 'x' is not an int64.")
 
@@ -222,7 +222,7 @@ def test_rows_that_were_all_rejected_stay_beside_those_of_the_next_commit(databa
     assert none.rejects != some.rejects
 
 
-def test_an_unknown_table_is_told_with_what_is_near(database: Database) -> None:
+def test_an_unknown_table_is_reported_with_near_matches(database: Database) -> None:
     with pytest.raises(UnknownTableError, match="Did you mean: orders"):
         database.commit([Insert("order", [])])
 
@@ -297,7 +297,7 @@ class MovedClock:
 
 
 def test_an_earlier_copy_of_the_file_gives_no_lost_version_to_other_data(tmp_path: Path) -> None:
-    """Clients still know the lost versions, for example in the `ETag` of an answer."""
+    """Clients still know the lost versions, for example in the `ETag` of a response."""
     path, versions = tmp_path / "orders.duckdb", set[int]()
 
     def commit(numbers: range) -> list[int]:
@@ -312,7 +312,7 @@ def test_an_earlier_copy_of_the_file_gives_no_lost_version_to_other_data(tmp_pat
 
 
 def test_names_of_columns_match_in_any_letter_case(database: Database) -> None:
-    """In rows and in columns of Arrow, as in files. Two spellings in one row are a mistake."""
+    """In rows and in columns of Arrow, as in files. Two spellings in one row are an error."""
     import pyarrow
 
     database.commit([Insert("orders", [{"ID": 1, "City": "Graz"}, {"id": 2, "city": "Wien"}])])

@@ -1,4 +1,4 @@
-"""Rows in memory are compressed in the background, and no answer depends on it."""
+"""Rows in memory are compressed in the background, and no result depends on it."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def open_sales(file: Path, *, provisional: bool = True, memory_limit: int | None
 
 
 def is_small(database: Database) -> bool:
-    """Look at the memory without a query, which would end a pause. The texts alone have 16 MB."""
+    """Look at the memory without a query, which would end the idle period. The texts alone have 16 MB."""
     return core_of(database).look_up(lambda cursor: cursor.count(_TABLE_BYTES)) < 12_000_000
 
 

@@ -1,4 +1,4 @@
-"""Who listens is told of every commit, late or at once, and the writer never waits for it."""
+"""Listeners are notified of every commit, late or at once, and the writer never waits for them."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def put(database: Database, *tables: str, branch: str = "master") -> int:
     return database.commit([Insert(table, [{"x": 1}]) for table in tables], branch=branch).version
 
 
-def test_a_commit_is_told_with_its_version_and_tables(database: Database) -> None:
-    """Once it can be read; what changed nothing, or was refused, is not told."""
+def test_a_commit_is_reported_with_its_version_and_tables(database: Database) -> None:
+    """Once it can be read; what changed nothing, or was refused, is not reported."""
     with database.listen() as listener:
         assert listener.take() == ()
         version = put(database, "a")
@@ -52,7 +52,7 @@ def test_who_is_late_learns_the_newest_state(database: Database) -> None:
         assert listener.take() == ()
 
 
-def test_branches_are_told(database: Database) -> None:
+def test_branches_are_reported(database: Database) -> None:
     """That one is there or gone may change everything; a fast-forward changes master by what the branch wrote."""
     database.create_branch("try").result()
     put(database, "b", branch="try")

@@ -62,7 +62,7 @@ def test_a_log_that_needs_more_than_the_limit_is_replayed(tmp_path: Path, table:
         assert database.query("SELECT count(*), current_setting('memory_limit') FROM t") == [(ROWS - 2_000, "22.8 MiB")]
 
 
-def test_a_start_without_enough_memory_names_the_cure(tmp_path: Path, table: Table) -> None:
+def test_a_start_without_enough_memory_names_the_hint(tmp_path: Path, table: Table) -> None:
     with pytest.raises(ResultTooLargeError, match=r"The start needs more memory.*Raise the limit"):
         Database.open(tmp_path / "a.duckdb", tables=[table], limits=DatabaseLimits(threads=1, memory_limit=1_000_000))
     assert table.source is not None

@@ -171,7 +171,7 @@ class Model:
         self.versions[self.database.version] = (sorted(self.keyed.items()), sorted(self.plain))
 
     def compare(self) -> None:
-        """Every kept version, and the branch, is what it was."""
+        """Every retained version, and the branch, is what it was."""
         assert self.database.versions == tuple(sorted(self.versions)[-KEPT:])
         for version in self.database.versions:
             keyed, plain = self.versions[version]

@@ -98,7 +98,7 @@ def test_a_transaction_whose_begin_is_interrupted_breaks_no_later_query(database
 
 
 def test_one_query_too_many_is_refused_and_the_bound_is_named(database: Database) -> None:
-    """One runs, one waits, the third is told when to come back."""
+    """One runs, one waits, the third is told when to retry."""
     gate = threading.Event()
     running = database.submit_job(lambda cursor: gate.wait())
     waiting = database.submit("SELECT 2")
@@ -127,7 +127,7 @@ def test_a_query_whose_time_ends_in_the_line_never_runs(database: Database) -> N
     assert ran == []
 
 
-def test_an_answer_that_is_too_large_is_refused_whole(database: Database) -> None:
+def test_a_result_that_is_too_large_is_refused_whole(database: Database) -> None:
     with pytest.raises(ResultTooLargeError, match="more than 10 rows"):
         database.submit("SELECT * FROM range(11)", rows_max=10).result()
     assert len(database.submit("SELECT * FROM range(10)", rows_max=10).result()) == 10

@@ -1,4 +1,4 @@
-"""Expressions: what may stand in them, what their names become, and how a mistake is shown."""
+"""Expressions: what may stand in them, what their names become, and how an error is shown."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def test_what_is_not_scalar_pure_and_known_is_refused(parser: ExpressionParser, 
     assert refusal(parser, text)
 
 
-def test_a_mistake_is_shown_under_the_text(parser: ExpressionParser) -> None:
+def test_an_error_is_shown_under_the_text(parser: ExpressionParser) -> None:
     """The caret counts characters, also after those that take several bytes."""
     assert refusal(parser, "ü + pric") == "no column 'pric'\n    ü + pric\n        ^"
     assert refusal(parser, "a + yeer(day)") == "there is no function 'yeer' here\n    a + yeer(day)\n        ^"
@@ -127,7 +127,7 @@ def test_an_aggregation_inside_an_expression_says_where_it_belongs(parser: Expre
     ],
 )
 def test_a_column_with_the_name_of_a_keyword_is_named(parser: ExpressionParser, text: str, told: str) -> None:
-    """Only if there is such a column, and if the quotes correct the mistake."""
+    """Only if there is such a column, and if the quotes correct the error."""
 
     def known(parts: tuple[str, ...]) -> Name:
         return Name(parts, parts) if parts[-1] in ("at", "left", "default", "end") else resolve(parts)

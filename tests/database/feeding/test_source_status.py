@@ -1,4 +1,4 @@
-"""Whatever a followed table lacks of its source is shown by answers, health and metrics."""
+"""Whatever a followed table lacks of its source is shown by results, health and metrics."""
 
 import asyncio
 import io
@@ -126,7 +126,7 @@ def test_each_order_is_counted_or_reported_after_any_history(distribution, kind)
 def test_every_output_reports_a_document_that_does_not_fit(distribution):
     node = start_alone(distribution, describe_shop(SOURCES["documents"]) | {"distribution": WORLD})
     write(node, "documents", 1, 10)
-    for amount in (None, "much", None):  # no row changes, so that kept answers would still have the right numbers
+    for amount in (None, "much", None):  # no row changes, so that cached results would still have the right numbers
         write(node, "documents", 2, amount)
         distribution.advance(2)
         for cube in ("orders", "world"):
@@ -139,7 +139,7 @@ def test_every_output_reports_a_document_that_does_not_fit(distribution):
 
 
 @pytest.mark.parametrize("cube", ["orders", "world"])
-def test_a_followed_query_gets_and_loses_the_mark(distribution, cube):
+def test_a_followed_query_gets_and_loses_the_warning(distribution, cube):
     node = start_alone(distribution, describe_shop(SOURCES["documents"]) | {"distribution": WORLD})
     for number, city in enumerate(["Oslo", "Wien", "Graz", "Linz"]):
         write(node, "documents", number, 1, city)

@@ -93,7 +93,7 @@ def exporting(requests: list[tuple[str, str]], answer: Callable[[str], dict[str,
 
 @pytest.mark.slow
 @pytest.mark.parametrize("headers", [{}, {"Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT", "Content-Length": "5"}])
-def test_without_an_etag_the_content_tells_whether_a_file_has_changed(tmp_path: Path, headers: dict[str, str]) -> None:
+def test_without_an_etag_the_content_shows_whether_a_file_has_changed(tmp_path: Path, headers: dict[str, str]) -> None:
     requests, served = list[tuple[str, str]](), {**headers, "Content": "id\n1\n"}
     with serving(exporting(requests, lambda _: dict(served))) as web:
         assert rows(f"{web}/a.csv", tmp_path, reload="if-changed") == [(1,)]

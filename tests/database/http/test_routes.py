@@ -1,4 +1,4 @@
-"""`/database`: rows over HTTP in every format, deletions by filter, and what is told of bad ones."""
+"""`/database`: rows over HTTP in every format, deletions by filter, and what is reported of bad ones."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def problems(answer: Any, code: str = "INVALID_ROWS", status: int = 400) -> list
 
 @pytest.mark.parametrize("content_type", BODIES)
 def test_rows_of_every_format_are_the_same_rows(content_type: str, client: Client, context: ApplicationContext) -> None:
-    """Each answers how many they were and the version that has them."""
+    """Each response has their number and the version that has them."""
     database = context[Database]
     answer = post(client, BODIES[content_type], content_type)
     assert answer.json() == {
@@ -142,7 +142,7 @@ def test_rows_of_every_format_are_the_same_rows(content_type: str, client: Clien
     assert sorted(rows) == [(1, "tea", "3.50", "2025-01-01 08:00:00+00", "2025-01-01"), (2, None, None, None, None)]
 
 
-def test_a_query_reads_an_older_version_while_it_is_kept(client: Client) -> None:
+def test_a_query_reads_an_older_version_while_it_is_retained(client: Client) -> None:
     """410 when it is not."""
     versions = [post(client, json.dumps([{"id": n, "price": n}])).json()["version"] for n in range(1, 5)]
 
@@ -307,7 +307,7 @@ def test_a_body_that_is_no_longer_small_goes_through_a_file(client: Client) -> N
 
 
 def test_bad_rows_are_left_out_when_asked(client: Client, context: ApplicationContext) -> None:
-    """The answer says how many, and which file has them."""
+    """The response says how many, and which file has them."""
     answer = post(client, b'{"id": 1}\n{"id": "x", "item": "cup"}\n{"id": \n', NDJSON, "?on-error=reject").json()
     assert (answer["rows"], answer["rejected"]) == (1, 2)
     kept = [json.loads(line) for line in Path(answer["rejects"]).read_text().splitlines()]
@@ -421,7 +421,7 @@ def test_a_branch_that_cannot_be_made_is_refused(body: Any, code: str, status: i
     assert [branch["name"] for branch in client.get("/database/branches").json()["branches"]] == ["master"]
 
 
-def test_an_unknown_branch_is_told_with_what_is_near(client: Client) -> None:
+def test_an_unknown_branch_is_reported_with_near_matches(client: Client) -> None:
     client.post("/database/branches", json={"name": "what-if"})
     for answer in (
         post(client, b"[]", query="?branch=what-of"),

@@ -1,4 +1,4 @@
-"""Generated histories of commits and starts. A restart changes no answer, and a refused start changes nothing."""
+"""Generated histories of commits and starts. A restart changes no result, and a refused start changes nothing."""
 
 import copy
 import random
@@ -60,7 +60,7 @@ class Shop:
         return self.database.submit_job(read).result()
 
     def answer(self):
-        """Return the answer in each version and branch, after comparing the branches with the model."""
+        """Return the result in each version and branch, after comparing the branches with the model."""
         for name, own in self.shops.items():
             rows = self.shops["master"] | own if name == "following" else own
             assert self.read_shops(name) == sorted(each for each in rows.items() if each[1] is not None)
@@ -140,7 +140,7 @@ def refuse(shop):
 @pytest.mark.parametrize(
     "seed", [pytest.param(seed, marks=pytest.mark.soak if seed else pytest.mark.slow) for seed in range(50)]
 )
-def test_starts_change_no_answer(tmp_path, seed):
+def test_starts_change_no_result(tmp_path, seed):
     shop = Shop(tmp_path, seed)
     try:
         for law in shop.chance.sample([restart, reload, refuse] * 2, 6):

@@ -128,7 +128,7 @@ def test_a_file_of_another_user_is_named(tmp_path: Path, kind: str, monkeypatch:
     assert problem.message == f"table 't' cannot be loaded: {secret}: this user may not open it"
 
 
-def test_every_problem_of_the_tables_is_told_at_once(tmp_path: Path) -> None:
+def test_every_problem_of_the_tables_is_reported_at_once(tmp_path: Path) -> None:
     """A missing file, an unreadable one, an unknown type, unknown columns and a table without anything."""
     good = write(tmp_path / "good.csv", "id,name\n1,x\n")
     broken = write(tmp_path / "broken.parquet", "this is not parquet")
@@ -196,7 +196,7 @@ def test_if_changed_keeps_the_table_and_its_version_while_the_files_stay(tmp_pat
 
 
 @pytest.mark.over_budget
-def test_a_kept_table_needs_its_files_no_more(tmp_path: Path) -> None:
+def test_a_stored_table_needs_its_files_no_more(tmp_path: Path) -> None:
     """What was loaded stays, also when the source has gone."""
     file = write(tmp_path / "a.csv", "x\n1\n")
     table = Table("t", Source.of(csv=file))
@@ -206,7 +206,7 @@ def test_a_kept_table_needs_its_files_no_more(tmp_path: Path) -> None:
         assert database.query("SELECT count(*) FROM t") == [(1,)]
 
 
-def test_a_kept_table_of_another_type_is_refused(tmp_path: Path) -> None:
+def test_a_stored_table_of_another_type_is_refused(tmp_path: Path) -> None:
     file = write(tmp_path / "a.csv", "x\n1\n")
     Database.open(tmp_path / "t.duckdb", tables=[Table("t", Source.of(csv=file))]).close()
     changed = Table("t", Source.of(csv=file), columns={"x": "varchar"})

@@ -121,7 +121,7 @@ def test_latest_needs_values_of_which_one_is_later() -> None:
 
 
 def test_references_can_be_added_to_an_open_database() -> None:
-    """They hold for later commits, and one with mistakes changes nothing."""
+    """They hold for later commits, and one with errors changes nothing."""
     tables = [Table("lines", columns={"item": "bigint"}), Table("items", columns={"id": "bigint", "size": "bigint"})]
     with Database.open(tables=tables) as database:
         database.commit([Insert("items", [{"id": 1, "size": 7}, {"id": 2, "size": 7}])])

@@ -81,7 +81,7 @@ def test_a_value_that_fits_comes_back_equal(database: Database, kind: str, sent:
     assert stored(database, kind, sent, None) == [kept, None]
 
 
-def test_an_instant_is_kept_as_utc() -> None:
+def test_an_instant_is_stored_as_utc() -> None:
     with Database.open(tables=[Table("t", columns={"x": "timestamptz"})]) as database:
         instants = ["2025-01-01T02:00:00+02:00", datetime(2025, 1, 1, tzinfo=UTC), "2025-01-01T00:00:00"]
         database.commit([Insert("t", [{"x": each} for each in instants])])

@@ -193,7 +193,7 @@ def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Ro
     try:
         found = read(reader, written, dialect.settings)
     except FileRefusedError as refused:
-        # Nothing tells such a row from a total, so the manual leaves the decision to the user.
+        # Nothing distinguishes such a row from a total, so the manual leaves the decision to the user.
         if not (ends_with_sum(rows) and "or a footer" in str(refused)):
             raise
         dialect.settings["skip_totals"] = False

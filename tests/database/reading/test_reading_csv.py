@@ -158,7 +158,7 @@ def test_the_decimal_sign_is_recognised_where_only_one_is_possible(
             ' Set `date-format`, such as `date-format: "%d.%m.%Y"`')),
     ],
 )  # fmt: skip
-def test_what_is_wrong_is_told_with_its_line(
+def test_what_is_wrong_is_reported_with_its_line(
     tmp_path: Path, content: str | bytes, columns: dict[str, str], sentence: str
 ) -> None:
     assert rows(tmp_path, content, columns) == [sentence]
@@ -339,7 +339,7 @@ def test_many_columns_are_read_like_few(tmp_path: Path) -> None:
 
 
 def test_many_small_files_are_read_like_few(tmp_path: Path) -> None:
-    """Also if one has no line end, another separator or a byte-order mark. The file with a mistake is named."""
+    """Also if one has no line end, another separator or a byte-order mark. The file with an error is named."""
     for number in range(30):
         (tmp_path / f"{number:02}.csv").write_text(f'id,text\n{number},"a,\nb"\n')
     (tmp_path / "03.csv").write_text("id,text\n3,x")

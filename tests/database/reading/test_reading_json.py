@@ -118,7 +118,7 @@ def test_a_single_object_with_a_declared_column_is_a_row(tmp_path: Path) -> None
         assert database.query("SELECT * FROM a") == [(1, [])]
 
 
-def test_the_last_page_of_an_answer_may_be_empty(tmp_path: Path) -> None:
+def test_the_last_page_of_a_response_may_be_empty(tmp_path: Path) -> None:
     (tmp_path / "1.json").write_text('{"data": [{"id": 1}], "next": 2}')
     (tmp_path / "2.json").write_text('{"data": [], "next": null}')
     source = Source.of(json=str(tmp_path / "*.json"), settings=FileSettings(path="data"))

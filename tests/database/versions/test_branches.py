@@ -87,7 +87,7 @@ def test_a_branch_of_an_old_master_is_not_taken_over() -> None:
         assert rows(database, table="log") == [(1,)]
 
 
-def test_what_a_branch_is_laid_over_is_kept_as_long_as_it_is_there() -> None:
+def test_what_a_branch_is_laid_over_is_retained_as_long_as_it_is_there() -> None:
     with opened(keep=1) as database:
         database.commit([Insert("stock", [{"item": "tea", "n": 0}])])
         database.create_branch("b").result()

@@ -25,7 +25,7 @@ def count(database: Database) -> object:
 
 
 def test_what_was_committed_is_not_committed_again_also_after_a_restart(tmp_path: Path) -> None:
-    """The answer is the version that it made; another source, name or content is something else."""
+    """The result is the version that it made; another source, name or content is something else."""
     with Database.open(tmp_path / "db", tables=[SALES]) as database:
         version, repeated = put(database, 1, MONDAY)
         assert (repeated, put(database, 1, MONDAY), count(database)) == (False, (version, True), 1)
