@@ -76,7 +76,7 @@ def test_a_column_is_used_as_its_name_and_values_suggest(infer: Infer) -> None:
 
 
 @pytest.mark.over_budget
-def test_row_numbers_are_set_aside_only_as_the_first_column(infer: Infer) -> None:
+def test_row_numbers_are_omitted_only_as_the_first_column(infer: Infer) -> None:
     numbers = range(1, ROWS + 1)
     cube = infer(data={"": numbers, "colour": COLOURS}).cube
     assert [*cube.dimensions, *cube.measures] == ["Colour", "Other columns", "data"]

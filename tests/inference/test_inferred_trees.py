@@ -14,7 +14,7 @@ NAMES = ["Ann", "Ben", "Cleo", "Dan", "Eve"]
 SALES = {"employee_id": [1, 2, 3, 4, 5] * 4, "amount": [10.5] * 19 + [20.5]}
 
 
-def test_employees_with_a_manager_are_a_tree_that_answers(infer: Infer, tmp_path: Path) -> None:
+def test_employees_with_a_manager_are_a_tree_that_can_be_queried(infer: Infer, tmp_path: Path) -> None:
     employees = {"id": range(1, 6), "name": NAMES, "grade": [1, 1, 2, 2, 3], "ReportsTo": [0, 1, 1, 3, 4]}
     application = infer(sales=SALES, employees=employees)
     tree = {"tree": "employees", "key": "id", "parent": "ReportsTo", "levels": 4, "name": "name"}
@@ -23,7 +23,7 @@ def test_employees_with_a_manager_are_a_tree_that_answers(infer: Infer, tmp_path
         assert tester.query(["sales"], ["employee_tree_2"]).rows == [("Ben", 4), ("Cleo", 12), ("Ann", 4)]
 
 
-def test_texts_need_no_telling_name(infer: Infer) -> None:
+def test_texts_need_no_descriptive_name(infer: Infer) -> None:
     categories = {"code": ["all", "food", "tea", "toys"], "part_of": ["", "all", "food", "all"]}
     cube = infer(sales={"code": ["tea", "toys", "food"] * 5, "amount": [1.5] * 15}, categories=categories).cube
     assert cube.dimensions["Category tree"] == {"tree": "categories", "key": "code", "parent": "part_of", "levels": 3}

@@ -27,7 +27,7 @@ NAMES = (
 
 
 def shown(runner: ContextRunner) -> tuple[Any, Any]:
-    """Return the fields and the first layout that the Studio shows, and the answer to it."""
+    """Return the fields and the first layout that the Studio shows, and its result."""
     with runner.properties({"server.port": 0}).run() as context:
         url = context.addresses["http"]
         (cube,) = httpx.get(f"{url}/studio/cubes?format=json").json()["cubes"]
@@ -57,7 +57,7 @@ def test_it_shows_the_same_with_any_names(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sample(3, ["weather", "airports", "planes", "airlines", "flights"]))
-def test_it_starts_and_answers_for_every_table(name: str, tmp_path: Path) -> None:
+def test_it_starts_and_serves_queries_for_every_table(name: str, tmp_path: Path) -> None:
     file = FLIGHTS / f"{name}.parquet"
     fields, answer = shown(ContextRunner(AUTO).directory(save_application(open_files(file), tmp_path).parent))
     assert next(each["name"] for each in fields["measures"] if each["kind"] != "sum") == name
