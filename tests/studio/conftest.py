@@ -19,6 +19,6 @@ def shared_page(chromium: Browser) -> Iterator[Page]:
 
 @pytest.fixture
 def page(shared_page: Page) -> Iterator[Page]:
-    """The page of the test before, whose requests are answered by the node alone again."""
+    """The page of the test before, whose requests are served by the node alone again."""
     yield shared_page
     shared_page.unroute_all(behavior="ignoreErrors")

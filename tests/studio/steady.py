@@ -1,4 +1,4 @@
-"""A shop that sells for 100 on every day, so that each change between equally long periods is a mistake."""
+"""A shop that sells for 100 on every day, so that each change between equally long periods is an error."""
 
 from __future__ import annotations
 

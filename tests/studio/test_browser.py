@@ -697,7 +697,7 @@ def test_the_menus_of_numbers_and_members_ask_on(pivot: Pivot) -> None:
 
 
 def test_a_filter_has_members_or_a_range(pivot: Pivot) -> None:
-    """A mistake stays in the dialog, and numbers are typed as the table has them."""
+    """An error stays in the dialog, and numbers are typed as the table has them."""
     page = pivot.open(rows=["month"], values=["lines"]).page
     page.get_by_role("button", name="Add a filter").click()
     page.get_by_role("menuitem", name="month", exact=True).click()

@@ -106,7 +106,7 @@ def test_a_period_is_compared_across_the_end_of_a_year(
 
 def test_the_key_figures_of_a_slow_cube_do_not_wait_for_the_members(page: Page, url: str) -> None:
     def answer(route: Route) -> None:
-        if not all("limit" in query for query in route.request.post_data_json or ()):  # the lists get no answer yet
+        if not all("limit" in query for query in route.request.post_data_json or ()):  # the lists get no response yet
             route.fulfill(json=[{**each, "elapsed_ms": 1_000} for each in route.fetch().json()])
 
     page.goto("about:blank")

@@ -178,14 +178,16 @@ def test_the_page_is_small(client: Client) -> None:
         ),
     ],
 )
-def test_a_layout_is_told_as_queries(client: Client, layout: dict[str, Any], queries: list[dict[str, Any]]) -> None:
+def test_a_layout_is_translated_into_queries(
+    client: Client, layout: dict[str, Any], queries: list[dict[str, Any]]
+) -> None:
     """Which a program can send as they are; the first has the cells, the others are totals of the split."""
     told = client.post("/studio/cubes/sales/queries", json=layout).json()["queries"]
     assert told == queries
     assert [client.post("/cubes/sales/query", json=query).status_code for query in told] == [200] * len(told)
 
 
-def test_a_layout_with_a_mistake_is_a_problem(client: Client) -> None:
+def test_a_layout_with_an_error_is_a_problem(client: Client) -> None:
     """As everywhere."""
     answer = client.post("/studio/cubes/sales/queries", json={"columns": ["lins"]})
     assert (answer.status_code, answer.json()["code"]) == (400, "INVALID_QUERY")

@@ -66,7 +66,7 @@ def test_filters_have_members_of_the_type_of_their_level(
         ({"columns": ["lines"], "filter": [["item", ">=", "a"], ["item", ">=", 5]]}, "do not go together"),
     ],
 )
-def test_a_layout_that_no_query_can_answer_is_refused(
+def test_a_layout_that_no_query_can_serve_is_refused(
     cube: Mapping[str, object], layout: Mapping[str, object], text: str
 ) -> None:
     with pytest.raises(LayoutError, match=text):

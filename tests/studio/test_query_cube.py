@@ -1,4 +1,4 @@
-"""A pivot of a query cube, and where the Studio shows who answers for it."""
+"""A pivot of a query cube, and where the Studio shows which nodes serve it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def node(tmp_path: Path) -> Iterator[ApplicationContext]:
         yield context
 
 
-def test_the_start_page_shows_who_answers_for_a_query_cube(node: ApplicationContext) -> None:
+def test_the_start_page_shows_which_nodes_serve_a_query_cube(node: ApplicationContext) -> None:
     with Client(node) as client:
         page = client.get("/studio").text
         (cubes,) = [each for each in client.get("/studio?format=json").json()["sections"] if each["title"] == "Cubes"]
@@ -72,7 +72,7 @@ def test_the_cube_that_people_see_first_is_that_of_all_nodes(node: ApplicationCo
 
 
 @pytest.mark.slow
-def test_a_page_is_there_while_nobody_answers(node: ApplicationContext) -> None:
+def test_a_page_is_there_while_no_node_responds(node: ApplicationContext) -> None:
     """A query cube that is stopped has nothing to show, and that is no failure of the page."""
     with Client(node) as client:
         assert client.post("/cubes/world/distribution/stop").status_code == 200

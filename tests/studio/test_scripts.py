@@ -167,7 +167,7 @@ def test_long_numbers_are_sent_as_numbers_and_texts_as_texts(js: Evaluate) -> No
 
 
 @pytest.mark.parametrize(("descending", "order"), [(True, [None, "b", "a"]), (False, ["b", None, "a"])])
-def test_a_grid_tells_a_missing_member_from_the_total_and_sorts_empty_cells_last(
+def test_a_grid_distinguishes_a_missing_member_from_the_total_and_sorts_empty_cells_last(
     js: Evaluate, descending: bool, order: list[str | None]
 ) -> None:
     answer = '{ rows: [["a", null], ["b", 9], [null, 10], [null, 19]], grouping: [0, 0, 0, 1] }'
