@@ -1,4 +1,4 @@
-"""Every column of a data frame answers under its name with the numbers of pandas, and no guess is silent."""
+"""Every column of a data frame can be queried by its name and has the numbers of pandas, and no guess is silent."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ def test_hiding_a_field_still_closes_its_column(cube: OpenedCube) -> None:
         assert answer.to_pandas().most[0] == SALES[column].max()
 
 
-def test_a_sum_behind_a_reference_warns_with_a_cure_that_works(cube: OpenedCube) -> None:
+def test_a_sum_behind_a_reference_warns_with_a_hint_that_works(cube: OpenedCube) -> None:
     cube.define(weighted="sum(sales * shops.budget)")
     with pytest.warns(UserWarning, match="row of shops.*`per`"):
         cube.query("used", define={"used": {"formula": "sales / sum(budget)"}})

@@ -217,7 +217,7 @@ def test_an_ambiguous_file_is_refused_with_the_argument_that_decides_it() -> Non
         ([pd.DataFrame({"empty": [{}]})], {}, "no columns. 'empty' cannot be read"),
     ],
 )
-def test_mistakes_are_explained(unnamed: list[object], named: dict[str, Any], message: str) -> None:
+def test_errors_are_explained(unnamed: list[object], named: dict[str, Any], message: str) -> None:
     with pytest.raises(UserError, match=message):
         open_cube(*unnamed, **named)
 
