@@ -111,7 +111,7 @@ def test_levels_that_are_too_large_to_list_are_checked(node: ApplicationContext)
 
 @pytest.mark.over_budget
 def test_suggestions_come_only_from_what_the_user_may_see(node: ApplicationContext) -> None:
-    """A hidden member gets the same answer as one that does not exist."""
+    """A hidden member gets the same response as one that does not exist."""
     assert count(node, {"city": "Newark"}, SWISS) == count(node, {"city": "Boston"}, SWISS).replace("Boston", "Newark")
     assert "New" not in count(node, {"city": "new york"}, SWISS)
     assert "Air Lines" not in count(node, {"airline": "Delta"}, SWISS)

@@ -69,7 +69,7 @@ def test_an_assistant_sees_what_it_needs_for_a_query(node: ApplicationContext) -
     assert found["didYouMean"] == ["Wien"]
 
 
-def test_an_answer_says_that_it_is_not_complete(node: ApplicationContext) -> None:
+def test_a_result_says_that_it_is_not_complete(node: ApplicationContext) -> None:
     """Its total still has all rows, and its address leads to the same table."""
     found = ask(node, "query_cube", cube="sales", measures=["revenue"], levels=["city"], limit=1)["structuredContent"]
     assert (len(found["rows"]), found["total"]) == (1, {"revenue": 15.3})
@@ -103,7 +103,7 @@ def test_an_assistant_learns_why_a_measure_changed(node: ApplicationContext) -> 
         ("explain_change", {"cube": "sales", "measure": "revenu", "from": {}, "to": {}}, "Did you mean: revenue"),
     ],
 )
-def test_mistakes_come_with_their_cure(
+def test_errors_come_with_their_hint(
     node: ApplicationContext, name: str, arguments: dict[str, object], sentence: str
 ) -> None:
     """As the result of the tool, because a model does not see errors of the protocol."""
@@ -168,7 +168,7 @@ def test_status_codes_follow_the_specification(
     assert (answer.status_code, answer.json().get("error", {}).get("code")) == (status, code)
 
 
-def test_only_requests_are_answered(node: ApplicationContext) -> None:
+def test_only_requests_get_a_response(node: ApplicationContext) -> None:
     with httpx.Client(base_url=node.addresses["http"]) as client:
         assert client.post("/mcp", json={"jsonrpc": "2.0", "method": "notifications/initialized"}).status_code == 202
         assert client.post("/mcp", content=b"{").json()["error"]["code"] == -32700
