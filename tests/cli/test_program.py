@@ -73,7 +73,7 @@ def test_the_version_is_the_frameworks(af: Af) -> None:
     [(["rnu"], "run"), (["config", "chek"], "check"), (["run", "--profil=x"], "--profile")],
 )
 def test_a_misspelt_word_gets_a_suggestion(af: Af, arguments: list[str], meant: str) -> None:
-    """Wrong usage leaves with 2, on standard error, in the shape of every other mistake."""
+    """Wrong usage leaves with 2, on standard error, in the shape of every other error."""
     done = af(*arguments)
     assert done.exit_code == 2
     assert done.stdout == ""

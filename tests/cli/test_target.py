@@ -46,13 +46,13 @@ def test_an_application_is_found_in_a_package(folder: Path) -> None:
         ("no-name:app", "'no-name' is not the name of a module.", "Name the application as MODULE:app"),
     ],
 )
-def test_a_mistake_in_the_name_is_explained(folder: Path, target: str, description: str, action: str) -> None:
+def test_an_error_in_the_name_is_explained(folder: Path, target: str, description: str, action: str) -> None:
     (folder / "shop.py").write_text(SHOP)
     assert mistake(target, folder).description.startswith(description)
     assert mistake(target, folder).action.startswith(action)
 
 
-def test_a_module_without_an_application_is_told_how_to_make_one(folder: Path) -> None:
+def test_a_module_without_an_application_gets_a_hint(folder: Path) -> None:
     (folder / "empty.py").write_text("x = 1\n")
     assert mistake("empty:app", folder).action.startswith('Write app = Application(name="…"')
 
@@ -81,7 +81,7 @@ def test_an_import_that_is_misspelt_gets_a_suggestion(folder: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_mistake_leaves_with_1_and_without_a_traceback(af: Af, folder: Path) -> None:
+def test_an_error_leaves_with_1_and_without_a_traceback(af: Af, folder: Path) -> None:
     (folder / "broken.py").write_text("1 / 0\n")
     done = af("run", "broken:app")
     assert (done.exit_code, done.stdout) == (1, "")

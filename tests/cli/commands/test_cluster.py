@@ -118,7 +118,7 @@ def test_members_are_changed(af: Af, url: str, cluster: FakeCluster) -> None:
     assert list(cluster.members) == ["node1"]
 
 
-def test_a_refusal_is_told_with_what_to_do(af: Af, url: str, cluster: FakeCluster) -> None:
+def test_a_refusal_is_reported_with_what_to_do(af: Af, url: str, cluster: FakeCluster) -> None:
     """1 when the node refuses, 2 without a majority, and no traceback."""
     done = af("cluster", "stop", "node9", "--url", url)
     assert (done.exit_code, done.stdout) == (1, "")
@@ -185,7 +185,7 @@ def test_rescue_commands_need_only_the_data_folder(
     assert binaries == [None, Path("own-server")]
 
 
-def test_recovery_without_a_folder_or_an_answer_does_nothing(af: Af, folder: Path, recovered: Recovered) -> None:
+def test_recovery_without_a_folder_or_a_confirmation_does_nothing(af: Af, folder: Path, recovered: Recovered) -> None:
     """Without --data-dir it is the folder of this configuration."""
     (folder / "application.yml").write_text("app: {data-dir: place}\n")
     done = af("cluster", "recover", "--yes-the-cluster-is=Sales")
@@ -219,7 +219,7 @@ def test_the_shell_shows_what_the_node_and_the_client_show(af: Af, url: str, clu
 
 
 def test_the_shell_goes_on_with_another_node_and_says_so(af: Af, url: str, tmp_path: Path) -> None:
-    """A node that was remembered answers for the one that is gone."""
+    """A node that was remembered responds for the one that is gone."""
     TopologyCache.of_user().remember(NodeTopology("Cluster", 1, (NOBODY, url)))
     done = af("shell", "--url", NOBODY, "-c", "federated nodes")
     assert done.exit_code == 0

@@ -47,14 +47,14 @@ def test_check_warns_about_a_variable_that_nobody_reads(af: Af, shop: Path, monk
     assert "warning: environment variable APP_SERVER_PORT" in done.stderr
 
 
-def test_check_tells_every_mistake_at_once(af: Af, folder: Path, golden: GoldenFiles) -> None:
+def test_check_reports_every_error_at_once(af: Af, folder: Path, golden: GoldenFiles) -> None:
     (folder / "application.yml").write_text("sever:\n  port: 80\nserver:\n  prot: 1\n  max-body-size: much\n")
     done = af("config", "check")
     assert (done.exit_code, done.stdout) == (1, "")
     golden("config_mistakes.txt", done.stderr)
 
 
-def test_check_tells_missing_files_together_with_mistakes_in_cubes(
+def test_check_reports_missing_files_together_with_errors_in_cubes(
     af: Af, installed: Callable[..., Path], folder: Path
 ) -> None:
     installed("server")

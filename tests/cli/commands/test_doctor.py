@@ -117,7 +117,7 @@ def test_entry_points_that_changed_after_an_editable_install_are_found(tmp_path:
     assert found.fix == f"Reinstall it: pip install --no-deps -e {source}"
 
 
-def test_a_distribution_that_is_installed_twice_is_told(tmp_path: Path) -> None:
+def test_a_distribution_that_is_installed_twice_is_reported(tmp_path: Path) -> None:
     """Python takes the first on its path; which one that is, is said."""
     twice = [distribution(tmp_path / place, "acme-starter", version) for place, version in (("a", "1"), ("b", "2"))]
     found = only(duplicate_findings(twice))
@@ -185,7 +185,7 @@ def test_a_clock_before_our_own_files_is_wrong(tmp_path: Path) -> None:
     assert clock_finding(2e10, tmp_path / "file").level is Severity.OK
 
 
-def test_an_unknown_time_zone_is_told() -> None:
+def test_an_unknown_time_zone_is_reported() -> None:
     assert time_zone_finding("Europe/Pariss").level is Severity.WARN
     assert time_zone_finding("Europe").level is Severity.WARN
     assert time_zone_finding("").level is Severity.OK

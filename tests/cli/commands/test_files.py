@@ -73,7 +73,7 @@ def test_a_number_column_that_is_text_says_which_value_made_it_so(af: Af, sales:
     assert "text because of 'unknown'; the others are numbers" in af("files", "sales.csv").stdout
 
 
-def test_what_is_ambiguous_is_told_with_the_setting_that_decides(af: Af, sales: Path) -> None:
+def test_what_is_ambiguous_is_reported_with_the_setting_that_decides(af: Af, sales: Path) -> None:
     sales.write_text("a;b\n1.200;x\n", encoding="utf-8")
     done = af("files", "sales.csv")
     assert (done.exit_code, '`decimal: "."` or `decimal: ","`' in done.stderr) == (1, True)

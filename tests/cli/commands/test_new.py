@@ -1,4 +1,4 @@
-"""`af new`: the project that it makes runs, answers, and passes its own tests."""
+"""`af new`: the project that it makes runs, responds, and passes its own tests."""
 
 from __future__ import annotations
 
@@ -132,8 +132,8 @@ def test_the_scanned_package_hides_nothing(folder: Path, name: str, package: str
 
 
 @pytest.mark.processes
-def test_the_project_runs_and_answers(project: Path, environ: Environ) -> None:
-    """As its README says: `af run main:app`, then a question to the cube and one to the route."""
+def test_the_project_runs_and_responds(project: Path, environ: Environ) -> None:
+    """As its README says: `af run main:app`, then a request to the cube and one to the route."""
     with node(project, environ("server"), "main:app") as (process, facts):
         assert ask(f"{facts['http']}/bestsellers/north")[0] == "espresso"
         assert ask(f"{facts['http']}/cubes/sales/query", QUESTION)["rows"] == [
@@ -173,7 +173,7 @@ def test_a_project_has_the_wheels_that_it_installs(server: Af, folder: Path) -> 
 
 
 @pytest.mark.processes
-def test_a_project_with_a_relational_database_runs_and_answers(
+def test_a_project_with_a_relational_database_runs_and_responds(
     af: Af, folder: Path, installed: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     installed("server", "sql")

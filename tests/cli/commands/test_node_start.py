@@ -185,7 +185,7 @@ def test_a_config_json_of_another_program_is_left_alone(af: Af, launched: list[S
         ('{"NodeID": " "}', "config.json: NodeID: it is empty."),
     ],
 )
-def test_a_config_json_with_a_mistake_is_refused_with_the_place(af: Af, folder: Path, text: str, said: str) -> None:
+def test_a_config_json_with_an_error_is_refused_with_the_place(af: Af, folder: Path, text: str, said: str) -> None:
     (folder / "config.json").write_text(text)
     done = af("node", "start")
     assert done.exit_code == 1

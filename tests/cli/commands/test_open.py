@@ -111,7 +111,7 @@ def test_a_saved_view_is_there_when_the_file_is_opened_again(
         ("old.arrow", b"ARROW1", "Arrow files cannot be used as table sources"),
     ],
 )
-def test_files_that_cannot_be_read_are_told_in_a_sentence(
+def test_files_that_cannot_be_read_are_reported_in_a_sentence(
     af: Af, installed: Callable[..., Path], folder: Path, file: str, content: bytes | None, expected: str
 ) -> None:
     installed("server")
@@ -128,7 +128,7 @@ def test_files_that_cannot_be_read_are_told_in_a_sentence(
     assert "application.yml" not in said
 
 
-def test_a_text_among_numbers_is_told(folder: Path, opened: Callable[..., str]) -> None:
+def test_a_text_among_numbers_is_reported(folder: Path, opened: Callable[..., str]) -> None:
     """Otherwise nobody would know why the amounts cannot be added up. Errors of spreadsheets are missing values."""
     fees = "\n".join(["city,amount,fee", *(f"Ulm,{row}.5,{row}" for row in range(20)), "Hof,about 7,#REF!"])
     (folder / "fees.csv").write_text(fees)

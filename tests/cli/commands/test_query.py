@@ -46,7 +46,7 @@ def _no_node(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 def test_a_person_sees_a_table(af: Af, url: str, golden: GoldenFiles) -> None:
-    """Of every kind of question that the options can write."""
+    """Of every kind of query that the options can write."""
     asked = [
         ["--by", "city,day", "--measure", "lines,price", "--totals", "all"],
         ["--by", "city", "--measure", "amount", "--order", "amount:desc", "--limit", "2"],
@@ -122,7 +122,7 @@ def test_bytes_are_not_poured_on_a_terminal(af: Af, url: str, monkeypatch: pytes
         (["sales", "--measure", "lines", "--top", "1", "--per", "city"], "is not among the `levels` of the query"),
     ],
 )
-def test_mistakes_are_told_in_words(af: Af, url: str, wrong: list[str], told: str) -> None:
+def test_errors_are_reported_in_words(af: Af, url: str, wrong: list[str], told: str) -> None:
     """The problem's own, with what was meant; exit code 1 and nothing on standard output."""
     done = af("query", *wrong, "--url", url)
     assert (done.exit_code, done.stdout) == (1, "")
@@ -198,7 +198,7 @@ def test_a_table_fits_the_terminal(af: Af, url: str, monkeypatch: pytest.MonkeyP
     ]
 
 
-def test_where_nobody_answers_the_exit_code_is_3(af: Af) -> None:
+def test_where_no_node_responds_the_exit_code_is_3(af: Af) -> None:
     done = af("query", "sales", "--measure", "lines", "--url", "http://127.0.0.1:1")
     assert (done.exit_code, "nothing is listening there" in done.stderr) == (3, True)
 

@@ -16,7 +16,7 @@ from tests.cli.conftest import Af
 
 @pytest.mark.processes
 def test_a_folder_with_one_file_is_an_application(folder: Path, environ: Callable[..., dict[str, str]]) -> None:
-    """It answers, Ctrl+C stops it in order, and the ready file is gone."""
+    """It responds, Ctrl+C stops it in order, and the ready file is gone."""
     (folder / "application.yml").write_text("app: {name: corner}\nserver: {port: 1}\n")
     with node(folder, environ("web")) as (process, facts):
         assert facts["node"] == "corner"

@@ -82,7 +82,7 @@ def test_a_definition_comes_from_a_file_and_keeps_its_secrets(nodes: DocumentClu
         (("pin", "Shop", "x"), None, "--any"),
     ],
 )
-def test_mistakes_are_explained(
+def test_errors_are_explained(
     nodes: DocumentCluster, arguments: tuple[str, ...], content: str | None, text: str
 ) -> None:
     refused = af(nodes, *arguments, content=content)

@@ -33,7 +33,7 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield context.addresses["http"]
 
 
-def test_equal_answers_are_counted(af: Af, url: str) -> None:
+def test_equal_results_are_counted(af: Af, url: str) -> None:
     """Without the name of a cube, all cubes are verified."""
     done = af("verify", "--url", url, "--for", "500ms", "--seed", "4", "-o", "json")
     (report,) = json.loads(done.stdout)
@@ -43,7 +43,7 @@ def test_equal_answers_are_counted(af: Af, url: str) -> None:
 
 @pytest.mark.slow
 def test_a_difference_ends_with_exit_code_1(af: Af, url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The report has the question as a command, both answers and both statements."""
+    """The report has the query as a command, both results and both statements."""
     MISTAKES["a lost null"].put(monkeypatch)
     done = af("verify", "sales", "--url", url, "--for", "60s")
     assert done.exit_code == 1

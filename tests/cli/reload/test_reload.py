@@ -62,7 +62,7 @@ class Reloading:
         path.write_text(path.read_text().replace(old, new))
 
     def answers(self, path: str, expected: str, url: str = "") -> str:
-        """Wait until the current application answers with a text, and return its URL."""
+        """Wait until the current application responds with a text, and return its URL."""
         return self._wait(lambda: expected in _read(f"{url or self._url()}{path}") and (url or self._url()), expected)
 
     def says(self, text: str) -> None:
@@ -171,7 +171,7 @@ def test_no_request_fails_during_restarts(folder: Path, reloading: Callable[...,
         return contextlib.closing(http.client.HTTPConnection(url.removeprefix("http://"), timeout=DEADLINE_S))
 
     def ask(path: str, pause_s: float) -> set[int]:
-        """This client keeps its connection if it may, and never repeats a request."""
+        """This client keeps its connection if it may, and never retries a request."""
         statuses = set()
         with connect() as client:
             while not done.is_set():

@@ -84,7 +84,7 @@ def test_conflicts_are_shown_with_all_versions(af: Af, nodes: DocumentCluster) -
         (["delete database Frok"], "'Frok'"),
     ],
 )
-def test_mistakes_are_explained(af: Af, nodes: DocumentCluster, lines: list[str], said: str) -> None:
+def test_errors_are_explained(af: Af, nodes: DocumentCluster, lines: list[str], said: str) -> None:
     done = af("shell", "--url", nodes["a"].url, *(word for line in lines for word in ("-c", line)))
     assert done.exit_code == 1
     assert said in done.stderr
