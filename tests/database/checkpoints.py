@@ -9,6 +9,6 @@ from app_framework.database.engine.query_pool import PendingResult
 
 
 def submit_checkpoint(database: Database) -> PendingResult[None]:
-    """Make a checkpoint without waiting for a pause. It compresses rows in memory, unless readers prevent it."""
+    """Make a checkpoint at once. It compresses rows in memory, unless readers prevent it."""
     core = core_of(database)
     return core.submit_commit_job(lambda _: core.writer.make_checkpoint(), BACKGROUND_TIMEOUT_S)
