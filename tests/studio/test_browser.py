@@ -333,7 +333,7 @@ def test_a_filter_offers_the_members(pivot: Pivot) -> None:
     pivot.shows(("Total", "6"), ("cup", "3"), ("pot", "1"), ("tea", "2"))
 
 
-# ---- answers that do not come ----------------------------------------------------------------------------------------
+# ---- responses that do not come --------------------------------------------------------------------------------------
 
 
 def test_a_refused_query_has_no_numbers_and_says_what_helps(pivot: Pivot) -> None:
