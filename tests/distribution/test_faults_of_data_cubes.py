@@ -1,6 +1,6 @@
-"""Whatever happens to nodes and network, an answer is that of its versions, or there is none.
+"""Whatever happens to nodes and network, a result is that of its versions, or there is none.
 
-What every node held in each of its versions is written down beside it, so that every answer can be added up anew.
+What every node held in each of its versions is written down beside it, so that every result can be added up anew.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ class BadDay:
     # -- what has to hold --------------------------------------------------------------------------------------------
 
     def check(self, where: dict[str, list[str]], unavailable: str = "fail") -> None:
-        """Ask, and add the answer up anew from what the nodes held in its versions."""
+        """Ask, and add the result up anew from what the nodes held in its versions."""
         try:
             answer = self.world.query(
                 ["revenue.sum"],
@@ -193,7 +193,7 @@ class BadDay:
         return not any(node.state in ("active", "suspect", "discovering") for node in self.world.nodes.values())
 
     def make_whole(self) -> None:
-        """Heal, start and wait; then everything that does not stand twice is answered for."""
+        """Heal, start and wait; then everything that does not stand twice is served."""
         self.heal()
         for node in self.nodes.values():
             if not node.alive:
@@ -233,10 +233,10 @@ class BadDay:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 33, 44, 259))
-def test_an_answer_is_that_of_its_versions_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
+def test_a_result_is_that_of_its_versions_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """Nothing is counted twice, nothing is left out without a word; in the end all of it is there.
 
-    With seed 259, a question comes between the first word of a node and what it has. With 33 and 44, one comes
+    With seed 259, a query comes between the first announcement of a node and its data. With 33 and 44, one comes
     while two nodes have the same region.
     """
     with DistributionTestHelper(seed=seed, engines=spare_engines) as distribution:
@@ -291,7 +291,7 @@ class ReplicatedDay(BadDay):
             node._node.living.begin(node.distributed.unmask("region", REGIONS))
 
     def check(self, where: dict[str, list[str]], unavailable: str = "fail") -> None:
-        """Ask; what is not in the answer is told to be missing."""
+        """Ask; what is not in the result is reported as missing."""
         question = CubeQuery(
             ["revenue.sum"],
             ["region"],
@@ -311,7 +311,7 @@ class ReplicatedDay(BadDay):
 
 
 @pytest.mark.parametrize("seed", seeds(0))
-def test_replicas_stand_in_for_each_other_or_there_is_no_answer(seed: int, spare_engines: EnginePool) -> None:
+def test_replicas_stand_in_for_each_other_or_there_is_no_result(seed: int, spare_engines: EnginePool) -> None:
     """Every member is counted once, whoever dies, hangs or is masked meanwhile."""
     with DistributionTestHelper(seed=seed, engines=spare_engines) as distribution:
         ReplicatedDay(distribution, seed).run(STEPS)
@@ -402,7 +402,7 @@ class MovingDay(BadDay):
                 return
 
     def touch(self) -> None:
-        """Commit something that changes no answer."""
+        """Commit something that changes no result."""
         name = self.dice.choice(NODES)
         if self.nodes[name].alive and self.owns[name]:
             row = {**self.row(min(self.owns[name])), "revenue": 0}
@@ -411,7 +411,7 @@ class MovingDay(BadDay):
     # -- what has to hold --------------------------------------------------------------------------------------------
 
     def check(self, where: dict[str, list[str]], unavailable: str = "fail") -> None:
-        """Ask. Every region is in the answer, unless it was hidden or is told to be missing."""
+        """Ask. Every region is in the result, unless it was hidden or is reported as missing."""
         question = CubeQuery(["revenue.sum"], ["region"], where, timeout=20, unavailable=unavailable)  # type: ignore[arg-type]
         try:
             answer = self.world.ask(question)
@@ -470,7 +470,7 @@ def is_complete(masking: asyncio.Task[MaskReport]) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 34_980_704))
-def test_rows_that_move_are_in_every_answer_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
+def test_rows_that_move_are_in_every_result_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """In whichever order rows are copied, masked and deleted, and whoever dies meanwhile.
 
     With the second seed, a node dies before its newest members could be fetched.

@@ -28,8 +28,8 @@ def engines() -> Iterator[EnginePool]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [*range(2), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 300))])
-def test_no_answer_is_wrong(engines: EnginePool, seed: int) -> None:
-    """Each answer is that of all nodes that take part, of the versions that it names; at the end all is well again."""
+def test_no_result_is_wrong(engines: EnginePool, seed: int) -> None:
+    """Each result is that of all nodes that take part, of the versions that it names; at the end all is well again."""
     with DistributionTestHelper(seed=seed, engines=engines) as distribution:
         day = BadDay(distribution, seed)
         for _ in range(ACTIONS):
@@ -105,7 +105,7 @@ class BadDay:
                 assert self.is_troubled, self.told
 
     def ask_while_something_happens(self) -> None:
-        """Let a node die, or change, between question and answer."""
+        """Let a node die, or change, between query and result."""
         world, node = self.living_world(), self.any_node()
         if world is None or not node.alive or node.state != "joined":
             return
@@ -182,7 +182,7 @@ class BadDay:
         self.distribution.advance(self.random.choice([0.01, 0.3, 1.0, 5.0]))
 
     def check(self, world: QueryNode, answer: CubeResult) -> None:
-        """Compare an answer with the rows of the versions that it names."""
+        """Compare a result with the rows of the versions that it names."""
         joined = {*NODES} - self.left
         missing = {str(each["node"]) for each in answer.missing}
         assert set(answer.versions) | missing == joined, (answer, answer.versions, joined, self.told)

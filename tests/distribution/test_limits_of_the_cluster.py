@@ -76,7 +76,7 @@ def list_requests(cube, node):
 
 
 def send_together(distribution, requests):
-    """Return the text of each answer, and the whole seconds that it took."""
+    """Return the text of each result, and the whole seconds that it took."""
 
     def send(request):
         began_s = time.monotonic()
@@ -115,7 +115,7 @@ def test_a_node_without_tables_answers_within_a_raised_query_timeout(distributio
         pytest.param("distribution.limits.rows", ["world", "placed"], marks=pytest.mark.acceptance),
     ],
 )
-def test_each_kind_of_cube_has_a_largest_answer(distribution, setting, limited):
+def test_each_kind_of_cube_has_a_largest_result(distribution, setting, limited):
     _, cubes = start_kinds(distribution, {setting: 2})
     answers = {key: each().text for cube in limited for key, each in list_requests(cube, cubes[cube]).items()}
     assert {key: text for key, text in answers.items() if "more than 2 rows" not in text} == {}
@@ -199,7 +199,7 @@ def start_distant(distribution, data, limits):
 
 
 @pytest.mark.acceptance
-def test_a_query_is_repeated_only_so_often(distribution):
+def test_a_query_is_retried_only_so_often(distribution):
     a, others = start_distant(distribution, {"database.versions.keep": 1}, [{"attempts": 1}, {"attempts": 20}])
 
     def keep_committing():

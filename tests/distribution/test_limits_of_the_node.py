@@ -69,7 +69,7 @@ def test_a_query_keeps_its_own_timeout(busy: Client, cube: str) -> None:
     assert "stopped after 0.3 s" in busy.post(f"/cubes/{cube}/query", json={**QUERY, "timeout": 0.3}).text
 
 
-def test_the_largest_answer_is_the_same_for_each_kind_of_cube() -> None:
+def test_the_largest_result_is_the_same_for_each_kind_of_cube() -> None:
     with start(**{"olap.max-rows": 2}) as (_, client):
         rows = [{"region": region, "revenue": 1} for region in "abc"]
         assert client.post("/database/tables/sales/rows", json=rows).is_success

@@ -1,4 +1,4 @@
-"""The same rows in one cube and split over several nodes give the same answer, whatever is asked of whatever."""
+"""The same rows in one cube and split over several nodes give the same result, whatever is asked of whatever."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from app_framework.testing.strategies import DistributedCase, distributed_cubes
 from tests.examples import examples
 
 CASES = 10_000
-"""Questions in `make soak`; here a few."""
+"""Queries in `make soak`; here a few."""
 
 
 @pytest.fixture(scope="module")

@@ -51,15 +51,15 @@ def world(distribution: DistributionTestHelper, a: DataNode) -> QueryNode:
     return distribution.query_node("world", REGIONS)
 
 
-def test_it_has_what_every_door_needs(world: QueryNode) -> None:
-    """The role is kept, as mypy and the interpreter see it."""
+def test_it_has_what_every_endpoint_needs(world: QueryNode) -> None:
+    """The role is preserved, as mypy and the interpreter see it."""
     queryable: Queryable = world.cube
     assert queryable.name == "world"
     assert queryable.check(EVERYTHING) == ()
     assert queryable.tables(EVERYTHING)
 
 
-def test_answers_count_documents_in_conflict_once(
+def test_results_count_documents_in_conflict_once(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
     """Nodes that follow the same collection leave out the same documents."""
@@ -75,7 +75,7 @@ def test_answers_count_documents_in_conflict_once(
     assert wait(cube.query_arrow(EVERYTHING)).left_out == {"sales": 3}
 
 
-def test_everything_wrong_is_told_at_once(world: QueryNode) -> None:
+def test_everything_wrong_is_reported_at_once(world: QueryNode) -> None:
     """With near matches, and nobody is asked for it."""
     problems = world.cube.check(CubeQuery(measures=["revenue.sun"], levels=["religion"], branch="other", version=3))
     assert [problem.field for problem in problems] == ["branch", "version", "measures[0]", "levels[0]"]
@@ -85,10 +85,10 @@ def test_everything_wrong_is_told_at_once(world: QueryNode) -> None:
     assert world.asked.names == set()
 
 
-def test_versions_are_those_that_a_question_would_read(
+def test_versions_are_those_that_a_query_would_read(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """So that an answer that is kept can be known to be true; a node that is away is no reason to use one."""
+    """So that a result that is cached can be known to be true; a node that is away is no reason to use one."""
     cube = world.cube
     assert world._node.living.wait(cube.query(EVERYTHING)).versions == cube.versions(EVERYTHING) == cube.versions()
     bari = CubeQuery(measures=["count"], where={"region": "Bari"})
@@ -114,7 +114,7 @@ def test_the_fingerprint_changes_with_what_can_be_asked_and_with_who_answers(
     assert len({before, masked, world.cube.fingerprint}) == 3
 
 
-def test_explain_tells_what_each_node_did(world: QueryNode) -> None:
+def test_explain_shows_what_each_node_did(world: QueryNode) -> None:
     """Members, rows, bytes, milliseconds and round trips; the plan and the statement that merges."""
     told = world._node.living.wait(world.cube.explain(BY_REGION))
     assert json.loads(json.dumps(told, default=str)) is not None
@@ -128,7 +128,7 @@ def test_explain_tells_what_each_node_did(world: QueryNode) -> None:
     assert "SELECT" in str(told["sql"])
 
 
-def test_the_trace_of_a_question_is_that_of_its_parts(monkeypatch: pytest.MonkeyPatch, world: QueryNode) -> None:
+def test_the_trace_of_a_query_is_that_of_its_parts(monkeypatch: pytest.MonkeyPatch, world: QueryNode) -> None:
     """What data nodes do and log for it can be found by it."""
     answer, traces = PartialExecutor.answer, []
 
@@ -145,7 +145,7 @@ def test_the_trace_of_a_question_is_that_of_its_parts(monkeypatch: pytest.Monkey
     assert traces == ["0af7651916cd43dd8448eb211c80319c"] * 2
 
 
-def test_answers_come_in_every_form(world: QueryNode) -> None:
+def test_results_come_in_every_form(world: QueryNode) -> None:
     """As values, as Arrow, in batches, and as rows behind a cell."""
     process, cube = world._node.living, world.cube
     rows = process.wait(cube.query(BY_REGION)).rows
@@ -162,7 +162,7 @@ def test_answers_come_in_every_form(world: QueryNode) -> None:
 def test_measures_of_its_own_are_over_those_of_its_applications(
     distribution: DistributionTestHelper, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Of several applications, which know some levels both and some alone; a wrong one is told once."""
+    """Of several applications, which know some levels both and some alone; a wrong one is reported once."""
     distribution.data_node("a", {"sales": OSLO})
     distribution.data_node("b", {"costs": [{"region": "Oslo", "cost": 2, "kind": "rent"}]}, application="money")
     margin = {"margin": {"formula": '"revenue.sum" - "cost.sum"'}, "wrong": {"formula": '"revenue.sun" + 1'}}
@@ -209,7 +209,7 @@ def test_a_slicing_hierarchy_is_read_at_the_first_member_of_all(distribution: Di
     assert world.query(["revenue.sum"], ["region"], version=before) == expected
 
 
-def test_who_follows_a_question_is_told_of_commits_on_other_nodes(a: DataNode, world: QueryNode) -> None:
+def test_followers_of_a_query_are_notified_of_commits_on_other_nodes(a: DataNode, world: QueryNode) -> None:
     """Once they are let in, each version with the nodes that it is of."""
     told: list[AnswerMessage | FailureMessage] = []
 
@@ -253,7 +253,7 @@ async def open_world(tester: CubeTester) -> AsyncIterator[QueryCube]:
             await store.close()
 
 
-def test_another_thread_may_wait_for_an_answer() -> None:
+def test_another_thread_may_wait_for_a_result() -> None:
     """While the loop goes on; in the loop's own thread that would be for ever, so it is refused."""
     answers: list[object] = []
 
@@ -272,7 +272,7 @@ def test_another_thread_may_wait_for_an_answer() -> None:
 
 
 def test_a_commit_to_two_cubes_of_a_node_is_seen_whole_or_not_at_all() -> None:
-    """As long as one of them has not told what it changed, there is no answer to what needs both."""
+    """As long as one of them has not announced what it changed, there is no result for a query that needs both."""
     tables = [Table("sales", columns={"revenue": "bigint"}), Table("costs", columns={"cost": "bigint"})]
     both = CubeQuery(measures=["revenue.sum", "cost.sum"], timeout=5)
 

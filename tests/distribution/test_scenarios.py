@@ -158,7 +158,7 @@ def test_a_dead_node_is_named_and_never_a_number(distribution: DistributionTestH
 @pytest.mark.over_budget
 @pytest.mark.parametrize("times", sample(1, [10, 100]))
 def test_who_comes_and_goes_leaves_nothing_behind(distribution: DistributionTestHelper, times: int) -> None:
-    """A late node is part of the answers within two seconds; after many cycles as many tasks run as before."""
+    """A late node is part of the results within two seconds; after many cycles as many tasks run as before."""
     world = distribution.query_node("world", REGIONS)
     before = distribution.now
     a = distribution.data_node("a", {"sales": NORTH})
@@ -222,7 +222,7 @@ def test_other_measures_are_refused_with_the_difference(distribution: Distributi
 
 @pytest.mark.over_budget
 def test_a_commit_is_seen_whole_or_not_at_all(distribution: DistributionTestHelper) -> None:
-    """Two rows come in one commit; whether it was announced by then or not, a question sees both or neither."""
+    """Two rows come in one commit; whether it was announced by then or not, a query sees both or neither."""
     a = distribution.data_node("a", {"sales": NORTH})
     b = distribution.data_node("b", {"sales": SOUTH})
     world = distribution.query_node("world", REGIONS)

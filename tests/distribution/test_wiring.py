@@ -90,7 +90,7 @@ def test_a_pure_query_node_has_a_manager_and_no_database(tmp_path: Path) -> None
 
 
 async def is_told(world: QueryCube, expected: object) -> bool:
-    """Whether an answer has these rows, or lacks this node with its members."""
+    """Whether a result has these rows, or lacks this node with its members."""
     try:
         found: object = (await world.query(BY_REGION)).rows
     except DataNodeUnavailableError as error:

@@ -1,4 +1,4 @@
-"""The section `distribution`: data cubes and query cubes from YAML and from code, and every mistake at its place."""
+"""The section `distribution`: data cubes and query cubes from YAML and from code, and every error at its place."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_without_a_section_nothing_is_distributed() -> None:
         assert not [each for each in context.definitions if each.startswith("distribut")]
 
 
-def test_every_mistake_is_told_at_once_at_its_place(tmp_path: Path, golden: GoldenFiles) -> None:
+def test_every_error_is_reported_at_once_at_its_place(tmp_path: Path, golden: GoldenFiles) -> None:
     """Those that can be seen without the cubes, all together."""
     text = """\
   data-cubes:
@@ -51,7 +51,7 @@ def test_a_data_cube_is_a_cube_of_this_node(tmp_path: Path) -> None:
 
 
 def test_what_is_concealed_is_there(tmp_path: Path) -> None:
-    """Names are looked up in the cube, and every mistake of all data cubes is told."""
+    """Names are looked up in the cube, and every error of all data cubes is reported."""
     text = "  data-cubes: {sales: {application: a, concealed-hierarchies: [Regoin], concealed-measures: [revenu]}}\n"
     assert told(tmp_path, text) == [
         "The configuration has 2 problems:",
@@ -101,7 +101,7 @@ def test_cubes_of_other_nodes_need_a_messenger(tmp_path: Path) -> None:
     assert "app-framework-starter-messaging" in told(tmp_path, "  data-cubes: {sales: {application: app}}\n", alone)[0]
 
 
-def test_whoever_asks_for_the_cubes_without_a_section_is_told_what_is_off() -> None:
+def test_asking_for_the_cubes_without_a_section_reports_what_is_off() -> None:
     """Although nothing of it is loaded."""
 
     @component

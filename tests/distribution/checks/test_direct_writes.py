@@ -9,7 +9,7 @@ pytestmark = pytest.mark.slow
 
 
 def total(world, **where):
-    """Return the total with the reasons of its marks. Replicas take turns, so it is requested twice."""
+    """Return the total with the reasons of its warnings. Replicas take turns, so it is requested twice."""
     answers = [world.query(["amount"], where=where) for _ in range(2)]
     (found,) = {(each.value, *sorted({mark["reason"] for mark in each.missing})) for each in answers}
     return found
@@ -75,7 +75,7 @@ def test_a_member_counts_on_its_old_node_while_it_is_copied(distribution):
 
 
 @pytest.mark.parametrize("shop", ["replicas", "divided"])
-def test_a_missed_delete_of_a_whole_member_is_marked_until_it_is_repeated(distribution, request, shop):
+def test_a_missed_delete_of_a_whole_member_has_a_warning_until_it_is_retried(distribution, request, shop):
     _, b, world = request.getfixturevalue(shop)
     b.stop_distribution()
     world.delete("sales", {"region": "south"})
@@ -99,7 +99,7 @@ def test_a_replica_that_missed_a_write_is_marked_also_when_it_is_alone(replicas)
     assert total(world) == (12,)
 
 
-def test_writes_to_other_rows_leave_no_mark_after_maintenance(divided):
+def test_writes_to_other_rows_leave_no_warning_after_maintenance(divided):
     _, b, world = divided
     b.stop_distribution()
     world.add("sales", [sale(3, "north", 100)])
@@ -121,7 +121,7 @@ def test_a_key_that_has_moved_stays_marked_when_a_delete_removes_only_its_new_ro
     assert total(world) == (1011, "missed")
 
 
-def test_a_delete_that_finds_no_rows_leaves_no_mark_after_maintenance(divided):
+def test_a_delete_that_finds_no_rows_leaves_no_warning_after_maintenance(divided):
     _, b, world = divided
     b.stop_distribution()
     world.add("sales", [sale(3, "north", 100)])
@@ -130,7 +130,7 @@ def test_a_delete_that_finds_no_rows_leaves_no_mark_after_maintenance(divided):
     assert total(world) == (111,)
 
 
-def test_keys_that_are_too_many_to_compare_keep_the_mark(divided, monkeypatch):
+def test_keys_that_are_too_many_to_compare_keep_the_warning(divided, monkeypatch):
     _, b, world = divided
     monkeypatch.setattr("app_framework.distribution.checks.missed_writes.BUCKETS_MAX", 0)
     b.stop_distribution()

@@ -84,7 +84,7 @@ class History:
         assert self.check() == {"exact"}
 
     def check(self):
-        """Return the outcomes of queries to all nodes: ``exact``, ``refused``, and the reasons of marks."""
+        """Return the outcomes of queries to all nodes: ``exact``, ``refused``, and the reasons of warnings."""
         self.helper.advance(0.2)
         outcomes = set()
         for node, regions in ((node, each) for node in self.running for each in ("NSW", self.random.choice("NSW"))):
@@ -106,7 +106,7 @@ class History:
 @pytest.mark.parametrize(
     "seed", [pytest.param(seed, marks=pytest.mark.slow if seed == 1 else pytest.mark.soak) for seed in range(30)]
 )
-def test_no_answer_is_silently_wrong(distribution, seed):
+def test_no_result_is_silently_wrong(distribution, seed):
     history = History(distribution, 1 + seed % 2, seed)
     for _ in range(2):
         history.write()

@@ -1,4 +1,4 @@
-"""An answer of a query cube is exact, refused or marked."""
+"""A result of a query cube is exact, is refused or has a warning."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def reasons(answer):
 
 
 @pytest.mark.over_budget
-def test_a_misplaced_row_marks_only_the_answers_that_need_it(distribution, shop):
+def test_a_misplaced_row_adds_a_warning_only_to_the_results_that_need_it(distribution, shop):
     a, _, world = shop
     a.add("sales", [sale(4, "south", 100), sale(5, "east", 1000)])
     for answer in (world.query(["amount"]), world.drillthrough(), world.members("day")):
@@ -86,7 +86,7 @@ def test_a_row_that_only_another_node_needs_is_not_deleted_silently(shop):
     ("order", "local", "limit", "is_marked"),
     [(2, [], 9, False), (1, [], 9, True), (1, ["orders"], 9, False), (1, [], 0, False)],
 )
-def test_shops_with_their_own_orders_keep_their_answers(order, local, limit, is_marked):
+def test_shops_with_their_own_orders_keep_their_results(order, local, limit, is_marked):
     model = {"references": ["lines.order_id -> orders.id"], "keys": {"orders": ["id"]}, "local_tables": local}
     with DistributionTestHelper(limits=DistributionLimits(compared_rows_max=limit)) as helper:
         for name, number in (("a", 1), ("b", order)):
@@ -116,7 +116,7 @@ def test_members_and_defaults_respect_masks(distribution):
 
 
 @pytest.mark.over_budget
-def test_only_the_replicas_with_a_version_or_a_branch_answer_for_it(distribution):
+def test_only_the_replicas_with_a_version_or_a_branch_serve_it(distribution):
     a, _ = (open_shop(distribution, name, sale(1, "north"), sale(2, "south")) for name in "ab")
     world, before = distribution.query_node("world", REGIONS, data_overlap=True), {"a": a.version}
     a.create_branch("trial")
@@ -146,7 +146,7 @@ def test_the_tables_of_a_node_that_is_refused_since_its_restart_are_compared(dis
 
 
 @pytest.mark.over_budget
-def test_a_partial_answer_also_names_the_new_members_of_a_node_that_it_leaves_out(distribution, shop):
+def test_a_partial_result_also_names_the_new_members_of_a_node_that_it_leaves_out(distribution, shop):
     a, _, world = shop
     a.add("sales", [sale(3, "south", 10), sale(5, "east")])
     distribution.kill("a")

@@ -106,7 +106,7 @@ def test_a_node_without_a_copy_answers_and_refuses_like_one_with_it(start, shop,
     assert "orders on 2 nodes" in c.client.get("/studio?format=json").text
 
 
-def test_large_requests_and_answers_are_forwarded_up_to_their_limit(start, shop, tmp_path):
+def test_large_requests_and_responses_are_forwarded_up_to_their_limit(start, shop, tmp_path):
     orders = [(n, f"{n:0150}", n, 1, "x" * 150) for n in range(10_000)]
     write_orders(tmp_path / "orders.csv", orders)
     shop["distribution"]["limits"] = {"part-size": "2MB"}
@@ -147,7 +147,7 @@ def test_reads_go_on_until_the_last_copy_is_lost(distribution, start, sql):
     distribution.until(lambda: totals == [820, 40], "1s")
 
     distribution.advance("21s")
-    distribution.hold(first)  # it neither answers nor closes its connections
+    distribution.hold(first)  # it neither responds nor closes its connections
     assert (rows(c), find_serving_node(c)) == ([[40, 40]], second.name)
     assert f"Table 'orders' has 1 of 2 copies: {first.name} does not answer." in summarize(c)
     assert "leave out `version`" in ask(c, version=before)["detail"]
@@ -158,7 +158,7 @@ def test_reads_go_on_until_the_last_copy_is_lost(distribution, start, sql):
     assert "a does not answer; b does not answer" in ask(c)["detail"]
 
 
-def test_an_old_disk_answers_only_as_the_last_copy_and_with_a_mark(distribution, start, sql):
+def test_an_old_disk_answers_only_as_the_last_copy_and_with_a_warning(distribution, start, sql):
     a, b, c = start()
     old = distribution.snapshot(b)
     sql.execute("UPDATE orders SET amount = 1")

@@ -1,4 +1,4 @@
-"""What a query cube tells about itself: what can be asked, and who answers."""
+"""The description of a query cube: what can be queried, and which data cubes serve it."""
 
 from __future__ import annotations
 

@@ -72,7 +72,7 @@ def test_it_is_let_in_when_it_fits(distribution: DistributionTestHelper, a: Data
 def test_a_commit_that_does_not_fit_hides_only_its_misplaced_rows(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """Later commits count, and answers that need the rows say so."""
+    """Later commits count, and results that need the rows say so."""
     b.add("sales", [{"region": "Oslo", "revenue": 1000}], wait=False)
     distribution.run_ready()
     assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
@@ -201,8 +201,8 @@ def test_two_cubes_of_one_node_are_two_data_cubes(distribution: DistributionTest
 
 
 @pytest.mark.slow
-def test_many_members_join_while_questions_are_answered(distribution: DistributionTestHelper) -> None:
-    """They travel beside the question, in pieces, and only what changes does after that."""
+def test_many_members_join_while_queries_are_answered(distribution: DistributionTestHelper) -> None:
+    """They travel beside the query, in pieces, and only what changes does after that."""
     distribution.data_node("a", {"sales": OSLO})
     world = distribution.query_node("world", {"app": ["region"]})
     rows = {"region": [f"r{i:06}" for i in range(40_000)], "revenue": [1] * 40_000}
@@ -231,7 +231,7 @@ def test_many_members_join_while_questions_are_answered(distribution: Distributi
 def test_more_members_than_are_taken_are_refused_with_what_to_do(
     caplog: pytest.LogCaptureFixture, spare_engines: EnginePool
 ) -> None:
-    """The data cube is told which hierarchy to conceal. They are not read again before the next commit."""
+    """The data cube is notified of which hierarchy to conceal. They are not read again before the next commit."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(members_max=3)) as distribution:
         a = distribution.data_node("a", {"sales": [{"region": r, "revenue": 1} for r in "xyz"]})
         world = distribution.query_node("world", {"app": ["region"]})

@@ -42,7 +42,7 @@ def test_one_that_is_heard_is_discovered_and_then_active() -> None:
 
 
 def test_news_are_fetched_as_a_difference_one_after_the_other() -> None:
-    """What is told while a contribution is on its way is fetched after it."""
+    """A change that is announced while a contribution is on its way is fetched after it."""
     peer, effects = after(AnnouncementReceived(FIRST), Discovered(FIRST), AnnouncementReceived(SECOND))
     assert (peer.phase, effects[-1]) == ("active", Fetch(SECOND, FIRST))
     _, effects = after(AnnouncementReceived(FIRST), AnnouncementReceived(SECOND), Discovered(FIRST))
@@ -88,7 +88,7 @@ def test_a_refused_one_is_fetched_again_when_it_became_another_or_others_changed
 
 
 def test_news_that_are_refused_leave_what_was_known() -> None:
-    """Until that version is not kept any more."""
+    """Until that version is not retained any more."""
     peer, _ = after(
         AnnouncementReceived(FIRST),
         Discovered(FIRST),
@@ -105,8 +105,8 @@ def test_a_failed_fetch_is_tried_again_when_something_is_heard() -> None:
     assert effects == [Fetch(FIRST, None), Fetch(FIRST, None)]
 
 
-def test_what_turns_out_other_than_it_was_told_is_fetched_once() -> None:
-    """It changed after that word; its next word, not a fetch after the other, tells whether it is known."""
+def test_a_contribution_that_differs_from_its_announcement_is_fetched_once() -> None:
+    """It changed after that announcement. The next announcement, not repeated fetches, shows whether it is known."""
     changed = ContributionVersion("run-1", 7, "other")
     peer, effects = after(AnnouncementReceived(FIRST), Discovered(changed))
     assert (peer.phase, peer.known, effects) == ("active", changed, [Fetch(FIRST, None)])

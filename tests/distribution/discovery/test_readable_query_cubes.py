@@ -59,7 +59,7 @@ def world(_spare_engines: EnginePool) -> Iterator[QueryNode]:
     ("rule", "of"),
     sample(1, [(rule, of) for rule in ("alternatives", "some shops", "one region") for of in (MIXED, MIXED[::-1])]),
 )
-def test_answers_are_those_of_the_readable_rows(world: QueryNode, rule: str, of: tuple[str, str]) -> None:
+def test_results_are_those_of_the_readable_rows(world: QueryNode, rule: str, of: tuple[str, str]) -> None:
     """Cells, members and rows, for every word that query cubes have."""
     where, passes = RULES[rule]
     readable, chance = world.cube.readable(ReadablePart(tuple(where))), random.Random(rule)
@@ -172,7 +172,7 @@ def test_names_that_show_the_same_as_hidden_ones_are_hidden(distribution: Distri
 
 
 @pytest.mark.over_budget
-def test_no_answer_tells_whether_a_hidden_member_exists(distribution: DistributionTestHelper) -> None:
+def test_no_result_reveals_whether_a_hidden_member_exists(distribution: DistributionTestHelper) -> None:
     """Neither by the nodes that were asked, nor by their versions, nor while a node is away."""
     a = distribution.data_node("a", {"sales": [{"region": "N", "kind": "x", "n": 1}]})
     distribution.data_node("b", {"sales": [{"region": "S", "kind": "y", "n": 2}]})

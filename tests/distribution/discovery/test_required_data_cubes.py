@@ -1,4 +1,4 @@
-"""Who has to answer stands in the consensus store, and only a leave takes a data cube out of it."""
+"""The consensus store lists the required data cubes, and only leaving takes a data cube off that list."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ RECORD = RequirementRecord(
 
 
 def standing(*changes: object) -> dict[str, RequirementRecord]:
-    """Return who has to answer after a data cube joined, was let in, and changed what is written of it."""
+    """Return the required data cubes after one has joined, was admitted, and changed its record."""
 
     async def run() -> dict[str, RequirementRecord]:
         store = LocalConsensusStore(None)
@@ -50,13 +50,13 @@ async def start(store: LocalConsensusStore) -> None:
     await change_cube(store, PLACES, CUBE, lambda record: replace(record, state="joined", turn=record.turn + 1))
 
 
-def test_what_was_let_in_has_to_answer() -> None:
+def test_an_admitted_data_cube_is_required() -> None:
     """With the members that it held."""
     assert standing() == {"a/sales": RECORD}
 
 
-def test_who_left_and_takes_part_again_has_to_answer_at_once() -> None:
-    """No answer is smaller between its return and its being let in again."""
+def test_a_data_cube_that_left_and_joins_again_is_required_at_once() -> None:
+    """No result is smaller between its return and its readmission."""
     assert standing(stop) == {}
     assert standing(stop, start) == {"a/sales": RECORD}
 
@@ -101,7 +101,7 @@ def test_an_older_version_does_not_replace_a_newer_one() -> None:
 
 
 def test_members_that_are_too_many_to_write_down_are_unknown_afterwards() -> None:
-    """Then a question needs the data cube whatever it asks for."""
+    """Then a query needs the data cube whatever it asks for."""
     many = replace(RECORD, version=8, members={"P.R.region": tuple(f"{i * 7919:x}" for i in range(60_000))})
     found = standing(lambda store: write_requirement(store, PLACES, "world", many))
     assert found["a/sales"].members is None

@@ -1,4 +1,4 @@
-"""`required-nodes` names the nodes that must have joined before the first answer; nothing smaller is answered."""
+"""`required-nodes` names the nodes that must have joined before the first result; nothing smaller is answered."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def world_of(
 
 
 def refusal(world: QueryNode, *measures: str) -> DataNodeUnavailableError:
-    """Return why a question is not answered."""
+    """Return why a query is not answered."""
     error = world.error([*measures] or ["revenue.sum"])
     assert isinstance(error, DataNodeUnavailableError)
     assert error.retryable

@@ -27,7 +27,7 @@ def _node(distribution: DistributionTestHelper, name: str, application: str, row
 def test_a_measure_of_several_applications_needs_those_that_are_not_heard_of(
     distribution: DistributionTestHelper,
 ) -> None:
-    """What only others have is answered, and a partial answer says what is missing."""
+    """What only others have is answered, and a partial result says what is missing."""
     _node(distribution, "s", "sales", [{"product": "tea", "amount": 1}])
     _node(distribution, "p", "plans", [{"product": "tea", "amount": 2}, {"product": "pie", "amount": 3}])
     ratio = {"ratio": {"formula": "sales / lines"}}
@@ -83,7 +83,7 @@ def test_values_repeat_at_the_members_of_all_nodes(distribution: DistributionTes
 def test_what_a_dead_node_held_in_an_older_version_is_not_what_it_holds_now(
     distribution: DistributionTestHelper,
 ) -> None:
-    """So a question for that version needs it, also when its members of now do not pass the filter."""
+    """So a query for that version needs it, also when its members of now do not pass the filter."""
     _node(distribution, "a", "app", [{"region": "N", "amount": 1}, {"region": "X", "amount": 4}])
     _node(distribution, "b", "app", [{"region": "S", "amount": 2}])
     world = distribution.query_node("world", applications={"app": ["region"]})

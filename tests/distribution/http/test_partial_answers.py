@@ -1,4 +1,4 @@
-"""What a client is told over HTTP while a node is away: the refusal, or the rest and what is missing."""
+"""What a client receives over HTTP while a node is away: the refusal, or the rest and what is missing."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ async def node(
 
 
 @pytest.mark.slow
-def test_a_client_is_refused_or_told_what_is_missing(tmp_path: Path) -> None:
-    """In each form of answer; a part is never kept, and never the answer to a question for the whole."""
+def test_a_client_is_refused_or_warned_of_what_is_missing(tmp_path: Path) -> None:
+    """In each form of result; a part is never cached, and never the result of a query for the whole."""
 
     async def scenario() -> None:
         network = MemoryNetwork()

@@ -53,7 +53,7 @@ def change(client: Client, door: str, cube: str = "sales", **body: object) -> An
 
 
 def test_a_query_cube_is_asked_like_any_cube(client: Client) -> None:
-    """As JSON, Arrow and CSV, in a batch, by members and by rows; the version of each node stands beside the answer."""
+    """As JSON, Arrow and CSV, in a batch, by members and by rows; the version of each node stands beside the result."""
     document = ask(client)
     assert (document["rows"], document["grouping"], document["partial"]) == (ALL, [0, 0, 0, 1], False)
     assert list(document["versions"]) == ["test"]
@@ -68,8 +68,8 @@ def test_a_query_cube_is_asked_like_any_cube(client: Client) -> None:
     assert (rows["count"], sorted(rows["rows"])) == (2, [["north", 1], ["north", 2]])
 
 
-def test_an_answer_that_is_held_is_not_sent_again_until_a_node_has_other_rows(client: Client) -> None:
-    """A commit is part of the answers once it was announced."""
+def test_a_result_that_is_held_is_not_sent_again_until_a_node_has_other_rows(client: Client) -> None:
+    """A commit is part of the results once it was announced."""
     answer = client.post("/cubes/world/query", json=BY_REGION)
     held = {"If-None-Match": answer.headers["etag"]}
     assert client.post("/cubes/world/query", json=BY_REGION, headers=held).status_code == 304
@@ -88,7 +88,7 @@ def test_explain_says_which_nodes_were_asked_for_what(client: Client) -> None:
     assert "mean" in explained["plan"]
 
 
-def test_discovery_tells_the_three_kinds_of_cubes(client: Client) -> None:
+def test_discovery_distinguishes_the_three_kinds_of_cubes(client: Client) -> None:
     (catalog,) = client.get("/cubes").json()["catalogs"]
     cubes = {cube["name"]: cube for cube in catalog["cubes"]}
     assert {name: cube["kind"] for name, cube in cubes.items()} == {
@@ -106,7 +106,7 @@ def test_discovery_tells_the_three_kinds_of_cubes(client: Client) -> None:
 
 
 def test_a_data_cube_leaves_and_comes_back(client: Client) -> None:
-    """At once, and without an effect on its own answers."""
+    """At once, and without an effect on its own results."""
     assert change(client, "stop")["state"] == "stopped"
     asyncio.run(until(lambda: ask(client)["rows"] == [ALL[0], [None, 4, 4.0]]))
     assert ask(client, "sales", measures=["revenue"], levels=[])["rows"] == [[8]]
@@ -192,7 +192,7 @@ def test_what_is_distributed_changes_with_a_restart_only(tmp_path: Path) -> None
 
 @pytest.mark.slow
 def test_a_query_cube_over_a_protected_cube_is_protected(tmp_path: Path) -> None:
-    """Its numbers are those of the data cubes; a door of its own says otherwise."""
+    """Its numbers are those of the data cubes; an endpoint of its own says otherwise."""
     ana = "ana", "ana-pass-1234"
     user = {"security.users.ana": {"password": ana[1], "roles": ["reader"]}}
     door, open_door = {"path": "/cubes/sales/**", "role": "admin"}, {"path": "/cubes/world/**", "role": "reader"}

@@ -1,4 +1,4 @@
-"""A question over HTTP and what it asks of data cubes are one trace, that of the caller."""
+"""A query over HTTP and what it asks of data cubes are one trace, that of the caller."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def asked_over_http(folder: Path, recorded: RecordedSpans, *, telemetry: bool) -
     assert {span.trace_id for span in recorded.spans} == {CALLER[3:35]}
 
 
-def test_the_question_is_a_child_of_the_callers_span(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_query_is_a_child_of_the_callers_span(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     recorded = recorded_spans(monkeypatch)
     asked_over_http(tmp_path, recorded, telemetry=False)
     question = recorded.spans[0]
@@ -36,7 +36,7 @@ def test_the_question_is_a_child_of_the_callers_span(tmp_path: Path, monkeypatch
 
 
 @pytest.mark.over_budget
-def test_the_question_is_within_the_span_of_its_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_query_is_within_the_span_of_its_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where FastAPI reports its requests."""
     recorded = recorded_spans(monkeypatch)
     asked_over_http(tmp_path, recorded, telemetry=True)

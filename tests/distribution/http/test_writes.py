@@ -1,4 +1,4 @@
-"""Writes through a query cube and its marks, as the users of a node without tables get them."""
+"""Writes through a query cube and its warnings, as the users of a node without tables get them."""
 
 from __future__ import annotations
 
@@ -133,7 +133,7 @@ def test_a_write_needs_the_rights_of_the_table_on_both_nodes(nodes: Nodes, user:
 
 
 @pytest.mark.slow
-def test_every_reader_is_told_of_a_misplaced_row(nodes: Nodes, eve: httpx.Client, client: Client) -> None:
+def test_every_reader_is_warned_of_a_misplaced_row(nodes: Nodes, eve: httpx.Client, client: Client) -> None:
     with as_user(nodes["a"], "eve") as direct:
         query = {**AMOUNT, "min-version": direct.post("/database/tables/sales/rows", json=SALE).json()["versions"]}
     marks = [{"node": "a", "members": {"region": ["b"]}, "reason": "misplaced"}]
@@ -160,7 +160,7 @@ def test_every_reader_is_told_of_a_misplaced_row(nodes: Nodes, eve: httpx.Client
 
 
 @pytest.mark.slow
-def test_followers_and_caches_get_a_mark_although_the_numbers_stay(
+def test_followers_and_caches_get_a_warning_although_the_numbers_stay(
     nodes: Nodes, eve: httpx.Client, client: Client
 ) -> None:
     tag = eve.get(QUERY, params=AMOUNT).headers.get("etag", "")

@@ -1,4 +1,4 @@
-"""What a data cube conceals is absent elsewhere: from descriptions, answers, near matches and rows."""
+"""What a data cube conceals is absent elsewhere: from descriptions, results, near matches and rows."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_it_is_not_described(world: QueryNode) -> None:
         (["count"], [], {"branch": "secret"}, UnknownBranchError),
     ],
 )
-def test_who_names_it_is_told_that_there_is_no_such_thing(
+def test_a_concealed_name_is_reported_as_unknown(
     a: DataNode,
     world: QueryNode,
     measures: Sequence[str],
@@ -150,7 +150,7 @@ def test_a_concealed_column_still_leads_to_other_tables(
 
 
 def test_its_members_never_travel(monkeypatch: pytest.MonkeyPatch, distribution: DistributionTestHelper) -> None:
-    """Neither when it joins nor with any answer; those of others do."""
+    """Neither when it joins nor with any result; those of others do."""
     sent: list[bytes] = []
     publish = MemoryBus.publish
 

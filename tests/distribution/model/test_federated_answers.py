@@ -1,4 +1,4 @@
-"""A question planned on the world, answered by data cubes and merged in the world, is what one cube answers.
+"""A query that is planned on the federated model, run by data cubes and merged has the result of a single cube.
 
 Beside `tests/olap/partial` nothing here knows the tables: names, types, orders and formulas have travelled as outlines.
 """

@@ -61,7 +61,7 @@ def test_the_world_has_the_names_types_and_captions_of_its_data_cubes(sales: Cub
 
 
 def test_slicing_hierarchies_keep_their_default(sales: CubeModel) -> None:
-    """A question that does not name one is planned with its default member, as at a data cube."""
+    """A query that does not name one is planned with its default member, as at a data cube."""
     with world_of({"app": outline_of(sales)}) as world:
         asked = CubeQuery(measures=["revenue"])
         assert repr(plan_query(world.model, asked).conditions) != "()"
@@ -104,7 +104,7 @@ def test_short_names_that_another_application_makes_ambiguous_stay_what_they_wer
 
 
 def test_levels_and_measures_that_differ_in_case_only_have_columns_each() -> None:
-    """SQL does not tell `x` from `X`; the table without rows has to."""
+    """SQL does not distinguish `x` from `X`; the table without rows has to."""
     table = Table("t", columns={"a": "varchar", "b": "int"})
     definition = CubeDefinition.of(
         "t", base="t", dimensions={"D": [{"x": "a"}, {"X": "b"}]}, measures={"n": {"count": "*"}}
@@ -113,8 +113,8 @@ def test_levels_and_measures_that_differ_in_case_only_have_columns_each() -> Non
         assert {level.name: level.type.name for level in world.model.levels} == {"x": "string", "X": "int32"}
 
 
-def test_the_world_finds_the_mistakes_that_a_data_cube_would(sales: CubeModel) -> None:
-    """A question to a query cube is checked as one to a cube with rows, members of levels included."""
+def test_the_federated_model_finds_the_errors_that_a_data_cube_would(sales: CubeModel) -> None:
+    """A query to a query cube is checked as one to a cube with rows, members of levels included."""
     asked = CubeQuery.parse({
         "measures": ["revenu"],
         "levels": ["citi", "currency"],
@@ -129,7 +129,7 @@ def test_the_world_finds_the_mistakes_that_a_data_cube_would(sales: CubeModel) -
 
 
 def problems_of(model: CubeModel, query: CubeQuery) -> tuple[QueryProblem, ...]:
-    """What is wrong with a question."""
+    """What is wrong with a query."""
     try:
         plan_query(model, query)
     except QueryError as error:
@@ -147,8 +147,8 @@ def test_a_query_cube_has_measures_of_its_own(sales: CubeModel, stock: CubeModel
         assert {measure.name for measure in plan.aggregates} == {"revenue", "pieces"}
 
 
-def test_wrong_measures_of_a_query_cube_are_told_and_left_out(stock: CubeModel, golden: GoldenFiles) -> None:
-    """Every mistake has its path and near matches; what is right is answered all the same."""
+def test_wrong_measures_of_a_query_cube_are_reported_and_left_out(stock: CubeModel, golden: GoldenFiles) -> None:
+    """Every error has its path and near matches; what is right is answered all the same."""
     measures: dict[str, object] = {
         "double": {"formula": "pieces * 2"},
         "typo": {"formula": "peices * 2"},
@@ -165,7 +165,7 @@ def test_wrong_measures_of_a_query_cube_are_told_and_left_out(stock: CubeModel, 
         golden("measures-of-a-query-cube.txt", "\n".join(map(str, world.problems)) + "\n")
 
 
-def test_discovery_tells_what_the_data_cubes_compute(stock: CubeModel) -> None:
+def test_discovery_shows_what_the_data_cubes_compute(stock: CubeModel) -> None:
     """Expressions are those of the data cubes; the table without rows is nobody's business."""
     with world_of({"store": outline_of(stock)}) as world:
         described = world.discovery()

@@ -57,7 +57,7 @@ def test_equal_outlines_mean_the_same_however_they_look(cube: Cube) -> None:
 
 
 def test_what_is_concealed_is_not_published(cube: Cube) -> None:
-    """Of a concealed hierarchy or measure only its name is told, so that others know why it is missing."""
+    """Of a concealed hierarchy or measure only its name is reported, so that others know why it is missing."""
     concealment = Concealment(hierarchies=["Rank"], measures=["cost", "margin"])
     outline = outline_of(cube.model, concealment)
     assert "Geo.Rank" not in outline.hierarchy
@@ -86,7 +86,7 @@ def test_the_visible_model_is_near_to_nothing_concealed(cube: Cube) -> None:
     ],
 )  # fmt: skip
 def test_what_cannot_be_concealed_is_refused(cube: Cube, concealment: Concealment, code: str, said: str) -> None:
-    """Names that mean nothing are told before the node answers."""
+    """Names that mean nothing are reported before the node answers."""
     with pytest.raises(ModelError) as refused:
         outline_of(cube.model, concealment)
     problem = refused.value.problems[0]
@@ -200,7 +200,7 @@ def travelled(cube: Cube) -> dict[str, object]:
     ],
 )
 def test_what_is_no_outline_is_refused(cube: Cube, change: dict[str, object], said: str) -> None:
-    """A node of another version, or none at all, is told from one."""
+    """A node of another version, or none at all, is recognized as such."""
     with pytest.raises(InvalidContributionError, match="not a contribution") as refused:
         PublishedModel.parse({**travelled(cube), **change})
     assert said in str(refused.value)

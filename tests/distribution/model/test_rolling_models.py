@@ -200,7 +200,7 @@ def test_a_slicing_hierarchy_that_only_one_data_cube_has_is_refused(distribution
 
 
 @pytest.mark.over_budget
-def test_nothing_tells_of_what_another_node_conceals(distribution: DistributionTestHelper) -> None:
+def test_nothing_reveals_what_another_node_conceals(distribution: DistributionTestHelper) -> None:
     """Neither the refusal nor the differences, wherever else the name is missing."""
     node_of(distribution, "a", {**MEASURES, "peak": {"max": "units"}}, concealed_measures=["peak"])
     node_of(distribution, "b", {**MEASURES, "peak": {"max": "units"}, "over": {"formula": "peak - 1"}})
@@ -212,7 +212,7 @@ def test_nothing_tells_of_what_another_node_conceals(distribution: DistributionT
 
 @pytest.mark.slow
 def test_a_continuous_query_goes_on_when_one_of_its_data_cubes_gets_a_new_measure(tmp_path: Path) -> None:
-    """Health names the difference; a follower of a measure that one data cube loses is told the reason."""
+    """Health names the difference; a follower of a measure that one data cube loses receives the reason."""
     cubes = """\
 database: {tables: {north: {columns: {region: varchar, units: int}}, south: {columns: {region: varchar, units: int}}}}
 schemas:

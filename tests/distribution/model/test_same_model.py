@@ -1,4 +1,4 @@
-"""A model gives the same answers on one node and on many."""
+"""A model gives the same results on one node and on many."""
 
 from decimal import Decimal
 

@@ -105,7 +105,7 @@ def test_an_added_column_causes_no_outage(distribution, shop, tmp_path, monkeypa
         ("select id, {}amount from t group by all", False),
     ],
 )
-def test_an_added_column_is_told_from_other_rows(query, has_same_rows):
+def test_an_added_column_is_distinguished_from_other_rows(query, has_same_rows):
     old, new = split_query(query.format(""), ["id", "amount"]), split_query(query.format("x, "), ["id", "x", "amount"])
     assert (old[0] == new[0] and old[1].items() <= new[1].items()) == has_same_rows
 

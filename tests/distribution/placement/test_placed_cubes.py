@@ -263,7 +263,7 @@ def test_cube_rules_and_changes_of_the_model_apply(distribution, shop):
     assert rows(a, measures=["largest"]) == [[39]]
 
 
-def test_a_cube_that_is_added_later_answers_for_all_rows(distribution, shop):
+def test_a_cube_that_is_added_later_serves_all_rows(distribution, shop):
     nodes = distribution.cluster(Application("shop"), properties=shop)
     cubes = shop["schemas"]["Shop"]["cubes"]
     cubes["later"] = cubes.pop("sales")

@@ -1,4 +1,4 @@
-"""With either form of placement, no node answers unmarked from written rows or a branch that only it has."""
+"""With either form of placement, no node answers without a warning from written rows or a branch that only it has."""
 # ruff: noqa: F811 - fixtures
 
 import asyncio
@@ -41,7 +41,7 @@ def post(node, path, body):
 
 
 def read(node, cube="sales", **query):
-    """Return the rows of an answer, the reason of its mark, or the code of its refusal."""
+    """Return the rows of a result, the reason of its warning, or the code of its refusal."""
     answer = ask(node, cube, **query)
     return answer.get("code") or (answer["missing"][0]["reason"] if answer["partial"] else answer["rows"])
 
@@ -123,7 +123,7 @@ def test_a_table_of_a_data_cube_takes_no_writes_through_another_cube(shop, start
     assert [read(each, "local", measures=["n"]) for each in nodes] == [[[0]]] * 3
 
 
-def test_readers_see_no_mark_while_writes_are_on_their_way(start):
+def test_readers_see_no_warning_while_writes_are_on_their_way(start):
     a, *_ = start("all")
 
     async def run():
@@ -168,7 +168,7 @@ def test_a_branch_has_one_state_of_its_source(distribution, start, sql, copies):
 
 
 @pytest.mark.acceptance
-def test_a_source_that_never_rests_cannot_be_frozen(start, shop, sql):
+def test_a_source_that_never_quiesces_cannot_be_frozen(start, shop, sql):
     shop["database"]["tables"]["orders"]["source"]["sql"] = "select *, random() as noise from orders"
     shop["database"]["tables"]["orders"]["columns"] = {"noise": "bigint"}
     a, *_ = start(2)
@@ -214,7 +214,7 @@ def test_a_table_without_a_key_takes_what_if_rows(start, shop, copies):
 @pytest.mark.acceptance
 @pytest.mark.parametrize("copies", [1, 2, "all"])
 @pytest.mark.parametrize("seed", range(2))
-def test_every_unmarked_answer_has_all_acknowledged_writes(distribution, start, copies, seed):
+def test_every_result_without_a_warning_has_all_acknowledged_writes(distribution, start, copies, seed):
     nodes, chance = start(copies), random.Random(seed)
     post(nodes[0], "/cubes/sales/branches", {"name": "plan", "follow": bool(seed % 2)})
     amounts, goals, disks, has_lost = {row[0]: row[3] for row in ORDERS}, {}, {}, False

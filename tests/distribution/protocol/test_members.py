@@ -113,7 +113,7 @@ def test_members_of_several_data_cubes_are_each_there_once_in_order() -> None:
 
 
 def test_where_data_cubes_disagree_on_a_sort_key_the_first_place_counts() -> None:
-    """A member has one place in every answer, whichever data cubes hold it."""
+    """A member has one place in every result, whichever data cubes hold it."""
     outline = keyed_outline()
     one = paths_of(outline, "Geo.Geo", [("Oslo", 1), ("Rome", 2)])
     other = paths_of(outline, "Geo.Geo", [("Oslo", 9)])
@@ -171,7 +171,7 @@ def test_a_delta_over_other_paths_is_refused() -> None:
 
 
 def test_what_are_no_paths_of_a_hierarchy_is_refused() -> None:
-    """A node of another model, or none at all, is told from one."""
+    """A node of another model, or none at all, is recognized as such."""
     levels = path_levels(an_outline().hierarchy["Geo.Geo"])
     with pytest.raises(WrongPathsError):
         Paths.read(levels, [pa.table({"Geo.Geo.region": ["N"]})])
@@ -196,7 +196,7 @@ def test_a_hundred_thousand_members_stay_in_columns() -> None:
 
 
 def test_a_topology_lists_the_members_of_all_data_cubes_of_applications_that_know_a_level() -> None:
-    """Commits of one data cube do not touch what is kept of another one."""
+    """Commits of one data cube do not touch what is cached of another one."""
     outline = an_outline()
     topology = Topology.of("world", {"app": ["region"]})
     for node, region in (("a", "N"), ("b", "S"), ("c", "W")):

@@ -1,4 +1,4 @@
-"""The spans of a question to a query cube: one trace, one span for each data cube that is asked."""
+"""The spans of a query to a query cube: one trace, one span for each data cube that is asked."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def recorded(world: QueryNode, monkeypatch: pytest.MonkeyPatch) -> RecordedSpans
     return recorded_spans(monkeypatch)
 
 
-def test_a_question_is_one_trace_with_a_span_for_each_data_cube(world: QueryNode, recorded: RecordedSpans) -> None:
+def test_a_query_is_one_trace_with_a_span_for_each_data_cube(world: QueryNode, recorded: RecordedSpans) -> None:
     """The query cube's over those of the asked ones, and each of these over the data cube's own."""
     assert world.query(["revenue.sum"], ["region"]).rows == [("Bari", 7), ("Oslo", 3), ("Turku", 5)]
     question, *others = recorded.spans
@@ -52,8 +52,8 @@ def test_a_question_is_one_trace_with_a_span_for_each_data_cube(world: QueryNode
     assert len(recorded.spans) == 5
 
 
-def test_a_span_tells_who_was_asked_and_what_came(world: QueryNode, recorded: RecordedSpans) -> None:
-    """Names of OpenTelemetry's conventions for databases where there are some; no member of the question."""
+def test_a_span_shows_who_was_asked_and_what_came(world: QueryNode, recorded: RecordedSpans) -> None:
+    """Names of OpenTelemetry's conventions for databases where there are some; no member of the query."""
     plan = world.plan(["revenue.sum"], ["region"], {"region": ["Oslo", "Turku"]})
     (asked,), (answer,) = recorded.of_kind("CLIENT"), recorded.of_kind("SERVER")
     assert asked.attributes.pop("app_framework.elapsed_ms") == answer.attributes.pop("app_framework.elapsed_ms")
@@ -66,10 +66,10 @@ def test_a_span_tells_who_was_asked_and_what_came(world: QueryNode, recorded: Re
     )
 
 
-def test_who_dies_under_a_question_is_an_error_of_its_span(
+def test_a_node_that_dies_during_a_query_is_an_error_of_its_span(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode, recorded: RecordedSpans
 ) -> None:
-    """And of the question's; the data cube that answered has none."""
+    """And of the query's; the data cube that responded has none."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     distribution.kill(a)
@@ -85,7 +85,7 @@ def test_who_dies_under_a_question_is_an_error_of_its_span(
 
 
 def test_nobody_is_asked_for_what_is_not_there(world: QueryNode, recorded: RecordedSpans) -> None:
-    """A member that no data cube holds: the question has a span, and no other one is made."""
+    """A member that no data cube holds: the query has a span, and no other one is made."""
     assert world.query(["revenue.sum"], ["region"], {"region": "Rome"}).rows == []
     assert [span.name for span in recorded.spans] == ["query world"]
 
@@ -101,7 +101,7 @@ def test_the_rows_behind_a_cell_are_a_trace_too(world: QueryNode, recorded: Reco
     ]
 
 
-def test_a_question_belongs_to_the_trace_of_its_caller(world: QueryNode, recorded: RecordedSpans) -> None:
+def test_a_query_belongs_to_the_trace_of_its_caller(world: QueryNode, recorded: RecordedSpans) -> None:
     """The traceparent that a request brought; the current span of OpenTelemetry where there is one."""
     given, query = new_traceparent(), CubeQuery(["revenue.sum"])
 

@@ -94,7 +94,7 @@ def test_a_node_refuses_columns_that_it_conceals(both: QueryNode) -> None:
             both._node.living.wait(coming)
 
 
-def test_nodes_that_do_not_tell_their_columns_are_asked(
+def test_nodes_that_do_not_publish_their_columns_are_asked(
     distribution: DistributionTestHelper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An earlier release refuses what it does not know. Its rows are not left out."""

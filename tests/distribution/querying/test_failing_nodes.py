@@ -1,4 +1,4 @@
-"""A data node that has to answer and does not: never a number, always its name."""
+"""A required data node that does not respond causes an error with its name, never a wrong number."""
 
 from __future__ import annotations
 
@@ -43,16 +43,16 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
 
 
 def refusal(world: QueryNode, **more: Any) -> DataNodeUnavailableError:
-    """Return why a question for everything is refused."""
+    """Return why a query for everything is refused."""
     error = world.error(["revenue.sum"], **more)
     assert isinstance(error, DataNodeUnavailableError)
     return error
 
 
-def test_who_dies_under_a_question_is_named(
+def test_a_node_that_dies_during_a_query_is_named(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """With its members, within the time in which it is noticed; also by every later question that needs it."""
+    """With its members, within the time in which it is noticed; also by every later query that needs it."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     began = distribution.now
@@ -83,7 +83,7 @@ def test_the_first_rows_of_a_node_that_dies_with_them_are_missed(
 def test_a_restarted_query_node_names_whom_it_never_heard(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """From what stands written, members and all; a question that does not need it is answered."""
+    """From what stands written, members and all; a query that does not need it is answered."""
     distribution.kill(a)
     distribution.restart(world)
     error = refusal(world)
@@ -175,7 +175,7 @@ def test_two_query_nodes_stand_by_the_same_record(distribution: DistributionTest
 def test_nothing_stays_under_way_when_the_caller_goes(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """The data nodes are told, and stop."""
+    """The data nodes are notified, and stop."""
     distribution.hold("a", "world", one_way=True)
     running = world.begin(["revenue.sum"])
     assert world._node.living.messenger.requests_open == 1

@@ -1,4 +1,4 @@
-"""Questions to a query cube that are followed."""
+"""Queries to a query cube that are followed."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ WORLD = """\
 """
 
 
-def test_who_follows_a_query_cube_is_told_of_commits_and_of_a_stop_and_a_start(tmp_path: Path) -> None:
-    """Each answer with the versions of the nodes; nothing has to be followed anew."""
+def test_followers_of_a_query_cube_are_notified_of_commits_and_of_a_stop_and_a_start(tmp_path: Path) -> None:
+    """Each result with the versions of the nodes; nothing has to be followed anew."""
 
     async def scenario() -> None:
         async with RUNNER.yaml(CUBES + WORLD).properties({"app.data-dir": tmp_path}).start() as context:

@@ -45,7 +45,7 @@ def both(distribution: DistributionTestHelper) -> QueryNode:
     return distribution.query_node("both", {"sales": [], "returns": []}, measures=OWN)
 
 
-def test_an_answer_has_the_cells_of_the_applications_that_its_measures_are_built_on(both: QueryNode) -> None:
+def test_a_result_has_the_cells_of_the_applications_that_its_measures_are_built_on(both: QueryNode) -> None:
     """Those of returns are added with a measure of returns. Windows do not count them."""
     measures = ["best", "so_far", "place", "mean"]
     alone = [(1, 20, 20, 2, 2.0), (2, 30, 50, 1, 1.5)]
@@ -189,7 +189,7 @@ def same(one: object, other: object) -> bool:
 
 
 IN_CI = (0, 14, 20, 41, 49, 286)
-"""Seeds that have found mistakes."""
+"""Seeds that have found bugs."""
 
 
 @pytest.mark.slow
@@ -199,7 +199,7 @@ IN_CI = (0, 14, 20, 41, 49, 286)
 def test_a_measure_has_the_same_numbers_with_and_without_others(
     distribution: DistributionTestHelper, seed: int
 ) -> None:
-    """The answer to several measures has exactly the rows of the answers to each, with their numbers."""
+    """The result for several measures has exactly the rows of the results for each, with their numbers."""
     chance = random.Random(seed)
     node, known = world(distribution, chance)
     for _ in range(6):

@@ -37,7 +37,7 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
 
 @pytest.mark.over_budget
 def test_what_both_hold_is_counted_once(world: QueryNode) -> None:
-    """By whoever has the lower number; each says for which members it answers."""
+    """By whoever has the lower number; each says which members it serves."""
     assert world.query(["revenue.sum"], ["region"]).table == {"Bari": 7, "Oslo": 3, "Turku": 5}
     plan = world.plan(["revenue.sum"])
     assert plan.members("a") == {"region": ("Oslo", "Turku")}
@@ -57,7 +57,7 @@ def test_equal_replicas_take_turns(distribution: DistributionTestHelper) -> None
 
 @pytest.mark.over_budget
 def test_whoever_is_busy_is_spared(distribution: DistributionTestHelper) -> None:
-    """The next question goes where fewer are under way."""
+    """The next query goes where fewer are under way."""
     for name in "ab":
         distribution.data_node(name, {"sales": OSLO}, priority=1)
     world = overlapping(distribution)
@@ -71,7 +71,7 @@ def test_whoever_is_busy_is_spared(distribution: DistributionTestHelper) -> None
 def test_when_the_last_holder_dies_its_members_are_missing(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """Only those that nobody else holds, also where it dies under the question."""
+    """Only those that nobody else holds, also where it dies during the query."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"], unavailable="partial")
     distribution.kill(a)
@@ -93,10 +93,10 @@ def test_rows_are_those_of_one_holder_too(distribution: DistributionTestHelper, 
 
 
 @pytest.mark.over_budget
-def test_masked_members_are_missed_by_no_question(
+def test_masked_members_are_missed_by_no_query(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """A question that began before is waited for, and counts the rows that are still there."""
+    """A query that began before is waited for, and counts the rows that are still there."""
     distribution.hold("a", "world", one_way=True)
     running = world.begin(["revenue.sum"], ["region"])
     masking = a._node.living.begin(a.distributed.mask("region", ["Turku"]))

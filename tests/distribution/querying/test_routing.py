@@ -44,7 +44,7 @@ def asked(routes: Routing) -> dict[str, set[object]]:
 
 
 def by_region(filter_: Filter) -> list[Where]:
-    """Return the conditions of a question with one filter."""
+    """Return the conditions of a query with one filter."""
     return [Where(REGION.name, filter_)]
 
 
@@ -69,7 +69,7 @@ def test_one_without_rows_is_asked_unless_a_filter_leaves_it_out() -> None:
     assert new.route(by_region(In(("north",))), {"a"}).missing == ()
 
 
-def test_a_path_tells_the_member_of_the_level_that_it_reaches() -> None:
+def test_a_path_determines_the_member_of_the_level_that_it_reaches() -> None:
     """A path that ends above the distributing level leaves it open."""
     towns = RoutingTable([CITY], [Holder(id_, id_, {CITY.name: frozenset([id_])}) for id_ in "ab"], overlap=False)
     deep = towns.route([Where("Place.Towns", AtPath((("x", "a"),)))], {"a", "b"})

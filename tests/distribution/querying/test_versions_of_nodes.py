@@ -110,7 +110,7 @@ def test_versions_in_which_two_hold_the_same_are_refused(a: DataNode, b: DataNod
 
 
 def test_a_plain_number_is_no_version_of_several_nodes(a: DataNode, world: QueryNode) -> None:
-    """Nor is that of a node that there is not, nor one that is not kept."""
+    """Nor is that of a node that there is not, nor one that is not retained."""
     error = world.error(["held.sum"], version=a.version)
     assert isinstance(error, QueryError)
     assert "{node: number}" in str(error)
@@ -138,7 +138,7 @@ def test_a_commit_is_seen_whole_or_not_at_all(
 def test_a_version_that_is_gone_is_waited_for(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """The question begins again with what is announced next, within its time."""
+    """The query begins again with what is announced next, within its time."""
     distribution.hold("a", "world", one_way=True)
     for number in range(a.database.limits.versions_kept + 1):
         a.add("positions", money(f"n{number}", EUR=1), wait=False)

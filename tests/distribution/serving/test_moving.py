@@ -102,7 +102,7 @@ def test_no_moment_without_the_rows_when_the_commit_is_not_known_yet(
 def test_one_mask_after_the_other(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
-    """While one member keeps the new rows out, the earlier ones answer for all of them, and the mask says why."""
+    """While one member keeps the new rows out, the earlier ones serve all of them, and the mask says why."""
     add(distribution, a, Rome=4, Pisa=8)
     report = b.mask("region", ["Rome"])
     assert not report.complete

@@ -1,4 +1,4 @@
-"""What a data cube holds is told as what changed since, and is what reading all of it would find."""
+"""What a data cube holds is reported as what changed since, and is what reading all of it would find."""
 
 from __future__ import annotations
 

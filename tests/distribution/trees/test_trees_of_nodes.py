@@ -1,4 +1,4 @@
-"""Trees in a query cube: the same answers as on one node, and a refusal while data cubes have different trees."""
+"""Trees in a query cube: the same results as on one node, and a refusal while data cubes have different trees."""
 
 from __future__ import annotations
 

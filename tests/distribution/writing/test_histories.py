@@ -1,4 +1,4 @@
-"""Generated histories of writes, moves and faults. Every answer is compared with one cube that got the same writes."""
+"""Generated histories of writes, moves and faults. Every result is compared with one cube that got the same writes."""
 
 from collections import Counter
 from itertools import count
@@ -27,7 +27,7 @@ class History:
         self.nodes = [open_shop(helper, name, *own) for name, own in rows.items()]
         self.worlds = [helper.query_node(name, REGIONS, cube="world") for name in ("a", "office")]
         self.one = CubeTester.of({"sales": [row for own in rows.values() for row in own], "rates": RATES}, **MODEL)
-        self.careless = {"master": set()}  # by branch, what excuses marks and refusals
+        self.careless = {"master": set()}  # by branch, what excuses warnings and refusals
         self.seen = Counter()
 
     def run(self, steps):
@@ -185,7 +185,7 @@ def seeds(first, last, mark):
 
 
 @pytest.mark.parametrize("seed", [*seeds(0, 4, pytest.mark.slow), *seeds(4, 40, pytest.mark.soak)])
-def test_no_answer_is_silently_wrong_and_careful_use_is_unmarked(seed):
+def test_no_result_is_silently_wrong_and_careful_use_gets_no_warning(seed):
     with DistributionTestHelper(seed=seed) as helper:
         history = History(helper, seed)
         history.run(25)

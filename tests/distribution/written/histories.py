@@ -1,4 +1,4 @@
-"""Clients that record their writes and answers, and the search for one order of these that explains them all."""
+"""Clients that record their writes and results, and the search for one order of these that explains them all."""
 
 from dataclasses import dataclass
 from itertools import count
@@ -18,7 +18,7 @@ class Operation:
 
 
 class History:
-    """The operations of some clients on six shared keys. Each repeats a write until it has taken note of a reply."""
+    """The operations of some clients on six shared keys. Each retries a write until it has taken note of a reply."""
 
     def __init__(self, seed, nodes, clients=3):
         self.nodes = nodes
@@ -31,14 +31,14 @@ class History:
         self._ticks = count()
 
     def finish(self):
-        """Repeat the writes without a reply."""
+        """Retry the writes without a reply."""
         for _ in range(20):
             for client in [*self._open]:
                 self._work(client)
         assert not self._open
 
     def read_everywhere(self, **query):
-        """Add the unmarked answer of each node."""
+        """Add the result of each node, unless it has a warning."""
         for node in self.nodes:
             for table in TABLES:
                 assert self._read(-1, node, table, next(self._ticks), query), f"{node.name} has no answer for {table}"

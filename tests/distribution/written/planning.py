@@ -49,7 +49,7 @@ def run_node(folder, settings, *sources):
 
 
 def shorten_logs(monkeypatch, entries):
-    """Let logs be folded after a few entries, and store small payloads in pieces too."""
+    """Let logs be compacted after a few entries, and store small payloads in pieces too."""
     monkeypatch.setattr(folder, "COMPACT_ENTRIES", entries)
     monkeypatch.setattr(row_log, "INLINE_BYTES", 650)
     monkeypatch.setattr(row_log, "PIECE_BYTES", 650)
@@ -69,7 +69,7 @@ def write(http, body, table="plans", key="", **options):
 
 
 def read_total(http, table="plans", measure="total", **query):
-    """Return the total, together with the reason of its mark if it has one."""
+    """Return the total, together with the reason of its warning if it has one."""
     answer = http.post(f"/cubes/{table}/query", json={"measures": [measure], **query}).json()
     assert "rows" in answer, answer
     total = answer["rows"][0][0] if answer["rows"] else None

@@ -74,7 +74,7 @@ def test_values_of_all_types_are_stored_and_deleted_as_without_a_log(tmp_path, m
         assert read_total(http, "events", "n") in (0, None)
 
 
-def test_a_repeated_write_counts_once_and_waiting_writes_keep_their_order(tmp_path):
+def test_a_retried_write_counts_once_and_waiting_writes_keep_their_order(tmp_path):
     with run_node(tmp_path, configure("a")) as (context, http):
         assert [write(http, [{"amount": 1}], "events", "k") for _ in range(2)] == [1, 1]
         assert send(http, [{"amount": 2}], "events", "k").status_code == 409

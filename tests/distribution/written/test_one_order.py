@@ -1,4 +1,4 @@
-"""Generated histories of concurrent writes and faults. One order of the writes must explain every count and answer."""
+"""Generated histories of concurrent writes and faults. One order of the writes must explain every count and result."""
 
 from contextlib import contextmanager
 

@@ -53,7 +53,7 @@ def test_writes_need_only_a_majority_and_reads_not_even_that(start, distribution
     assert read_totals(nodes, "events") == [321] * 3
 
 
-def test_a_new_column_survives_the_folds_of_nodes_without_it(start, restart, distribution, monkeypatch):
+def test_a_new_column_survives_the_compactions_of_nodes_without_it(start, restart, distribution, monkeypatch):
     shorten_logs(monkeypatch, entries=2)
     settings = configure(tables=["plans"])
     a, b, c = nodes = start(settings)
@@ -108,7 +108,7 @@ def test_existing_rows_begin_the_log_and_a_node_with_others_keeps_them(start, re
 
 
 @pytest.mark.parametrize("has_log", [True, False])
-def test_the_client_repeats_a_write_without_an_answer_only_if_it_counts_once(tmp_path, has_log):
+def test_the_client_retries_a_write_without_a_response_only_if_it_counts_once(tmp_path, has_log):
     settings = configure("a", ["events"])
     if not has_log:
         del settings["distribution"]
