@@ -29,5 +29,5 @@ def over(source: Mapping[str, str], dimensions: object = None, **engine: object)
 
 
 def asked(context: ApplicationContext, **question: object) -> list[tuple[object, ...]]:
-    """Return the rows of an answer."""
+    """Return the rows of a result."""
     return [*context[Manager].query_sync("c", CubeQuery.parse({"measures": ["n"], **question})).rows]

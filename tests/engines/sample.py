@@ -41,7 +41,7 @@ def file(table: str) -> tuple[Path, str]:
 
 
 def asked(context: ApplicationContext, question: object) -> list[tuple[object, ...]] | str:
-    """Return the rows of an answer, or why the question is refused."""
+    """Return the rows of a result, or why the query is refused."""
     try:
         return [*context[Manager].query_sync("flights", CubeQuery.parse(question)).rows]
     except QueryError as error:
@@ -49,7 +49,7 @@ def asked(context: ApplicationContext, question: object) -> list[tuple[object, .
 
 
 def topics(context: ApplicationContext) -> Topics:
-    """Return what questions about the sample can contain."""
+    """Return what queries about the sample can contain."""
     cube = context[Manager].cube("flights")
     assert isinstance(cube, Cube)
     levels = {each.full_name: [level.name for level in each.levels] for each in cube.model.hierarchies}

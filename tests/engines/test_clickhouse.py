@@ -62,7 +62,7 @@ def clickhouse(tables: Client) -> Iterator[ApplicationContext]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(1, range(1, 6)))
-def test_generated_questions_have_equal_answers(
+def test_generated_queries_have_equal_results(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, seed: int
 ) -> None:
     generator = QueryGenerator(topics(duckdb), Random(seed))
@@ -108,7 +108,7 @@ def test_expressions_are_computed_like_in_duckdb(clickhouse: ApplicationContext)
         ({"measures": ["flights"], "version": 1}, "keeps no versions. Leave out `version`"),
     ],
 )
-def test_other_answers_are_refused(clickhouse: ApplicationContext, question: object, reason: str) -> None:
+def test_other_results_are_refused(clickhouse: ApplicationContext, question: object, reason: str) -> None:
     assert reason in str(asked(clickhouse, question))
 
 
@@ -118,7 +118,7 @@ def test_rows_are_changed_in_the_engine_only(clickhouse: ApplicationContext) -> 
 
 
 @pytest.mark.slow
-def test_a_key_that_is_there_twice_stops_answers(clickhouse: ApplicationContext, tables: Client) -> None:
+def test_a_key_that_is_there_twice_stops_queries(clickhouse: ApplicationContext, tables: Client) -> None:
     tables.command("INSERT INTO airlines SELECT * FROM airlines WHERE carrier = 'AA'")
     try:
         twice = "'airlines' in engine 'warehouse' has carrier 'AA' twice"
@@ -130,7 +130,7 @@ def test_a_key_that_is_there_twice_stops_answers(clickhouse: ApplicationContext,
 
 
 @pytest.mark.slow
-def test_mistakes_are_explained_at_the_start(tables: Client) -> None:
+def test_errors_are_explained_at_the_start(tables: Client) -> None:
     mixed = str(in_engine(ADDRESS, "flights").fails().analysis)
     assert "on this node and 'flights' in engine 'warehouse'. Put all its tables into one of them" in mixed
     unknown = {"database.tables.flights.source.engine": "warehose/flights"}
@@ -139,7 +139,7 @@ def test_mistakes_are_explained_at_the_start(tables: Client) -> None:
     assert "fligts" in str(in_engine(ADDRESS, **missing).fails().analysis)
 
 
-def test_health_tells_whether_the_engine_answers(clickhouse: ApplicationContext) -> None:
+def test_health_shows_whether_the_engine_responds(clickhouse: ApplicationContext) -> None:
     assert clickhouse.call(clickhouse[EngineHealth].health()).status == Status.UP
 
 

@@ -1,4 +1,4 @@
-"""Answers of ClickHouse are whole and those of DuckDB, whatever the table engine, the profile and the values."""
+"""Results of ClickHouse are whole and those of DuckDB, whatever the table engine, the profile and the values."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_a_limit_of_the_profile_is_a_refusal(
         asked(context, levels=["id"], where={"id": [*range(4_000)]})
 
 
-def test_other_settings_of_the_profile_change_no_answer(many: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_settings_of_the_profile_change_no_result(many: str, monkeypatch: pytest.MonkeyPatch) -> None:
     use_profile(monkeypatch, {"limit": 9, "offset": 1, "count_distinct_implementation": "uniqHLL12", "extremes": 1})
     with over({"engine": many}).run() as context:
         found = asked(context, measures=["d"], define={"d": {"count_distinct": "id"}}, levels=["id"], totals="grand")

@@ -45,12 +45,12 @@ def test_expressions_over_levels_are_equal(twins: Twins) -> None:
 
 
 @pytest.mark.acceptance
-def test_generated_questions_have_equal_answers(twins: Twins) -> None:
+def test_generated_queries_have_equal_results(twins: Twins) -> None:
     twins.check_questions(1, 40)
 
 
 @pytest.mark.acceptance
-def test_generated_statements_have_equal_answers(twins: Twins) -> None:
+def test_generated_statements_have_equal_results(twins: Twins) -> None:
     twins.check_statements(1, 60)
 
 

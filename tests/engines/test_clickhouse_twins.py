@@ -49,12 +49,12 @@ def test_expressions_over_levels_are_equal(twins: Twins) -> None:
 
 
 @pytest.mark.parametrize("seed", sample(1, range(5)))
-def test_generated_questions_have_equal_answers(twins: Twins, seed: int) -> None:
+def test_generated_queries_have_equal_results(twins: Twins, seed: int) -> None:
     twins.check_questions(seed, 20)
 
 
 @pytest.mark.parametrize("seed", sample(1, range(10)))
-def test_generated_statements_have_equal_answers(twins: Twins, seed: int) -> None:
+def test_generated_statements_have_equal_results(twins: Twins, seed: int) -> None:
     twins.check_statements(seed, 40)
 
 
@@ -81,10 +81,10 @@ def test_a_value_that_arrives_meanwhile_has_its_member(
         client.command("DELETE FROM twins.sales WHERE city = 'Malmö'")
 
 
-def test_a_circle_stops_the_answers_of_a_tree(twins: Twins, client: Any) -> None:
+def test_a_circle_stops_the_queries_of_a_tree(twins: Twins, client: Any) -> None:
     client.command("INSERT INTO twins.accounts VALUES (901, 902, 'a', '+'), (902, 901, 'b', '+')")
     try:
-        with pytest.raises(EngineUnavailableError, match="circle"):  # no tree is kept for this zone yet
+        with pytest.raises(EngineUnavailableError, match="circle"):  # no tree is cached for this zone yet
             twins.ask({"measures": ["result"], "time-zone": "Africa/Cairo"})
     finally:
         client.command("DELETE FROM twins.accounts WHERE id > 900")

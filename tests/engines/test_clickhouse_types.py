@@ -159,7 +159,7 @@ def test_an_overflow_names_the_measure(clickhouse: ApplicationContext, measure: 
 
 
 @pytest.mark.slow
-def test_questions_are_answered_at_the_same_time(duckdb: ApplicationContext, clickhouse: ApplicationContext) -> None:
+def test_queries_are_answered_at_the_same_time(duckdb: ApplicationContext, clickhouse: ApplicationContext) -> None:
     questions = [{"levels": [level], "where": {"level 3": {"above": n}}} for n in (0, 5) for level in [*LEVELS][::3]]
     with ThreadPoolExecutor(len(questions)) as pool:
         found = [*pool.map(lambda question: asked(clickhouse, **question), questions)]

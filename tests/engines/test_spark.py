@@ -28,7 +28,7 @@ pytestmark = [
 find_client()
 
 QUESTIONS = 300
-"""The number of drawn questions, of which the first of each kind is asked, because Spark takes seconds for each."""
+"""The number of drawn queries, of which the first of each kind is run, because Spark takes seconds for each."""
 ENOUGH_TIME = "10m"
 WORK = """
 database: {tables: {work: {source: {engine: warehouse/work}}}}
@@ -83,7 +83,7 @@ def test_expressions_are_computed_like_in_duckdb(spark: ApplicationContext) -> N
     assert [each for each in compare(spark[CellEngine]) if not each.is_equal] == []
 
 
-def test_generated_questions_have_equal_answers(duckdb: ApplicationContext, spark: ApplicationContext) -> None:
+def test_generated_queries_have_equal_results(duckdb: ApplicationContext, spark: ApplicationContext) -> None:
     generator = QueryGenerator(topics(duckdb), Random(2))
     kinds: dict[object, dict[str, object]] = {}
     for _ in range(QUESTIONS):
@@ -138,7 +138,7 @@ def test_generated_statements_are_equal_in_three_time_zones(twins: Twins) -> Non
     twins.check_statements(0, 40)
 
 
-def test_generated_questions_are_equal_in_three_time_zones(twins: Twins) -> None:
+def test_generated_queries_are_equal_in_three_time_zones(twins: Twins) -> None:
     twins.check_questions(0, 10)
 
 

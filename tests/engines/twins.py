@@ -70,7 +70,7 @@ class Twins:
     remote: ApplicationContext
 
     def ask(self, question: Mapping[str, object]) -> list[Any]:
-        """Return the rows of both answers of the cube `books`, or the reasons for refusals."""
+        """Return the rows of both results of the cube `books`, or the reasons for refusals."""
         answers: list[object] = []
         question = {**question, "timeout": "10m"}
         for node in (self.local, self.remote):
