@@ -1,4 +1,4 @@
-"""A small cube with everything that answers can get wrong: nulls, references without a match, dates and a scenario."""
+"""A small cube with everything that results can get wrong: nulls, references without a match, dates and a scenario."""
 
 from __future__ import annotations
 

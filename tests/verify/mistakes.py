@@ -1,4 +1,4 @@
-"""Mistakes that tests put into the planner, to see whether a verification finds them."""
+"""Bugs that tests put into the planner, to see whether a verification finds them."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ class Mistake:
     place: Callable[..., Any]
     right: str
     wrong: str
-    seed: int = 1  # questions that find it soon
+    seed: int = 1  # queries that find it soon
 
     def put(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Put the mistake into the planner until the end of the test."""
+        """Put the bug into the planner until the end of the test."""
         source = textwrap.dedent(inspect.getsource(self.place))
         assert self.right in source, "the planner has changed, so this mistake needs another text"
         made: dict[str, Any] = {}
@@ -69,13 +69,13 @@ OF_DATES = {
         CalendarFinder._list_in_table, "self._find_table(date, levels)", "None", seed=3985
     ),
 }
-"""Mistakes that need a level of dates, which the flights of the sample do not have."""
+"""Bugs that need a level of dates, which the flights of the sample do not have."""
 
 AGAINST_LAWS = {
     "Another spelling": Mistake(membership.probe_level, "timed=bool(timed)", "timed=True", seed=759),
     "The order of the members": Mistake(levels.order_in_time, "return NATURAL", "return level.order", seed=1473),
 }
-"""Mistakes that change no answer of the verified cube, each with the beginning of the law that it breaks."""
+"""Bugs that change no result of the verified cube, each with the beginning of the law that it breaks."""
 
 AGAINST_PAIRS = {
     "A shifted measure": Mistake(Cuboid.divided_by, "shifts=self.count_shifts(key.level)", "shifts=0"),
@@ -83,4 +83,4 @@ AGAINST_PAIRS = {
     "A period after the last row": Mistake(TimePlanner._plan_calendar, "selected=tuple(selected)", "selected=()"),
     "A rule on another dimension": Mistake(levels.is_left_whole, "bool(levels)", "False"),
 }
-"""Mistakes that only show when two words meet, each with the beginning of the law that it breaks."""
+"""Bugs that only show when two words meet, each with the beginning of the law that it breaks."""

@@ -1,4 +1,4 @@
-"""The five laws of time hold for generated questions, however a calendar is written."""
+"""The five laws of time hold for generated queries, however a calendar is written."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def cubes() -> Iterator[Cubes]:
 
 
 def draw_questions(name: str, count: int, levels: list[str] | None = None) -> Iterator[QueryDocument]:
-    """Yield questions with two measures along time, some levels, and filters on time and shops."""
+    """Yield queries with two measures along time, some levels, and filters on time and shops."""
     chance = Random(f"{name} {levels}")
     for _ in range(examples(count)):
         day = chance.choice(DAYS)
@@ -59,7 +59,7 @@ def draw_questions(name: str, count: int, levels: list[str] | None = None) -> It
 
 
 def draw_with_relative_dates(name: str, count: int) -> Iterator[QueryDocument]:
-    """Yield questions, and then some whose days are counted from the last sale."""
+    """Yield queries, and then some whose days are counted from the last sale."""
     yield from draw_questions(name, count)
     for words in ("last 3 months", *(["fiscal year to date"] if SPELLINGS[name].calendar != "civil" else [])):
         where = {"date": {"relative": f"{words} as of latest data"}}
@@ -67,7 +67,7 @@ def draw_with_relative_dates(name: str, count: int) -> Iterator[QueryDocument]:
 
 
 def read_numbers(answer: CellSet, question: QueryDocument, without: str = "") -> Numbers:
-    """Return the numbers of an answer by the members of their cells."""
+    """Return the numbers of a result by the members of their cells."""
     levels = question["levels"]
     return {
         frozenset((level, row[i]) for i, level in enumerate(levels) if not bits >> i & 1 and level != without): tuple(

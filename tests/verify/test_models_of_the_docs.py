@@ -1,4 +1,4 @@
-"""The answers of every model on the pages of the documentation are those of its rows."""
+"""The results of every model on the pages of the documentation are those of its rows."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def with_measures(model: dict[str, Any], measures: dict[str, object]) -> str:
 
 
 @pytest.mark.parametrize(("page", "block", "model"), [*models()])
-def test_answers_are_those_of_the_rows(page: Path, block: Block, model: str, tmp_path: Path) -> None:
+def test_results_are_those_of_the_rows(page: Path, block: Block, model: str, tmp_path: Path) -> None:
     """Small tables and those without files get random rows."""
     for folder in ("data", "data/nycflights13"):
         (tmp_path / folder).mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""The files of a proof give the number of the answer, without anything of the framework."""
+"""The files of a proof give the number of the result, without anything of the framework."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_rows_that_a_user_may_not_see_are_not_in_the_file(
         prove(south, CubeQuery(measures=["planned"]), {})
 
 
-def test_a_cell_must_be_one_of_the_answer(shop: Cube) -> None:
+def test_a_cell_must_be_one_of_the_result(shop: Cube) -> None:
     query = CubeQuery(measures=["sold"], levels=["shop"])
     with pytest.raises(NoProofError, match="The answer has 6 cells"):
         prove(shop, query, {})
@@ -147,7 +147,7 @@ def test_a_running_total_is_proved_however_its_week_is_written(week: str) -> Non
 def test_the_proof_of_a_measure_along_time_has_its_calendar(
     measures: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The calendar table is read in the version of the answer, with its days without rows."""
+    """The calendar table is read in the version of the result, with its days without rows."""
     with SPELLINGS["weeks in a table"].open() as tester:
         version = tester.version
         tester.delete("days", {"y": 2021})

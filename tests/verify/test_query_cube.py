@@ -52,7 +52,7 @@ def world(spare_engines: EnginePool) -> Iterator[QueryNode]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [8, 80]))
-def test_answers_are_those_of_the_rows_of_all_nodes(world: QueryNode, questions: int) -> None:
+def test_results_are_those_of_the_rows_of_all_nodes(world: QueryNode, questions: int) -> None:
     report = verify(world, seed=2, questions_max=questions)
     assert report.answers > questions / 2
     assert report.not_checked == {}

@@ -1,4 +1,4 @@
-"""A verification finds wrong answers, makes their questions small, and accepts right ones."""
+"""A verification finds wrong results, makes their queries small, and accepts right ones."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from tests.verify.conftest import SHOP
 from tests.verify.mistakes import AGAINST_LAWS, AGAINST_PAIRS, MISTAKES, OF_DATES
 
 UNHURRIED_S = 3600
-"""So much time that the number of questions ends a verification, also on a busy machine."""
+"""So much time that the number of queries ends a verification, also on a busy machine."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [20, 200]))
-def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
+def test_right_results_are_equal(shop: Cube, questions: int) -> None:
     report = verify(shop, seed=3, seconds=UNHURRIED_S, questions_max=questions)
     assert report.answers > 3 / 4 * questions
     assert str(report).startswith(f"sales: {report.answers} answers equal")
@@ -34,7 +34,7 @@ def test_right_answers_are_equal(shop: Cube, questions: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("questions", sample(1, [15, 150]))
-def test_answers_in_other_time_zones_are_equal(calls: CubeTester, questions: int) -> None:
+def test_results_in_other_time_zones_are_equal(calls: CubeTester, questions: int) -> None:
     assert verify(calls, seconds=UNHURRIED_S, questions_max=questions).answers > 2 / 3 * questions
 
 
@@ -128,11 +128,11 @@ def test_a_verification_that_compares_nothing_warns() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [*MISTAKES, *OF_DATES])
-def test_a_mistake_in_the_planner_is_found(shop: Cube, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_bug_in_the_planner_is_found(shop: Cube, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake = (MISTAKES | OF_DATES)[name]
     mistake.put(monkeypatch)
     monkeypatch.setattr(verification, "SHRINKING_S", 0.0)
-    # Some mistakes are made when the model is built.
+    # Some bugs are made when the model is built.
     with closing(Cube.of(SHOP, shop.database)) as mistaken, pytest.raises(WrongAnswerError):
         verify(mistaken, seed=mistake.seed, questions_max=16)
 
@@ -149,7 +149,7 @@ def test_a_broken_law_is_found(shop: Cube, law: str, monkeypatch: pytest.MonkeyP
 @pytest.mark.slow
 @pytest.mark.parametrize("law", AGAINST_PAIRS)
 def test_a_broken_law_for_pairs_is_found(law: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The naive statements, which may find the mistake first, are left out."""
+    """The naive statements, which may find the bug first, are left out."""
     AGAINST_PAIRS[law].put(monkeypatch)
     monkeypatch.setattr(verification, "PAIR_EVERY", 1)
     monkeypatch.setattr(verification.Verification, "_difference", lambda *_, **__: None)
@@ -183,7 +183,7 @@ def test_a_chain_of_references_is_verified() -> None:
 
 
 @pytest.mark.slow
-def test_the_smallest_question_is_shown(shop: Cube, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_smallest_query_is_shown(shop: Cube, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake = MISTAKES["a lost null"]
     mistake.put(monkeypatch)
     with pytest.raises(WrongAnswerError) as found:
@@ -196,7 +196,7 @@ def test_the_smallest_question_is_shown(shop: Cube, monkeypatch: pytest.MonkeyPa
 
 @pytest.mark.soak
 @pytest.mark.parametrize("name", MISTAKES)
-def test_a_mistake_is_found_within_a_minute_on_the_sample(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_bug_is_found_within_a_minute_on_the_sample(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A minute of this process, whatever else the machine does."""
     MISTAKES[name].put(monkeypatch)
     monkeypatch.setattr(verification, "SHRINKING_S", 0.0)

@@ -1,4 +1,4 @@
-"""Verification and proofs flatten trees themselves, so they find mistakes in levels, filters and signs."""
+"""Verification and proofs flatten trees themselves, so they find bugs in levels, filters and signs."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_a_query_cube_is_proved() -> None:
 
 
 @pytest.mark.parametrize("mistake", ["levels", "signs", "node"])
-def test_planted_mistakes_are_found(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_planted_bugs_are_found(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
     right = FlatTree.write_rows
     old, new = {"levels": ("w.depth < 2", "w.depth < 3"), "signs": ("xor(", "greatest(")}.get(mistake, ("", ""))
     monkeypatch.setattr(FlatTree, "write_rows", lambda tree, source: right(tree, source).replace(old, new))
