@@ -1,4 +1,4 @@
-"""The same question has the same answer as a cube query, in SQL however a tool writes it, and through MCP."""
+"""The same query has the same result as a cube query, in SQL however a tool writes it, and through MCP."""
 
 from __future__ import annotations
 
@@ -149,8 +149,8 @@ def condition(level: str, filter_: Any) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", sample(1, [8, 500]))
-def test_every_way_has_the_same_answer(ways: Ways, count: int) -> None:
-    """For generated questions. Beside expressions, some measures are refused with the reason."""
+def test_every_way_has_the_same_result(ways: Ways, count: int) -> None:
+    """For generated queries. Beside expressions, some measures are refused with the reason."""
     chance = random.Random(count)
     for _ in range(count):
         question, aggregated = draw(chance, totals=["none"]), chance.sample([*AGGREGATIONS], 2)
@@ -170,7 +170,7 @@ def test_every_way_has_the_same_answer(ways: Ways, count: int) -> None:
 
 
 def equal(one: Sequence[Row], other: Sequence[Row]) -> bool:
-    """Return whether two answers have the same rows in any order. JSON has texts for dates."""
+    """Return whether two results have the same rows in any order. JSON has texts for dates."""
 
     def text(row: Row) -> str:
         return repr([str(value) if isinstance(value, date) else value for value in row if not isinstance(value, float)])
@@ -188,7 +188,7 @@ def plain_value(value: object) -> object:
 
 
 @pytest.mark.over_budget
-def test_an_aggregate_that_is_not_the_measure_is_refused_with_the_cure(ways: Ways) -> None:
+def test_an_aggregate_that_is_not_the_measure_is_refused_with_the_hint(ways: Ways) -> None:
     """Nested or not, the sum of distinct counts is never returned."""
     for text in ("SELECT sum(users) FROM sales", "SELECT sum(x.users) FROM (SELECT users FROM sales) x"):
         with pytest.raises(SqlError, match=r"Write MEASURE\(users\), or connect with options=-c measures=lenient"):

@@ -116,7 +116,7 @@ def tables() -> Iterator[Tables]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("statement", STATEMENTS)
-def test_the_answer_is_that_of_the_rows(tables: Tables, statement: str) -> None:
+def test_the_result_is_that_of_the_rows(tables: Tables, statement: str) -> None:
     mine, theirs = tables.ask(statement), tables.raw(statement)
     assert [name for name in mine.column_names if name not in FUNCTIONS] == [
         name for name in theirs.column_names if name not in FUNCTIONS
@@ -175,7 +175,7 @@ def rows_of(table: pa.Table, *, is_sorted: bool) -> list[str]:
         ("SELECT 1 / 0 FROM nyc GROUP BY 1", "22", "zero"),
     ],
 )
-def test_what_would_be_wrong_is_refused_with_its_cure(tables: Tables, statement: str, state: str, reason: str) -> None:
+def test_what_would_be_wrong_is_refused_with_its_hint(tables: Tables, statement: str, state: str, reason: str) -> None:
     with pytest.raises(SqlError, match=reason) as refused:
         tables.ask(statement)
     assert refused.value.state.startswith(state)
@@ -226,7 +226,7 @@ def test_parameters_have_the_types_of_what_they_are_compared_with(tables: Tables
 
 
 def test_a_repeated_statement_follows_the_data(tables: Tables) -> None:
-    """A small answer is kept, but only while the rows are the same."""
+    """A small result is cached, but only while the rows are the same."""
     text = "SELECT MEASURE(flights), count(DISTINCT origin) FROM nyc"
     (before,) = tables.ask(text).to_pylist()
     assert tables.ask(text).to_pylist() == [before]
@@ -237,7 +237,7 @@ def test_a_repeated_statement_follows_the_data(tables: Tables) -> None:
 
 @pytest.mark.over_budget
 def test_the_first_groups_do_not_need_the_others(tables: Tables) -> None:
-    """The best of a million groups are found, although so many are no answer."""
+    """The best of a million groups are found, although a result cannot hold them all."""
     cube = tables.cube
     text = "SELECT day, MEASURE(delays) FROM nyc GROUP BY day ORDER BY 2 DESC LIMIT 3"
     expected = tables.ask(text).to_pylist()

@@ -38,7 +38,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContex
 
 
 def rows(node: ApplicationContext, sql: str, token: str, arguments: list[Any] | None = None) -> list[tuple[Any, ...]]:
-    """Return the answer to a driver of PostgreSQL, which gets the token as a password."""
+    """Return the result that reaches a driver of PostgreSQL, which gets the token as a password."""
     address = node.addresses["postgresql"].replace("//", f"//ana:{token}@")
     with psycopg.connect(f"{address}/cubes") as connection:
         return connection.execute(sql, arguments).fetchall()  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Statements get the answers of a real PostgreSQL that has the same rows."""
+"""Statements get the results of a real PostgreSQL that has the same rows."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def comparison() -> Iterator[Comparison]:
     ("count", "seed"),
     [(60, 1), pytest.param(10_000, 0, marks=pytest.mark.soak, id="fresh seed")],
 )
-def test_generated_statements_get_the_same_answers(comparison: Comparison, count: int, seed: int, choose_seeds) -> None:
+def test_generated_statements_get_the_same_results(comparison: Comparison, count: int, seed: int, choose_seeds) -> None:
     seed, count = seed or secrets.randbelow(1_000_000), len(choose_seeds(count))
     report = Report.of(comparison.compare(generate(seed, number)) for number in range(count))
     summary = f"python -m tests.sql_endpoint.differential {count} {seed}\n{report.summarize()}"

@@ -3,7 +3,7 @@
     python -m tests.sql_endpoint.differential 1000 7
     python -m tests.sql_endpoint.differential --sql "SELECT sum(units) / count(*) FROM sales"
 
-Exits with 1 if an answer is wrong or a statement ends in an internal error.
+Exits with 1 if a result is wrong or a statement ends in an internal error.
 """
 
 from __future__ import annotations

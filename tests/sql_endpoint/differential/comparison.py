@@ -46,7 +46,7 @@ class Answer:
 
 @dataclass
 class Outcome:
-    """The result of comparing the answers to a statement."""
+    """The outcome of comparing the results of a statement."""
 
     statement: Statement
     kind: str
@@ -208,7 +208,7 @@ def _describe(state: str | None, message: str) -> tuple[str, str]:
 
 
 def _compare_rows(expected: Answer, actual: Answer, tolerances: dict[str, float], *, ordered: bool) -> str:
-    """Return the first difference between the rows of two answers, "" if there is none."""
+    """Return the first difference between the rows of two results, "" if there is none."""
     if len(expected.types) != len(actual.types):
         return f"expected the columns {expected.names}, got {actual.names}"
 

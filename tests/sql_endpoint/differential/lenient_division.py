@@ -1,4 +1,4 @@
-"""Lets PostgreSQL answer in spite of a division by zero, to learn whether the answer depends on that quotient.
+"""Lets PostgreSQL answer in spite of a division by zero, to learn whether the result depends on that quotient.
 
 SQL does not define whether an expression is computed for a row that a filter then drops. So one server can fail where
 the other rightly answers.

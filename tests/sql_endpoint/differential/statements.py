@@ -1,6 +1,6 @@
 """The grammar of statements over the tables `sales` and `targets`.
 
-Every statement has one right answer: a `LIMIT` follows an order by all columns, and a window that counts rows is
+Every statement has one right result: a `LIMIT` follows an order by all columns, and a window that counts rows is
 ordered by all keys. Measures of single rows are not selected, because a cube shows them as null. The grammar follows
 what people write, not what the endpoint can do, so a few statements ask what no cube can answer.
 """

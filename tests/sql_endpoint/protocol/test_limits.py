@@ -131,7 +131,7 @@ def test_a_statement_ends_when_its_client_leaves() -> None:
 
 
 def test_a_client_that_receives_nothing_is_disconnected() -> None:
-    """The rows of its answer would stay in memory for ever."""
+    """The rows of its result would stay in memory for ever."""
     limits = StreamLimits(send_timeout_s=0.2)
     with sql_server(stream_limits=limits) as server, socket.create_connection(("127.0.0.1", server.port)) as client:
         client.sendall(framed(STARTUP) + b"Q" + framed(b"SELECT * FROM range(3000000)\0"))

@@ -34,7 +34,7 @@ def connection(url: str) -> Iterator[Connection]:
 
 
 def rows(connection: Connection, sql: str) -> list[Any]:
-    """Run a simple query, and return the first column of its last answer."""
+    """Run a simple query, and return the first column of its last result."""
     cursor = psycopg.ClientCursor(connection)
     cursor.execute(sql)
     while cursor.nextset():
@@ -122,14 +122,14 @@ def test_settings_are_read_as_in_postgresql(connection: Connection, command: str
         ("SELECT $1", "42P02", "has no parameters"),
     ],
 )
-def test_a_mistake_has_its_sqlstate_and_a_cure(connection: Connection, command: str, state: str, sentence: str) -> None:
+def test_an_error_has_its_sqlstate_and_a_hint(connection: Connection, command: str, state: str, sentence: str) -> None:
     with pytest.raises(psycopg.Error) as refused:
         rows(connection, command)
     assert refused.value.sqlstate == state
     assert sentence in str(refused.value)
 
 
-def test_a_mistake_is_shown_at_its_place(connection: Connection) -> None:
+def test_an_error_is_shown_at_its_place(connection: Connection) -> None:
     """In the text of the client, also behind other statements."""
     with pytest.raises(errors.SyntaxError) as refused:
         rows(connection, "SELECT 'é;'; FETCH")

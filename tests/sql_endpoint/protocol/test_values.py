@@ -108,7 +108,7 @@ def is_same(one: Any, other: Any) -> bool:
 def test_a_client_reads_the_values_that_were_sent(form: int, column: tuple[pa.DataType, list[Any]]) -> None:
     kind, values = column
     table = pa.table({"first": arrow(values, kind), "n": range(len(values)), "last": arrow(values[::-1], kind)})
-    table = pa.concat_tables([table, table]).combine_chunks().slice(len(values))  # as in the parts of a long answer
+    table = pa.concat_tables([table, table]).combine_chunks().slice(len(values))  # as in the parts of a long result
     expected = zip(values, range(len(values)), values[::-1], strict=True)
     assert is_same(received(table, form), [list(row) for row in expected])
 
@@ -156,7 +156,7 @@ def test_infinite_dates_stay_infinite_in_binary_format() -> None:
 
 
 @pytest.mark.slow
-def test_long_answers_come_in_parts() -> None:
+def test_long_results_come_in_parts() -> None:
     count = BATCH_ROWS * 2 + 1
     table = pa.table({"n": range(count), "text": ["x" * (n % 7) for n in range(count)]})
     parts = list(row_messages(table, [BINARY_FORMAT, TEXT_FORMAT]))

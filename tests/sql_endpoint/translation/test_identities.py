@@ -1,4 +1,4 @@
-"""Statements that the translation rewrites have the answer that PostgreSQL gives for the rows of the cube."""
+"""Statements that the translation rewrites have the result that PostgreSQL gives for the rows of the cube."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ def comparison() -> Iterator[Comparison]:
 
 
 @pytest.mark.parametrize("text", STATEMENTS, ids=lambda text: text[:60])
-def test_the_answer_is_that_of_postgres(comparison: Comparison, text: str) -> None:
+def test_the_result_is_that_of_postgres(comparison: Comparison, text: str) -> None:
     outcome = comparison.compare(Statement(sql(text), "Europe/Vienna"))
     assert outcome.kind == EQUAL, outcome.detail
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", sample(1, range(16)))
-def test_what_tools_and_analysts_write_has_the_answer_or_the_error_of_postgres(
+def test_what_tools_and_analysts_write_has_the_result_or_the_error_of_postgres(
     comparison: Comparison, part: int
 ) -> None:
     lines = [line.partition(" -- ") for line in WRITTEN if not line.startswith("--")][part::16]
