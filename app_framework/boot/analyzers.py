@@ -24,7 +24,7 @@ from app_framework.errors import UserError
 
 
 def configuration_failure(error: ConfigurationError) -> FailureAnalysis:
-    """Explain mistakes in YAML syntax, keys, sections, values, placeholders and imports."""
+    """Explain errors in YAML syntax, keys, sections, values, placeholders and imports."""
     return FailureAnalysis(describe(error.problems), advise(error.problems))
 
 
@@ -71,8 +71,12 @@ def start_timeout_failure(error: StartTimeoutError) -> FailureAnalysis:
     The component that was created last is not always the cause: there may just have been no time left for it.
     """
     tree = "\n".join(f"  {line}" for line in error.pending)
-    slow = next((each for each, seconds in error.slowest if seconds > error.timeout_s / 2), error.definition)
-    slowest = "\n".join(f"  {each.name}  {seconds:.1f} s  {each.origin}" for each, seconds in error.slowest)
+    slow = next(
+        (definition for definition, seconds in error.slowest if seconds > error.timeout_s / 2), error.definition
+    )
+    slowest = "\n".join(
+        f"  {definition.name}  {seconds:.1f} s  {definition.origin}" for definition, seconds in error.slowest
+    )
     return FailureAnalysis(
         f"The application did not start within {error.timeout_s:g} s (app.lifecycle.start-timeout). "
         f"Still pending:\n\n{tree}" + (f"\n\nSlowest steps:\n\n{slowest}" if slow is not error.definition else ""),
@@ -130,7 +134,7 @@ def node_only_failure(error: NodeOnlyError) -> FailureAnalysis:
 
 
 def user_failure(error: UserError) -> FailureAnalysis:
-    """Explain a user's mistake by the error's own message, which is complete."""
+    """Explain a user error by its own message, which is complete."""
     return FailureAnalysis(str(error), "Fix it and restart.")
 
 

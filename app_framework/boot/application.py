@@ -208,7 +208,7 @@ class Application:
                 config=config,
                 profiles=tuple(profiles),
                 environ=os.environ,
-                arguments=tuple(each for each in given if each != "--debug"),
+                arguments=tuple(argument for argument in given if argument != "--debug"),
                 exclude=self.exclude,
                 process_end=process_end,
                 _home=self._home,
@@ -332,14 +332,16 @@ def _starters(context: ApplicationContext) -> Iterator[StarterLine]:
         if len(starter.ids) == 1:
             yield line
             continue
-        off = [each for each in starter.ids if not context.conditions.decision_about([each])[0]]
-        parts = [", ".join(each for each in starter.ids if each not in off)]
+        off = [id_ for id_ in starter.ids if not context.conditions.decision_about([id_])[0]]
+        parts = [", ".join(id_ for id_ in starter.ids if id_ not in off)]
         yield replace(line, reason="; ".join([*parts, *([f"off: {', '.join(off)}"] if off else [])]))
 
 
 def _actuator(context: ApplicationContext) -> str:
     """Return base path and exposed endpoints of the actuator, or an empty text if no web server runs."""
-    return "".join(each.summary() for each in context.all(EndpointRegistry)) if "http" in context.addresses else ""
+    return (
+        "".join(registry.summary() for registry in context.all(EndpointRegistry)) if "http" in context.addresses else ""
+    )
 
 
 def _report(context: ApplicationContext, error: Exception, debug: bool, write: Callable[[str], object]) -> None:

@@ -59,7 +59,7 @@ class HealthAutoConfiguration:
 
     @bean(on_missing_component(PingHealth))
     def ping_health(self) -> PingHealth:
-        """Report UP whenever the application answers."""
+        """Report UP whenever the application responds."""
         return PingHealth()
 
     @bean(on_missing_component(DiskSpaceHealth))
@@ -90,17 +90,21 @@ class HealthAutoConfiguration:
     ) -> AsyncIterator[HealthService]:
         """Query all health indicators, named after their components."""
         settings = management.endpoint.health
-        every: dict[str, HealthContributor] = {**indicators, **composites}
-        names = contributor_names(every)
-        found = {names[name]: each for name, each in every.items()}
+        all_contributors: dict[str, HealthContributor] = {**indicators, **composites}
+        names = contributor_names(all_contributors)
+        found = {names[name]: contributor for name, contributor in all_contributors.items()}
         single = indicator_settings(environment, management.health, found)
-        enabled = {name: each for name, each in found.items() if name not in single or single[name].enabled}
+        enabled = {
+            name: contributor for name, contributor in found.items() if name not in single or single[name].enabled
+        }
         service = HealthService(
             enabled,
             groups_of(environment, settings, (path for path, _ in flatten(found))),
             whole=whole_of(settings),
             timeout_s=settings.timeout.total_seconds(),
-            timeouts_s={name: each.timeout.total_seconds() for name, each in single.items() if each.timeout},
+            timeouts_s={
+                name: indicator.timeout.total_seconds() for name, indicator in single.items() if indicator.timeout
+            },
             slow_s=settings.logging.slow_indicator_threshold.total_seconds(),
             redactor=redactor,
         )
@@ -196,7 +200,7 @@ class ActuatorAutoConfiguration:
     @bean
     def conditions_endpoint(self, context: ApplicationContext) -> ConditionsEndpoint:
         """Provide the ``conditions`` endpoint."""
-        installed = [each.id for each in context.installed.auto_configurations]
+        installed = [configuration.id for configuration in context.installed.auto_configurations]
         return ConditionsEndpoint(context.application_name, context.conditions, installed)
 
     @bean
@@ -268,11 +272,11 @@ class ActuatorAutoConfiguration:
         logs: LogsEndpoint,
         redactor: Redactor,
     ) -> EndpointRegistry:
-        """Decide which endpoints are exposed, and answer their requests."""
+        """Decide which endpoints are exposed, and handle their requests."""
         access = management.endpoints.access
         probes = management.endpoint.health.probes
-        if sum(each.id == logs.id for each in endpoints) > 1:  # applications could take this id until 0.3
-            endpoints = [each for each in endpoints if each is not logs]
+        if sum(endpoint.id == logs.id for endpoint in endpoints) > 1:  # applications could take this id until 0.3
+            endpoints = [endpoint for endpoint in endpoints if endpoint is not logs]
         registry = EndpointRegistry(
             endpoints,
             base_path=management.endpoints.web.base_path,

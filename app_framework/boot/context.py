@@ -109,9 +109,9 @@ class ApplicationContext:
         Further calls do nothing.
 
         Raises:
-            ConfigurationError: with every mistake in the configuration.
+            ConfigurationError: with every error in the configuration.
             StarterError: with every starter that cannot be used.
-            WiringError: with every mistake in the component graph.
+            WiringError: with every error in the component graph.
         """
         if self._core.is_prepared:
             return
@@ -123,7 +123,9 @@ class ApplicationContext:
         with self.startup.step("assemble"):
             self._core.assembly = assemble(
                 options.sources,
-                auto if settings.autoconfigure.enabled else [each for each in auto if not each.distributions],
+                auto
+                if settings.autoconfigure.enabled
+                else [configuration for configuration in auto if not configuration.distributions],
                 environment,
                 builtin=self._builtin(),
                 overrides=options.overrides,
@@ -135,9 +137,9 @@ class ApplicationContext:
         with self.startup.step("wire"):
             inspect_application(options._home, options.sources, auto, self._core.assembly, environment)
             self._core.wiring = self._core.wire(self._core.assembly)
-        for each in self.definitions.values():
-            for name, mark in marked_attributes(each.provided_class, ScheduledMarker):
-                configured(mark, f"{each.name}.{name}", getattr(each.provided_class, name), environment)
+        for definition in self.definitions.values():
+            for name, marker in marked_attributes(definition.provided_class, ScheduledMarker):
+                configured(marker, f"{definition.name}.{name}", getattr(definition.provided_class, name), environment)
 
     def _load_configuration(self) -> None:
         """Read and check the configuration, without assembling components. Further calls do nothing."""
@@ -162,7 +164,11 @@ class ApplicationContext:
             import_scanned(options.sources)  # now, because its modules may add units of work
             given = {"name": options.name, **({"data-dir": str(options.data_dir)} if options.data_dir else {})}
             defaults: list[tuple[str, Mapping[str, object]]] = [(GIVEN_IN_CODE, {"app": given})]
-            defaults += [(f"defaults of {each.id}", each.mark.defaults) for each in auto if each.mark.defaults]
+            defaults += [
+                (f"defaults of {configuration.id}", configuration.mark.defaults)
+                for configuration in auto
+                if configuration.mark.defaults
+            ]
             models: dict[type[ConfigProperties], None] = dict.fromkeys((AppProperties, LoggingProperties))
             models.update(dict.fromkeys(property_models([*options.sources, *options._units.list_models()], auto)))
             environment.claim(tuple(models), defaults=defaults)
@@ -181,19 +187,19 @@ class ApplicationContext:
         """Run the configuration checks of all starters, which create no components.
 
         Raises:
-            Exception: the mistake that a starter found, or a group of them; `failure` explains it.
+            Exception: the error that a starter found, or a group of them; `failure` explains it.
         """
         self.prepare()
-        mistakes: list[Exception] = []
+        errors: list[Exception] = []
         for check in self._core.assembly.checks:
             try:
                 check(*(self.environment, self._core.assembly.definitions)[: len(read_signature(check).parameters)])
             except Exception as error:  # the next check may find more
-                mistakes.append(error)
-        if len(mistakes) > 1:
-            raise ExceptionGroup("the configuration has several errors", mistakes)
-        if mistakes:
-            raise mistakes[0]
+                errors.append(error)
+        if len(errors) > 1:
+            raise ExceptionGroup("the configuration has several errors", errors)
+        if errors:
+            raise errors[0]
 
     async def start(self) -> None:
         """Create and start all components, run the runners, and accept traffic.
@@ -210,10 +216,12 @@ class ApplicationContext:
         self._core.variables = contextvars.copy_context().copy
         settings = self.environment.bind(AppProperties)
         reserve = DiskReserve(settings.data_dir.absolute())
-        trouble = reserve.release()
+        release_error = reserve.release()
         self._start_logging()
-        if trouble:
-            _logger.error("%s. Free up disk space. Until then, the node serves reads and may reject writes", trouble)
+        if release_error:
+            _logger.error(
+                "%s. Free up disk space. Until then, the node serves reads and may reject writes", release_error
+            )
         self.events.listen(AddressBound, self._remember_address)
         self._core.store = ComponentStore(self.wiring)
         self._core.runner = self._core.create_runner(self.wiring)
@@ -287,9 +295,11 @@ class ApplicationContext:
     def _check_absent(self) -> None:
         """Refuse the start if a handler, a method or a `Lazy` requires a bean that has returned None."""
         if self.store.absent:
-            bindings = [binding for each in self.wiring.bindings.values() for binding in each]
-            bindings += [self.bind(each.parameter) for each in self._core.assembly.requirements]
-            required = (name for each in bindings if each.parameter.is_required for name in each.names)
+            bindings = [
+                binding for component_bindings in self.wiring.bindings.values() for binding in component_bindings
+            ]
+            bindings += [self.bind(requirement.parameter) for requirement in self._core.assembly.requirements]
+            required = (name for binding in bindings if binding.parameter.is_required for name in binding.names)
             for name in self.store.absent.intersection(required):
                 raise AbsentComponentError(self.definitions[name])
 
@@ -336,18 +346,18 @@ class ApplicationContext:
     def scheduled_tasks(self) -> list[ScheduledTask]:
         """Return a task for each schedule of the `@scheduled` methods. The second one of a method is ``name-2``."""
         tasks: list[ScheduledTask] = []
-        for name, found in groupby(self.marked_methods(ScheduledMarker), key=lambda each: each[0]):
+        for name, found in groupby(self.marked_methods(ScheduledMarker), key=lambda method: method[0]):
             turn = asyncio.Lock()
             tasks += [
                 ScheduledTask(
-                    f"{name}-{at}" if at > 1 else name, configured(mark, name, run, self.environment), run, turn=turn
+                    f"{name}-{at}" if at > 1 else name, configured(marker, name, run, self.environment), run, turn=turn
                 )
-                for at, (_, mark, run) in enumerate(found, 1)
+                for at, (_, marker, run) in enumerate(found, 1)
             ]
         return tasks
 
     def marked_methods(self, kind: type[T]) -> list[tuple[str, T, Callable[[], Any]]]:
-        """Return the methods of all components that have a mark of this kind: ``component.method``, mark and method.
+        """Return ``component.method``, the marker and the method for all methods that have a marker of this kind.
 
         Parameters of the methods that receive components are already set.
         """
@@ -379,13 +389,24 @@ class ApplicationContext:
     def all(self, wanted: type[T]) -> list[T]:
         """Return every component of a type, in order."""
         self._core.late.begin_now(wanted)
-        found = [each for each in self._core.assembly.definitions.providing(wanted) if each.scope == "application"]
+        found = [
+            definition
+            for definition in self._core.assembly.definitions.providing(wanted)
+            if definition.scope == "application"
+        ]
         found = (
-            [each for each in found if each.name not in self.store.absent and not each._only_if_required]
+            [
+                definition
+                for definition in found
+                if definition.name not in self.store.absent and not definition._only_if_required
+            ]
             if found
             else []
         )
-        components = {each.name: self.store.get(each.name) for each in sorted(found, key=lambda each: each.order)}
+        components = {
+            definition.name: self.store.get(definition.name)
+            for definition in sorted(found, key=lambda definition: definition.order)
+        }
         return list(self.store.drop_repeated(components).values()) if found else []
 
     def definition_of(self, wanted: Any, name: str | None = None) -> Definition:
@@ -457,8 +478,8 @@ class ApplicationContext:
 
     async def _provide(self, parameter: Parameter) -> Binding:
         """Return the components for a parameter, after creating those that only exist from their first use on."""
-        for each in parameter.types:
-            await self._begin(each)
+        for wanted_type in parameter.types:
+            await self._begin(wanted_type)
         return self.bind(parameter)
 
     async def _require(self, names: Iterable[str]) -> None:
@@ -595,9 +616,13 @@ class ApplicationContext:
         if name == OIDC:
             return all(map(importlib.util.find_spec, ("httpx", "joserfc")))
         if ":" in name:
-            found = [each for each in self._core.assembly.definitions.values() if each.satisfies(name)]
+            found = [
+                definition for definition in self._core.assembly.definitions.values() if definition.satisfies(name)
+            ]
             return not all(map(is_ours, (*found, *self._core.assembly.late_ones(name))))
-        return name in self.conditions or any(each.id == name for each in self.installed.auto_configurations)
+        return name in self.conditions or any(
+            configuration.id == name for configuration in self.installed.auto_configurations
+        )
 
     def _builtin(self) -> Iterable[Definition]:
         """Return definitions of the context's own objects, which every component can require."""

@@ -28,21 +28,23 @@ class ContextCore(ContextState):
         Raises:
             NoSuchComponentError: when a constructor with this parameter would be refused.
         """
-        for each in parameter.types:
-            self.late.begin_now(each)
+        for wanted_type in parameter.types:
+            self.late.begin_now(wanted_type)
         definitions = self.assembly.definitions
         selection = select(definitions, parameter, in_request=in_request)
         parameter = selection.parameter
         flaw = find_flaw(selection, definitions)
         if parameter.has_default and self.has_store:
-            selection.found = [each for each in selection.found if not flaw and each.name not in self.store.absent]
+            selection.found = [
+                definition for definition in selection.found if not flaw and definition.name not in self.store.absent
+            ]
         is_missing = parameter.is_required and not selection.found
         if not (selection.is_ambiguous or is_missing or (flaw and not parameter.has_default)):
             return binding_of(selection)
         wanted = parameter.type
         name = parameter.qualifier
-        candidates = [] if flaw else [each.selector for each in definitions.providing(wanted)]
-        known = [type_name(each.provides) for each in definitions.values()]
+        candidates = [] if flaw else [definition.selector for definition in definitions.providing(wanted)]
+        known = [type_name(definition.provides) for definition in definitions.values()]
         near = near_matches(name, candidates) if name else near_matches(type_name(wanted), known)
         notes = [flaw] if flaw else list(near_misses(parameter, definitions))
         raise NoSuchComponentError(wanted, name, candidates, near, notes)

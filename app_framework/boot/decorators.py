@@ -43,7 +43,7 @@ class ComponentMarker:
 
 @dataclass(frozen=True, slots=True)
 class BeanMarker(ComponentMarker):
-    """Mark of a factory method or function that returns a component."""
+    """Marker of a factory method or function that returns a component."""
 
     background: bool = False
     late: Condition | None = None
@@ -53,21 +53,21 @@ class BeanMarker(ComponentMarker):
 
 @dataclass(frozen=True, slots=True)
 class FunctionMarker:
-    """Base of marks for functions that can be sources themselves, and not only methods of components."""
+    """Base of markers for functions that can be sources themselves, and not only methods of components."""
 
     decorator: ClassVar[str] = ""  # its name, for warnings
 
 
 @dataclass(frozen=True, slots=True)
 class ConfigurationMarker:
-    """Mark of a user's class whose `@bean` methods create components."""
+    """Marker of a user's class whose `@bean` methods create components."""
 
     conditions: tuple[Condition, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class AutoConfigurationMarker(ConfigurationMarker):
-    """Mark of a starter's class, which is evaluated after all of the user's sources."""
+    """Marker of a starter's class, which is evaluated after all of the user's sources."""
 
     id: str = ""
     properties: tuple[type[ConfigProperties], ...] = ()
@@ -81,21 +81,21 @@ class AutoConfigurationMarker(ConfigurationMarker):
 
 @dataclass(frozen=True, slots=True)
 class FailureAnalyzerMarker:
-    """Mark of a method that explains one type of error."""
+    """Marker of a method that explains one type of error."""
 
 
 @dataclass(frozen=True, slots=True)
 class RequirementReaderMarker:
-    """Mark of a method that reads which components a ready-made source, such as a router, requires when it is used."""
+    """Marker of a method that reads which components a ready-made source, such as a router, will require."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConfigurationCheckMarker:
-    """Mark of a method that finds configuration mistakes which property models cannot detect."""
+    """Marker of a method that finds configuration errors which property models cannot detect."""
 
 
 class MethodMarker:
-    """Base of marks for methods that the framework calls. Their parameters receive components.
+    """Base of markers for methods that the framework calls. Their parameters receive components.
 
     Attributes:
         given: the number of parameters after ``self`` that receive something else.
@@ -113,16 +113,16 @@ class MethodMarker:
 
 @dataclass(frozen=True, slots=True)
 class ListenerMarker(MethodMarker):
-    """Mark of a component's method that receives the events of its first parameter's type."""
+    """Marker of a component's method that receives the events of its first parameter's type."""
 
     given = 1
 
-    is_implied: bool = False  # whether `@after_commit` has set it. Any other mark then replaces it.
+    is_implied: bool = False  # whether `@after_commit` has set it. Any other marker then replaces it.
 
 
 @dataclass(frozen=True, slots=True)
 class ScheduledMarker(MethodMarker):
-    """Mark of a component's method that runs on a schedule."""
+    """Marker of a component's method that runs on a schedule."""
 
     schedule: Schedule
     initial_delay: timedelta
@@ -139,14 +139,14 @@ class ScheduledMarker(MethodMarker):
 
     @classmethod
     def of(cls, written: Mapping[str, Any], *, once_per_cluster: bool, retry: bool) -> ScheduledMarker:
-        """Return the mark for the arguments of `@scheduled`.
+        """Return the marker for the arguments of `@scheduled`.
 
         Raises:
             ValueError: when the schedule cannot be read.
         """
         from app_framework.boot.tasks.schedule import Schedule, read_duration
 
-        if any(isinstance(each, str) and "${" in each for each in written.values()):
+        if any(isinstance(value, str) and "${" in value for value in written.values()):
             return cls(Schedule(), timedelta(), once_per_cluster, retry, written)
         schedule = Schedule.of(written["every"], written["cron"], written["zone"])
         return cls(schedule, read_duration("initial_delay", written["initial_delay"]), once_per_cluster, retry)
@@ -154,7 +154,7 @@ class ScheduledMarker(MethodMarker):
 
 @dataclass(frozen=True, slots=True)
 class BackgroundTaskMarker(MethodMarker):
-    """Mark of a component's method that runs in the background, with its policy for failures."""
+    """Marker of a component's method that runs in the background, with its policy for failures."""
 
     max_restarts: int | None
     delay: timedelta
@@ -162,7 +162,7 @@ class BackgroundTaskMarker(MethodMarker):
 
     @classmethod
     def of(cls, max_restarts: int | None, delay: str | float | timedelta, stop_node: bool) -> BackgroundTaskMarker:
-        """Return the mark for the arguments of `@background_task`.
+        """Return the marker for the arguments of `@background_task`.
 
         Raises:
             ValueError: when the arguments are not a valid policy.
@@ -179,7 +179,7 @@ class BackgroundTaskMarker(MethodMarker):
 
 @dataclass(frozen=True, slots=True)
 class RunnerMarker(MethodMarker):
-    """Mark of a component's method that runs once, after the start and before the application is ready."""
+    """Marker of a component's method that runs once, after the start and before the application is ready."""
 
     order: int = 0
 
@@ -352,17 +352,17 @@ def requirement_reader(method: F) -> F:
     """Mark a method of an auto-configuration that reads which components a ready-made source will require.
 
     It is called with each instance among the sources and returns `Requirement` values. Missing components are then
-    reported with all other mistakes in the component graph, before any component is created.
+    reported with all other errors in the component graph, before any component is created.
     """
     return mark(method, RequirementReaderMarker())
 
 
 def configuration_check(method: F) -> F:
-    """Mark a method of an auto-configuration that finds mistakes in the configuration without creating components.
+    """Mark a method of an auto-configuration that finds errors in the configuration without creating components.
 
-    It takes the `Environment`, and may also take the `Definitions` of the components. It raises the mistake as an
+    It takes the `Environment`, and may also take the `Definitions` of the components. It raises what it finds as an
     error. ``af config check`` runs it. A start does not need it, because creating the components finds the same
-    mistakes and more.
+    errors and more.
     """
     return mark(method, ConfigurationCheckMarker())
 
@@ -416,7 +416,7 @@ def scheduled(
         once_per_cluster: whether only one node runs it at each due time. With `every`, it is then due at multiples of
             that time since 1970-01-01 00:00 UTC. In a cluster, `initial_delay` has no effect. Without one, the
             processes that share `sql.url` count as nodes, and the first of them also runs it at its start.
-        retry: with `once_per_cluster`, whether another node repeats a run that was interrupted because its node failed.
+        retry: with `once_per_cluster`, whether another node retries a run that was interrupted because its node failed.
 
     Raises:
         ValueError: when the schedule cannot be read.
@@ -475,7 +475,7 @@ def background_task(
 def mark(function: F, record: object) -> F:
     """Add a record to a function, so that `marker_of` and `marked_attributes` find it, and return the function."""
     target = function.__func__ if isinstance(function, staticmethod | classmethod) else function
-    others = (each for each in markers_of(target) if each != record and not getattr(each, "is_implied", False))
+    others = (marker for marker in markers_of(target) if marker != record and not getattr(marker, "is_implied", False))
     setattr(target, _MARKERS_ATTRIBUTE, (record, *others))
     return function
 
@@ -491,39 +491,39 @@ def markers_of(target: object) -> tuple[object, ...]:
 
 
 def effective_markers(target: object) -> list[object]:
-    """Return the records of a target that count: all schedules and function marks, and the outermost of other kinds."""
+    """Return the effective markers of a target: all schedules and function markers, and the outermost of the rest."""
     records = markers_of(target)
-    kinds = [type(each) for each in records]
+    kinds = [type(record) for record in records]
     return [
-        each
-        for at, each in enumerate(records)
-        if isinstance(each, ScheduledMarker | FunctionMarker) or type(each) not in kinds[:at]
+        record
+        for at, record in enumerate(records)
+        if isinstance(record, ScheduledMarker | FunctionMarker) or type(record) not in kinds[:at]
     ]
 
 
 def marker_of(target: object, kind: type[T]) -> T | None:
     """Return the outermost record of a kind on this target itself, or None if there is none."""
-    for each in markers_of(target):
-        if isinstance(each, kind):
-            return each
+    for marker in markers_of(target):
+        if isinstance(marker, kind):
+            return marker
     return None
 
 
 def marked_attributes(cls: type, kind: type[T]) -> list[tuple[str, T]]:
-    """Return the methods of a class, including inherited ones, that have a mark of this kind, by name."""
-    return [(name, mark) for name, mark in _list_markers(cls) if isinstance(mark, kind)]
+    """Return the methods of a class, including inherited ones, that have a marker of this kind, by name."""
+    return [(name, marker) for name, marker in _list_markers(cls) if isinstance(marker, kind)]
 
 
-@functools.lru_cache(maxsize=1_024)  # a start looks for four kinds of marks in every component
+@functools.lru_cache(maxsize=1_024)  # a start looks for four kinds of markers in every component
 def _list_markers(cls: type) -> tuple[tuple[str, object], ...]:
-    """Return all marks of the methods of a class.
+    """Return all markers of the methods of a class.
 
     Only class dictionaries are read, because reading the attributes of an instance would call its properties.
     """
     members = {name: value for base in reversed(cls.__mro__[:-1]) for name, value in vars(base).items()}
     # Asking the placeholder of a model's validator for any attribute makes pydantic build it.
     marked = sorted(name for name, value in members.items() if not name.startswith("__pydantic_") and markers_of(value))
-    return tuple((name, each) for name in marked for each in effective_markers(members[name]))
+    return tuple((name, marker) for name in marked for marker in effective_markers(members[name]))
 
 
 def snake_case(name: str) -> str:
@@ -537,7 +537,7 @@ def snake_case(name: str) -> str:
 
 def _decorate(kind: type[Any], arguments: tuple[Any, ...], **fields: Any) -> Any:
     """Support both forms: ``@component`` and ``@component(condition, …)``."""
-    if any(isinstance(each, str) for each in arguments):
+    if any(isinstance(argument, str) for argument in arguments):
         raise TypeError(f"the arguments without a keyword are conditions. Write name={arguments[0]!r} for a name")
     bare = len(arguments) == 1 and (
         isinstance(arguments[0], type) or hasattr(arguments[0], "__code__") or hasattr(arguments[0], "__wrapped__")

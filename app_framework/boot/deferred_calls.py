@@ -137,9 +137,9 @@ async def make_deferred(calls: Iterable[Callable[[], object]]) -> None:
     """Make the calls that had to wait, in their order. An error does not prevent the next call."""
     for call in calls:
         try:
-            answer = call()
-            if inspect.isawaitable(answer):
-                await answer
+            result = call()
+            if inspect.isawaitable(result):
+                await result
         except Exception as error:
             report_error(error)
             named: Any = call

@@ -70,17 +70,17 @@ class Events:
             component: the component.
             find: returns the function to call for a method that also receives components.
         """
-        for name, mark in marked_attributes(type(component), ListenerMarker):
-            listener = find(name, mark) if find is not None else getattr(component, name)
+        for name, marker in marked_attributes(type(component), ListenerMarker):
+            listener = find(name, marker) if find is not None else getattr(component, name)
             self.listen(read_event_type(type(component), name), listener)
 
     async def publish(self, event: object) -> None:
         """Call the listeners of an event and wait for each. An exception of a listener is raised to the publisher."""
         for kind, listener in list(self._listeners):
             if isinstance(event, kind):
-                answer = listener(event)
-                if inspect.isawaitable(answer):
-                    await answer
+                result = listener(event)
+                if inspect.isawaitable(result):
+                    await result
 
     if not TYPE_CHECKING:  # type checkers would accept every name
         __getattr__ = refuse_attribute

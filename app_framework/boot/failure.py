@@ -86,11 +86,11 @@ def analyze_failure(
     The explanation of an exception group consists of those of its members.
     """
     if isinstance(error, BaseExceptionGroup):
-        members = [analyze_failure(each, analyzers, environment).analysis for each in error.exceptions]
-        if explained := [each for each in members if each is not None]:
+        members = [analyze_failure(exception, analyzers, environment).analysis for exception in error.exceptions]
+        if explained := [member for member in members if member is not None]:
             texts = (
-                dict.fromkeys(each.description for each in explained),
-                dict.fromkeys(each.action for each in explained),
+                dict.fromkeys(member.description for member in explained),
+                dict.fromkeys(member.action for member in explained),
             )
             return FailureReport(error, FailureAnalysis(*map("\n".join, texts)))
     for link in reversed(list(_chain(error))):
@@ -107,7 +107,7 @@ def describe_error(error: BaseException) -> str:
     kind = type(error).__name__
     lines = [f"{kind}: {error}" if str(error) else kind]
     if isinstance(error, BaseExceptionGroup):
-        lines += [f"  - {type(each).__name__}: {each}" for each in error.exceptions]
+        lines += [f"  - {type(exception).__name__}: {exception}" for exception in error.exceptions]
     if place := raised_at(error):
         lines.append(f"It was raised at {place}.")
     return "\n".join([*lines, *_read_notes(error)])

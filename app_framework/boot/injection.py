@@ -28,8 +28,8 @@ def is_autowired(hint: Any) -> bool:
     """Return whether a type hint, which may still be text, is ``Autowired[T]`` or an alias of it."""
     if isinstance(text := getattr(hint, "__forward_arg__", hint), str):
         return re.match(r"['\"]?(\w+\.)*Autowired\[", text) is not None
-    marks = getattr(getattr(hint, "__value__", hint), "__metadata__", ())
-    return any(isinstance(getattr(each, "dependency", each), AutowiredMarker) for each in marks)
+    markers = getattr(getattr(hint, "__value__", hint), "__metadata__", ())
+    return any(isinstance(getattr(marker, "dependency", marker), AutowiredMarker) for marker in markers)
 
 
 class Lazy(Generic[T]):

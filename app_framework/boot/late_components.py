@@ -45,9 +45,9 @@ class LateComponents:
         """Wait for the asynchronous singletons and resources of a type, so that look-ups find them."""
         state = self._state
         if state.has_store and state.store.providers:
-            for each in select(state.assembly.definitions, read_parameter("", wanted)).found:
-                if (provider := state.store.providers.get(each.name)) and provider.is_shared:
-                    await state.store.provide(each.name)
+            for definition in select(state.assembly.definitions, read_parameter("", wanted)).found:
+                if (provider := state.store.providers.get(definition.name)) and provider.is_shared:
+                    await state.store.provide(definition.name)
 
     def begin_now(self, wanted: Any) -> None:
         """Begin for a caller that cannot wait. Components that wait in their start cannot begin this way."""

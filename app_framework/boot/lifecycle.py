@@ -249,7 +249,7 @@ class LifecycleRunner:
         """
         failures = []
         cancellations = _cancellations()
-        self._finalizers.sort(key=lambda each: each.phase)
+        self._finalizers.sort(key=lambda entry: entry.phase)
         while self._finalizers:
             finalizer = self._finalizers.pop()
             left_s = max(until_s - time.monotonic(), LATE_STOP_S)
@@ -322,7 +322,7 @@ class LifecycleRunner:
         took: dict[str, float] = {}
         for wait in self._waits:
             took[wait.definition.name] = took.get(wait.definition.name, 0) + min(wait.ended_s, now_s) - wait.began_s
-        slowest = sorted(took.items(), key=lambda each: -each[1])[:SLOWEST_SHOWN]
+        slowest = sorted(took.items(), key=lambda item: -item[1])[:SLOWEST_SHOWN]
         return StartTimeoutError(
             late,
             self._start_timeout_s,
@@ -433,9 +433,9 @@ def _interrupt_blocking_call(timeout_s: float) -> contextlib.AbstractContextMana
 
 def _raise_blocked(frame: FrameType | None) -> None:
     """Interrupt a call made by a component, but not the event loop while it waits, because that would end the loop."""
-    ours = {LifecycleRunner._within.__code__, LifecycleRunner._finalize.__code__}
+    runner_codes = {LifecycleRunner._within.__code__, LifecycleRunner._finalize.__code__}
     while frame is not None:
-        if frame.f_code in ours:
+        if frame.f_code in runner_codes:
             raise _BlockedError
         frame = frame.f_back
 

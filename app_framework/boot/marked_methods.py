@@ -38,14 +38,14 @@ class MarkedMethods:
         self._bind = bind
 
     def find(self, kind: type[T]) -> list[tuple[str, T, Callable[[], Any]]]:
-        """Return the methods of all components that have a mark of this kind: ``component.method``, mark and method.
+        """Return ``component.method``, the marker and the method for all methods that have a marker of this kind.
 
         Parameters of the methods that receive components are already set.
         """
         return [
-            (f"{name}.{attribute}", mark, self.inject(name, attribute, mark))
+            (f"{name}.{attribute}", marker, self.inject(name, attribute, marker))
             for name in self._state.wiring.order
-            for attribute, mark in marked_attributes(type(self._state.store.get(name)), kind)
+            for attribute, marker in marked_attributes(type(self._state.store.get(name)), kind)
         ]
 
     def add_listeners(self, name: str, component: object) -> None:
@@ -69,26 +69,28 @@ class MarkedMethods:
             scope = listening_scope(definition.name)
             if scope is None or (component := await scope.value_of(own)) is None:
                 return
-            bindings = (self._bind(each.parameter, in_request=True) for each in required)
-            arguments = {each.parameter.name: await scope.value_of(each) for each in bindings if each.is_given}
+            bindings = (self._bind(requirement.parameter, in_request=True) for requirement in required)
+            arguments = {
+                binding.parameter.name: await scope.value_of(binding) for binding in bindings if binding.is_given
+            }
             method = by_keywords(getattr(component, attribute), method_parameters(cls, attribute, 1))
-            if inspect.isawaitable(answer := method(event, **arguments)):
-                await answer
+            if inspect.isawaitable(result := method(event, **arguments)):
+                await result
 
-        for attribute, mark in marked_attributes(cls, ListenerMarker):
+        for attribute, marker in marked_attributes(cls, ListenerMarker):
             with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
-                required = method_requirements(definition, cls, attribute, mark)
+                required = method_requirements(definition, cls, attribute, marker)
                 self._state.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, required))
 
     async def run_runners(self) -> None:
         """Call the methods with `@runner`, in their order."""
         found = self.find(RunnerMarker)
-        for full_name, _, run in sorted(found, key=lambda each: (each[1].order, each[0])):
+        for full_name, _, run in sorted(found, key=lambda entry: (entry[1].order, entry[0])):
             name, _, method = full_name.rpartition(".")
             try:
-                answer = run()
-                if asyncio.iscoroutine(answer):
-                    await answer
+                result = run()
+                if asyncio.iscoroutine(result):
+                    await result
             except Exception as error:
                 place = self._state.assembly.definitions[name].origin
                 error.add_note(f"The runner {method!r} of component {name!r} ({place}) failed.")
@@ -103,6 +105,6 @@ class MarkedMethods:
         required = method_requirements(self._state.assembly.definitions[name], type(component), attribute, marker)
         if not required:
             return method
-        bindings = [self._bind(each.parameter, in_request=False) for each in required]
+        bindings = [self._bind(requirement.parameter, in_request=False) for requirement in required]
         method = by_keywords(method, method_parameters(type(component), attribute, marker.given))
         return partial(method, **self._state.store.arguments_of(bindings, self._state.store.get))

@@ -78,7 +78,9 @@ def type_name(provided: Any) -> str:
     if isinstance(provided, type) and typing.get_origin(provided) is None:
         return provided.__qualname__
     if is_union(provided):  # Python prints it in several ways
-        return " | ".join("None" if each is type(None) else type_name(each) for each in typing.get_args(provided))
+        return " | ".join(
+            "None" if argument is type(None) else type_name(argument) for argument in typing.get_args(provided)
+        )
     if isinstance(provided, typing.NewType | TypeVar):
         return provided.__name__
     return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
@@ -127,5 +129,5 @@ def _shorten(filename: str, folder: str, search_path: tuple[str, ...]) -> tuple[
     """Return the name of a file below the working folder or the search path of modules, and its whole path."""
     path = Path(filename)
     roots = sorted(filter(None, search_path), key=len, reverse=True)
-    bases = (os.path.normpath(each).rstrip(os.sep) + os.sep for each in (folder, *roots))
+    bases = (os.path.normpath(root).rstrip(os.sep) + os.sep for root in (folder, *roots))
     return next((str(path).removeprefix(base) for base in bases if str(path).startswith(base)), str(path)), path

@@ -65,11 +65,11 @@ class ProcessEnd:
             await asyncio.sleep(LOOK_AGAIN_S)
             threads = self._busy()
         self.left_behind = (*(f"task {task.get_name()!r}" for task in tasks if not task.done()), *threads)
-        for each in self.left_behind:
+        for leftover in self.left_behind:
             _logger.warning(
                 "%s was still running %g s after shutdown (app.lifecycle.exit-timeout); it is terminated "
                 "with the process",
-                each,
+                leftover,
                 grace_s,
             )
 
@@ -129,14 +129,14 @@ def _is_idle(thread: threading.Thread, frame: FrameType) -> bool:
         return True
     if not type(thread).__module__.startswith("anyio."):
         return False
-    called = [each.f_code for each, _ in traceback.walk_stack(frame)]
+    called = [caller.f_code for caller, _ in traceback.walk_stack(frame)]
     runs = next((index for index, code in enumerate(called) if code is type(thread).run.__code__), 0)
     return runs > 0 and called[runs - 1].co_filename == queue.__file__
 
 
 def _place(frame: FrameType) -> str:
     """Return the innermost line that is not code of the threading machinery."""
-    for each, line in traceback.walk_stack(frame):
-        if each.f_code.co_filename not in _INTERNAL:
-            return f" ({each.f_code.co_filename}:{line}, {each.f_code.co_name})"
+    for caller, line in traceback.walk_stack(frame):
+        if caller.f_code.co_filename not in _INTERNAL:
+            return f" ({caller.f_code.co_filename}:{line}, {caller.f_code.co_name})"
     return ""

@@ -105,11 +105,11 @@ class RequestScope:
                 and not self._store.providers[name].needs_unit
             ):
                 continue
-            for each in (*looked_up, name):
+            for needed in (*looked_up, name):
                 try:
-                    found[each] = await self._resolve(self._store.wiring.definitions[each])
+                    found[needed] = await self._resolve(self._store.wiring.definitions[needed])
                 except (NoRequestError, NodeOnlyError):  # a job has no HTTP request, and may never look it up
-                    if each == name and not binding.parameter.is_deferred:
+                    if needed == name and not binding.parameter.is_deferred:
                         raise
         return self._store.argument(binding, found.__getitem__)
 
@@ -168,7 +168,7 @@ class RequestScope:
         self._is_over = True
         calls, self._deferred = self._deferred, []
         if last is not None:
-            calls = [each for each in calls if isinstance(each, PendingCall) and each.is_committed]
+            calls = [call for call in calls if isinstance(call, PendingCall) and call.is_committed]
         if calls:
             await self._make_deferred(calls, has_succeeded=last is None)
         if last is not None and last is not error:
@@ -210,9 +210,9 @@ class RequestScope:
         needed = {}
         bindings = wiring.bindings[definition.name]
         if bindings:
-            for each in wiring.dependencies(definition.name):
-                if each not in self._store.providers:
-                    needed[each] = await self._resolve(wiring.definitions[each])
+            for dependency in wiring.dependencies(definition.name):
+                if dependency not in self._store.providers:
+                    needed[dependency] = await self._resolve(wiring.definitions[dependency])
         before = _CREATING.get()
         _CREATING.set(True)
         try:

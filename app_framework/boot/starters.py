@@ -72,7 +72,7 @@ class AutoConfiguration:
 
 @dataclass(frozen=True, slots=True)
 class StarterProblem:
-    """One mistake in an installed starter."""
+    """One error in an installed starter."""
 
     distribution: str
     version: str
@@ -117,13 +117,15 @@ def discover_starters(distributions: Iterable[importlib.metadata.Distribution] |
     loaded = {entry.name: _load(entry, owners, problems) for entry, owners in _by_id(announced, problems)}
     if problems:
         raise StarterError(problems)
-    found = {name: each[0] for name, each in loaded.items()}
-    targets = {each.target for each in found.values()}
-    for feature in (each for group in loaded.values() for each in group if each.target not in targets):
+    found = {name: configurations[0] for name, configurations in loaded.items()}
+    targets = {configuration.target for configuration in found.values()}
+    for feature in (
+        configuration for group in loaded.values() for configuration in group if configuration.target not in targets
+    ):
         if (other := found.setdefault(feature.id, feature)).target is not feature.target:
             raise StarterError([_taken_id(other, feature, starters)])
     return Installed(
-        tuple(_with_features(each, loaded) for each in starters), tuple(found[id_] for id_ in sorted(found))
+        tuple(_with_features(starter, loaded) for starter in starters), tuple(found[id_] for id_ in sorted(found))
     )
 
 
@@ -135,22 +137,22 @@ def auto_configuration_of(
     Raises:
         TypeError: when the class has no `@auto_configuration`.
     """
-    mark = marker_of(target, AutoConfigurationMarker)
-    if mark is None:
+    marker = marker_of(target, AutoConfigurationMarker)
+    if marker is None:
         raise TypeError(f"{target.__module__}.{target.__qualname__} is not marked with @auto_configuration")
-    return AutoConfiguration(name or mark.id, target, mark, tuple(distributions))
+    return AutoConfiguration(name or marker.id, target, marker, tuple(distributions))
 
 
 def with_included(found: Iterable[AutoConfiguration]) -> tuple[AutoConfiguration, ...]:
     """Return auto-configurations and all that they include, directly or not. None is included twice."""
-    every = list(found)
-    known = {each.target for each in every}
-    for including in every:
+    configurations = list(found)
+    known = {configuration.target for configuration in configurations}
+    for including in configurations:
         for target in map(resolve_name, including.mark.includes):
             if target not in known:
                 known.add(target)
-                every.append(auto_configuration_of(target, distributions=including.distributions))
-    return tuple(every)
+                configurations.append(auto_configuration_of(target, distributions=including.distributions))
+    return tuple(configurations)
 
 
 _EntryPoint = importlib.metadata.EntryPoint
@@ -269,7 +271,7 @@ def _clash(point: _EntryPoint, starter: Starter, first: _EntryPoint, owner: Star
 
 
 def _taken_id(auto: AutoConfiguration, feature: AutoConfiguration, starters: Iterable[Starter]) -> StarterProblem:
-    starter = next(each for each in starters if each.distribution in auto.distributions)
+    starter = next(candidate for candidate in starters if candidate.distribution in auto.distributions)
     return StarterProblem(
         starter.distribution,
         starter.version,
@@ -284,7 +286,7 @@ def _load(point: _EntryPoint, owners: Sequence[Starter], problems: list[StarterP
     try:
         target = point.load()
         if isinstance(target, type) and marker_of(target, AutoConfigurationMarker) is not None:
-            auto = auto_configuration_of(target, point.name, [each.distribution for each in owners])
+            auto = auto_configuration_of(target, point.name, [owner.distribution for owner in owners])
             return [auto, *filter(_is_feature, with_included([auto])[1:])]
     except Exception as error:  # a starter's module may raise anything while it is imported
         missing = error.name if isinstance(error, ModuleNotFoundError) else None
@@ -300,7 +302,7 @@ def _load(point: _EntryPoint, owners: Sequence[Starter], problems: list[StarterP
 
 
 def _with_features(starter: Starter, loaded: dict[str, list[AutoConfiguration]]) -> Starter:
-    ids = tuple(sorted({each.id for name in starter.ids for each in loaded[name]}))
+    ids = tuple(sorted({configuration.id for name in starter.ids for configuration in loaded[name]}))
     return starter if ids == starter.ids else replace(starter, ids=ids)
 
 

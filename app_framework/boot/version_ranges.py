@@ -41,7 +41,7 @@ def is_in_range(version: str, range_: str) -> bool:
         from packaging.specifiers import SpecifierSet
 
         return SpecifierSet(range_).contains(version, prereleases=True)
-    return all(_COMPARE[each[1]](*_aligned(version, each[2])) for each in clauses if each)
+    return all(_COMPARE[clause[1]](*_aligned(version, clause[2])) for clause in clauses if clause)
 
 
 def is_compatible(installed: str, range_: str) -> bool:
@@ -51,7 +51,7 @@ def is_compatible(installed: str, range_: str) -> bool:
     (True, False, False)
     """
     major, minor, *_ = (int(part) for part in _RELEASE.match(installed)[0].split("."))  # type: ignore[index]
-    return any(is_in_range(each, range_) for each in (installed, *(f"{major}.{n}.0" for n in range(minor))))
+    return any(is_in_range(version, range_) for version in (installed, *(f"{major}.{n}.0" for n in range(minor))))
 
 
 def _aligned(one: str, other: str) -> tuple[tuple[int, ...], tuple[int, ...]]:

@@ -1,8 +1,8 @@
 """The actuator: shows the state of a running application, in the formats of Spring Boot.
 
 registry = context[EndpointRegistry]
-answer = await registry.read("health", EndpointRequest(selector="readiness"))
-answer.status, answer.body          # 200, {"status": "UP"}
+response = await registry.read("health", EndpointRequest(selector="readiness"))
+response.status, response.body          # 200, {"status": "UP"}
 """
 
 from __future__ import annotations

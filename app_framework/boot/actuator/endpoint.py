@@ -87,7 +87,7 @@ class EndpointResponse:
 
 
 class EndpointError(UserError):
-    """Raised for a caller's mistake: an unknown endpoint or name, or an invalid body.
+    """Raised for an invalid request: an unknown endpoint or name, or an invalid body.
 
     Attributes:
         status: the HTTP status.
@@ -135,8 +135,8 @@ class Endpoint(ABC):
         id: the endpoint's name in paths and properties.
         selectors: the names of the path parameters that may follow the id (``name``); None if there are none.
         writable: whether it has a write operation.
-        reveals_data: whether its answers describe data, so that users whom a cube rule restricts are refused.
-        needs_admin: whether its answers contain data, such as payloads. No access rule opens it through a wildcard,
+        reveals_data: whether its responses describe data, so that users whom a cube rule restricts are refused.
+        needs_admin: whether its responses contain data, such as payloads. No access rule opens it through a wildcard,
             only one with its id in the path, and none opens it to users whom a cube rule restricts.
     """
 
@@ -148,10 +148,10 @@ class Endpoint(ABC):
 
     @abstractmethod
     def read(self, request: EndpointRequest) -> EndpointResponse | Awaitable[EndpointResponse]:
-        """Answer a GET request."""
+        """Handle a GET request."""
 
     def write(self, request: EndpointRequest) -> EndpointResponse | Awaitable[EndpointResponse]:
-        """Answer a POST request."""
+        """Handle a POST request."""
         raise WriteRefusedError(f"the endpoint {self.id!r} cannot be written to")
 
     def __repr__(self) -> str:

@@ -85,12 +85,12 @@ class EnvEndpoint(Endpoint):
         return {
             key: [
                 {
-                    "value": _hidden(each.value, shown),
-                    "written": _hidden(each.written, shown),
-                    "origin": str(each.origin),
-                    "default": each.source not in sources,
+                    "value": _hidden(setting.value, shown),
+                    "written": _hidden(setting.written, shown),
+                    "origin": str(setting.origin),
+                    "default": setting.source not in sources,
                 }
-                for each in settings
+                for setting in settings
             ]
             for key, settings in sorted(self._environment._explain_all().items())
         }

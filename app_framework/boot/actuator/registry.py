@@ -60,7 +60,9 @@ class DuplicateEndpointError(FrameworkError):
         super().__init__(first.id)
 
     def __str__(self) -> str:
-        names = " and ".join(f"{type(each).__module__}.{type(each).__qualname__}" for each in self.endpoints)
+        names = " and ".join(
+            f"{type(endpoint).__module__}.{type(endpoint).__qualname__}" for endpoint in self.endpoints
+        )
         return f"two endpoints have the id {self.id!r}: {names}. Give one of them another id"
 
 

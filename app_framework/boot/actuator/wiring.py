@@ -36,20 +36,20 @@ class BeansEndpoint(Endpoint):
             for name in binding.names:
                 handlers[name][requirement.asker] = requirement.place
         definitions = sorted(self._context.definitions.items())
-        beans = {name: {**self._describe(each), "handlers": handlers[name]} for name, each in definitions}
+        beans = {name: {**self._describe(definition), "handlers": handlers[name]} for name, definition in definitions}
         return EndpointResponse({"contexts": {self._context.application_name: {"beans": beans}}})
 
     def _describe(self, definition: Definition) -> dict[str, object]:
         provides = definition.provides
         wiring = self._context.wiring
-        lazy = (each for each in wiring.bindings[definition.name] if each.parameter.is_deferred)
+        lazy = (binding for binding in wiring.bindings[definition.name] if binding.parameter.is_deferred)
         return {
             "aliases": [],
             "scope": "singleton" if definition.scope == "application" else definition.scope,
             "type": describe(provides) if isinstance(provides, type) else type_name(provides),
             "resource": str(definition.origin),
             "dependencies": list(wiring.dependencies(definition.name)),
-            "lazyDependencies": [name for each in lazy for name in each.names],
+            "lazyDependencies": [name for binding in lazy for name in binding.names],
             "autoConfiguration": definition.owner,
             "own": definition.owner is None and not describe(definition.target).startswith("app_framework."),
         }
@@ -79,7 +79,7 @@ class ConditionsEndpoint(Endpoint):
         subjects = {
             entry.subject: {
                 "description": (entry.target.__doc__ or "").strip().partition("\n")[0],
-                "provides": [type_name(each) for each in getattr(entry.provides, "__mro__", ())[:-1]],
+                "provides": [type_name(base) for base in getattr(entry.provides, "__mro__", ())[:-1]],
                 "resource": str(entry.origin),
                 "autoConfiguration": entry.owner,
                 "blockedBy": entry.blocked_by.subject if entry.blocked_by else None,

@@ -21,13 +21,13 @@ class UnresolvableHintError(Exception):
     """Raised when a type hint cannot be evaluated at run time."""
 
     target: object  # the class or function with the hint
-    name: str  # the undefined name; empty if the hint has another mistake
+    name: str  # the undefined name; empty if the hint has another error
     module: str  # the module of the hint, which may be that of a base class
-    other_error: str = ""  # the other mistake
+    other_error: str = ""  # the error, if it is not an undefined name
 
     @property
     def reason(self) -> str:
-        """The mistake, as half a sentence."""
+        """The error, as half a sentence."""
         return self.other_error or f"{self.name!r} is not defined there"
 
     def __str__(self) -> str:
@@ -41,7 +41,7 @@ def read_annotations(function: Callable[..., Any]) -> dict[str, Any]:
 
         try:
             return annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
-        except Exception:  # the mistake is reported when the text is evaluated
+        except Exception:  # the error is reported when the text is evaluated
             return annotationlib.get_annotations(function, format=annotationlib.Format.STRING)
     return dict(getattr(function, "__annotations__", {}))
 
@@ -58,7 +58,7 @@ def read_signature(function: Callable[..., Any]) -> inspect.Signature:
 def named_parameters(function: Callable[..., Any], skipped: int = 0) -> list[inspect.Parameter]:
     """Return the parameters of a function after the first ones, without ``*args`` and ``**kwargs``."""
     parameters = list(read_signature(function).parameters.values())[skipped:]
-    return [each for each in parameters if each.kind not in _VARIADIC]
+    return [parameter for parameter in parameters if parameter.kind not in _VARIADIC]
 
 
 def read_hints(
@@ -78,7 +78,7 @@ def read_hints(
     """
     annotations = read_annotations(function)
     return _Namespace(function, owner, bring).evaluate(
-        {each: annotations[each] for each in names if each in annotations}
+        {name: annotations[name] for name in names if name in annotations}
     )
 
 
@@ -96,9 +96,11 @@ def read_constructor(target: Any) -> tuple[list[inspect.Parameter], dict[str, An
     annotations = read_annotations(function)
     if hasattr(cls, "__signature__"):  # such as a pydantic model, whose fields are not parameters of its `__init__`
         parameters = named_parameters(cls)
-        fields = (each for each in parameters if each.default in (each.empty, None))
-        annotations = {each.name: each.annotation for each in fields if each.annotation is not each.empty} | annotations
-    wanted = {each.name: annotations[each.name] for each in parameters if each.name in annotations}
+        fields = (parameter for parameter in parameters if parameter.default in (parameter.empty, None))
+        annotations = {
+            parameter.name: parameter.annotation for parameter in fields if parameter.annotation is not parameter.empty
+        } | annotations
+    wanted = {parameter.name: annotations[parameter.name] for parameter in parameters if parameter.name in annotations}
     try:
         return parameters, _Namespace(function, target, bring=True).evaluate(wanted)
     except UnresolvableHintError as error:
@@ -139,13 +141,15 @@ class _Namespace:
         name = getattr(self._function, "__name__", "")
         self._home = next((base for base in self._bases if name in vars(base)), None)
         scopes = (self._home, self._function)
-        self._names = {each.__name__: each for scope in scopes for each in getattr(scope, "__type_params__", ())}
+        self._names = {
+            variable.__name__: variable for scope in scopes for variable in getattr(scope, "__type_params__", ())
+        }
 
     def evaluate(self, annotations: Mapping[str, Any]) -> dict[str, Any]:
         """Return the values of some annotations."""
         values = inherited_variables(self._owner, self._home) if annotations else {}
-        hints = {name: self._evaluate(each) for name, each in annotations.items()}
-        return {name: substitute(each, values) for name, each in hints.items()} if values else hints
+        hints = {name: self._evaluate(annotation) for name, annotation in annotations.items()}
+        return {name: substitute(hint, values) for name, hint in hints.items()} if values else hints
 
     def _evaluate(self, annotation: Any) -> Any:
         while not isinstance(annotation, type):
@@ -161,8 +165,8 @@ class _Namespace:
                     raise UnresolvableHintError(self._function, name, self._module.get("__name__", "")) from error
                 self._names[name] = found
             except Exception as error:
-                mistake = f"{annotation!r} raises {type(error).__name__}: {error}"
-                raise UnresolvableHintError(self._function, "", self._module.get("__name__", ""), mistake) from error
+                reason = f"{annotation!r} raises {type(error).__name__}: {error}"
+                raise UnresolvableHintError(self._function, "", self._module.get("__name__", ""), reason) from error
         return annotation
 
     def _find(self, name: str) -> Any:
@@ -171,7 +175,7 @@ class _Namespace:
             if isinstance(nested := vars(base).get(name), type):
                 return nested
             if "__dataclass_fields__" in vars(base):  # its fields are repeated in the constructors of subclasses
-                inherited = {each.__name__: each for each in getattr(base, "__type_params__", ())}
+                inherited = {variable.__name__: variable for variable in getattr(base, "__type_params__", ())}
                 inherited = getattr(sys.modules.get(base.__module__), "__dict__", {}) | inherited
                 if name in inherited:
                     return inherited[name]

@@ -17,7 +17,7 @@ from app_framework.boot.autowiring.annotations import read_annotations
 F = TypeVar("F", bound=Callable[..., Any])
 
 READINGS_MAX = 256
-"""The most results that are kept for each function."""
+"""The maximum number of results that are cached for each function."""
 
 _DOTTED_NAME = re.compile(r"\w+(?:\.\w+)*")
 
@@ -38,7 +38,9 @@ def cached_by_class(read: F) -> F:
         key = (id(cls), *arguments)  # the reading refers to the class, so no other one gets its id
         known = readings.get(key)
         if known is None or not known.is_current():
-            names = tuple({(id(each), name): (each, name) for each, name in _names_in_hints(cls)}.values())
+            names = tuple(
+                {(id(namespace), name): (namespace, name) for namespace, name in _names_in_hints(cls)}.values()
+            )
             known = readings.keep(key, _Reading(cls, names, _state_of(cls, names), read(cls, *arguments)))
         return known.result
 
@@ -67,8 +69,10 @@ def _state_of(cls: type, names: tuple[_Name, ...]) -> list[object]:
 
 def _names_in_hints(cls: type) -> Iterator[_Name]:
     """Yield the global names that the hints of a class's methods use, also those behind the name of a module."""
-    members = (getattr(each, "__func__", each) for base in cls.__mro__[:-1] for each in vars(base).values())
-    for function in (inspect.unwrap(each) for each in members if isinstance(each, FunctionType)):
+    members = (
+        getattr(attribute, "__func__", attribute) for base in cls.__mro__[:-1] for attribute in vars(base).values()
+    )
+    for function in (inspect.unwrap(member) for member in members if isinstance(member, FunctionType)):
         for dotted in _DOTTED_NAME.findall(" ".join(map(str, read_annotations(function).values()))):
             namespace = getattr(function, "__globals__", {})
             for name in dotted.split("."):

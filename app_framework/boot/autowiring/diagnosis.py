@@ -41,11 +41,11 @@ def advise_on_route(error: BaseException) -> str:
 
 
 def find_flaw(selection: ComponentChoice, definitions: Definitions) -> str:
-    """Return why the hint of a parameter cannot be wired, with the cure. It is empty for a hint that can."""
+    """Return why the type hint of a parameter cannot be wired, and how to fix it. It is empty for a valid one."""
     parameter = selection.parameter
     wanted = parameter.type
     if selection.found:
-        unhashable = [each for each in selection.found if each.provided_class.__hash__ is None]
+        unhashable = [definition for definition in selection.found if definition.provided_class.__hash__ is None]
         if unhashable and parameter.collection in (set, frozenset) and not parameter.has_lazy_items:
             return f"{unhashable[0].name!r} is not hashable, so it cannot be in a set. Use a list or a tuple"
         return ""
@@ -68,7 +68,7 @@ def _flaw_of(wanted: Any, parameter: Parameter, definitions: Definitions) -> str
         return "Lazy does not say which component is meant. Write Lazy[T]"
     if is_collection(wanted) or get_origin(wanted) is Lazy:
         inner = [
-            each for each in list(parts_of(wanted))[1:] if not is_plain_value(each) and definitions.providing(each)
+            part for part in list(parts_of(wanted))[1:] if not is_plain_value(part) and definitions.providing(part)
         ]
         return f"no bean returns {type_name(wanted)}. {_COLLECTIONS}, and T is {type_name(inner[0])}" if inner else ""
     is_type = isinstance(wanted, type | NewType | TypeVar | str) or type(wanted).__module__.startswith("typing")
@@ -79,8 +79,8 @@ def find_gaps(selection: ComponentChoice, definitions: Definitions, asker: Defin
     """Yield the warnings for a parameter that may do without components, and lacks one that it seems to ask for."""
     parameter = selection.parameter
     if parameter.is_many or not selection.found:
-        for each in near_misses(parameter, definitions, asker, is_certain=True):
-            yield f"does not receive a component that looks as if it fits: {each}"
+        for miss in near_misses(parameter, definitions, asker, is_certain=True):
+            yield f"does not receive a component that looks as if it fits: {miss}"
     wanted = parameter.type
     if (
         not (selection.found or parameter.has_default)
@@ -90,10 +90,12 @@ def find_gaps(selection: ComponentChoice, definitions: Definitions, asker: Defin
         yield f"is empty, because classes are not injected. Ask for their instances: {type_name(get_args(wanted)[0])}"
     if parameter.whole is None or selection.found:
         return
-    if any(isinstance(each, Named) for each in parameter.labels) and (others := definitions.providing(parameter.type)):
-        yield f"is empty, because none of these has the name: {', '.join(each.selector for each in others)}"
+    if any(isinstance(label, Named) for label in parameter.labels) and (
+        others := definitions.providing(parameter.type)
+    ):
+        yield f"is empty, because none of these has the name: {', '.join(other.selector for other in others)}"
     elif not parameter.has_default and all(
-        is_plain_value(each) or is_collection(each) for each in parts_of(parameter.type)
+        is_plain_value(part) or is_collection(part) for part in parts_of(parameter.type)
     ):
         yield (
             f"is empty, because no bean returns {type_name(parameter.whole.type)}. "
@@ -112,18 +114,28 @@ def near_misses(
         asker: the component that has the parameter.
         is_certain: whether to leave out those that may well be meant for other parameters.
     """
-    own = [each for each in definitions.values() if not (each.owner or each is asker or is_ours(each))]
+    own = [
+        definition
+        for definition in definitions.values()
+        if not (definition.owner or definition is asker or is_ours(definition))
+    ]
     for wanted in parameter.types[: -1 if parameter.whole else None]:
         if is_plain_value(wanted) or isinstance(wanted, str):
             continue
-        for each in own:
-            if each.satisfies(wanted):
+        for definition in own:
+            if definition.satisfies(wanted):
                 continue
-            cure = _undeclared(each, wanted) or _wrapped(each, wanted) or _partly(each, wanted, parameter, definitions)
-            if cure or (not is_certain and (cure := _different(each, wanted))):
-                yield f"{each.name!r} ({each.origin}) {cure}"
+            hint = (
+                _undeclared(definition, wanted)
+                or _wrapped(definition, wanted)
+                or _partly(definition, wanted, parameter, definitions)
+            )
+            if hint or (not is_certain and (hint := _different(definition, wanted))):
+                yield f"{definition.name!r} ({definition.origin}) {hint}"
     if not is_certain:
-        yield from (note for each in own if isinstance(each, ContainerDefinition) for note in each.left_out)
+        yield from (
+            note for definition in own if isinstance(definition, ContainerDefinition) for note in definition.left_out
+        )
 
 
 def _undeclared(component: Definition, wanted: Any) -> str:
@@ -141,15 +153,15 @@ def _undeclared(component: Definition, wanted: Any) -> str:
         return ""
     name = type_name(wanted)
     if component.target is cls and component.factory is cls:
-        cure = f"Write class {cls.__name__}({name}), or @component(provides={name})"
+        hint = f"Write class {cls.__name__}({name}), or @component(provides={name})"
     else:
-        cure = f"Let {cls.__name__} inherit from it, or write a @bean that returns {name}"
-    return f"has the methods of {name}, but does not declare it. {cure}"
+        hint = f"Let {cls.__name__} inherit from it, or write a @bean that returns {name}"
+    return f"has the methods of {name}, but does not declare it. {hint}"
 
 
 def _has_members(cls: type, protocol: type) -> bool:
     """Return whether a class has the methods of a protocol. Attributes count only if the protocol has no methods."""
-    bases = [each for each in protocol.__mro__ if each not in (object, typing.Generic, typing.Protocol)]
+    bases = [base for base in protocol.__mro__ if base not in (object, typing.Generic, typing.Protocol)]
     members = {name: value for base in bases for name, value in vars(base).items()}
     methods = [
         name
@@ -172,7 +184,7 @@ def _has_method(cls: type, name: str) -> bool:
 
 
 def _attributes(classes: list[type]) -> set[str]:
-    return {name for each in classes for name in read_annotations(each)}
+    return {name for cls in classes for name in read_annotations(cls)}
 
 
 def _wrapped(component: Definition, wanted: Any) -> str:
@@ -180,7 +192,9 @@ def _wrapped(component: Definition, wanted: Any) -> str:
     origin = get_origin(component.provides)
     arguments = get_args(component.provides)
     kinds = ("Iterator", "Generator", "ContextManager", "Awaitable", "Coroutine")
-    if not (getattr(origin, "__name__", "").endswith(kinds) and any(compare(each, wanted) for each in arguments)):
+    if not (
+        getattr(origin, "__name__", "").endswith(kinds) and any(compare(argument, wanted) for argument in arguments)
+    ):
         return ""
     return (
         f"provides {type_name(component.provides)}. Let the bean enter it, and return or yield the {type_name(wanted)}"
@@ -193,7 +207,7 @@ def _partly(component: Definition, wanted: Any, parameter: Parameter, definition
     if isinstance(provided, type) or parameter.has_default or definitions.providing(wanted):
         return ""
     behind = (provided.__supertype__,) if isinstance(provided, NewType) else alternatives(provided)
-    is_close = any(compare(each, wanted) for each in behind)
+    is_close = any(compare(inner, wanted) for inner in behind)
     return f"provides {type_name(provided)}. Ask for that type" if is_close else ""
 
 
@@ -202,5 +216,5 @@ def _different(component: Definition, wanted: Any) -> str:
     cls = class_of(wanted)
     if cls is object or cls not in component.provided_class.__mro__:
         return ""
-    bases = (each for each in generic_bases(component.provides) if get_origin(each) is cls)
+    bases = (base for base in generic_bases(component.provides) if get_origin(base) is cls)
     return f"provides {type_name(next(bases, component.provides))}, which is another type"

@@ -24,7 +24,7 @@ def kind_of(function: Callable[..., Any]) -> FactoryKind:
     kinds = set(map(_own_kind, _layers(function)))
     if FactoryKind.ASYNC_GENERATOR in kinds or {FactoryKind.GENERATOR, FactoryKind.COROUTINE} <= kinds:
         return FactoryKind.ASYNC_GENERATOR
-    return next((each for each in (FactoryKind.GENERATOR, FactoryKind.COROUTINE) if each in kinds), FactoryKind.PLAIN)
+    return next((kind for kind in (FactoryKind.GENERATOR, FactoryKind.COROUTINE) if kind in kinds), FactoryKind.PLAIN)
 
 
 def provided_type(returned: Any, kind: FactoryKind) -> Any:
@@ -72,12 +72,12 @@ def adapt(
 
 def by_keywords(function: Callable[..., Any], parameters: Sequence[inspect.Parameter]) -> Callable[..., Any]:
     """Return a function that also takes the positional-only ones of these parameters by name."""
-    positional = [each for each in parameters if each.kind is each.POSITIONAL_ONLY]
+    positional = [parameter for parameter in parameters if parameter.kind is parameter.POSITIONAL_ONLY]
     if not positional:
         return function
 
     def call(*given: Any, **named: Any) -> Any:
-        values = [named.pop(each.name, each.default) for each in positional]
+        values = [named.pop(parameter.name, parameter.default) for parameter in positional]
         return function(*given, *values, **named)
 
     async def call_async(*given: Any, **named: Any) -> Any:

@@ -58,7 +58,7 @@ def alternatives(hint: Any, depth: int = 0) -> tuple[Any, ...]:
     core, _ = unwrap(hint)
     if not is_union(core) or depth > DEPTH_MAX:
         return (NONE if core is NONE else hint,)
-    return tuple(each for member in get_args(core) for each in alternatives(member, depth + 1))
+    return tuple(alternative for member in get_args(core) for alternative in alternatives(member, depth + 1))
 
 
 def union_of(members: tuple[Any, ...]) -> Any:
@@ -72,7 +72,7 @@ def unwrap_optional(hint: Any) -> tuple[Any, tuple[object, ...], bool]:
     if not is_union(core):
         return core, labels, False
     members = alternatives(core)
-    others = tuple(each for each in members if each is not NONE)
+    others = tuple(member for member in members if member is not NONE)
     core, inner = unwrap(union_of(others or members))
     return core, (*labels, *inner), len(others) < len(members)
 
@@ -85,8 +85,10 @@ def class_of(hint: Any) -> type:
     if isinstance(core, NewType):
         return class_of(core.__supertype__)
     if is_union(core):
-        first, *others = (object if is_union(unwrap(each)[0]) else class_of(each) for each in alternatives(core))
-        return next(base for base in first.__mro__ if all(base in each.__mro__ for each in others))
+        first, *others = (
+            object if is_union(unwrap(alternative)[0]) else class_of(alternative) for alternative in alternatives(core)
+        )
+        return next(base for base in first.__mro__ if all(base in other.__mro__ for other in others))
     origin = get_origin(core)
     return origin if isinstance(origin, type) else object
 
@@ -106,7 +108,7 @@ def is_plain_value(hint: Any) -> bool:
     if hint is None or hint is Any or get_origin(hint) is Literal:
         return True
     if not isinstance(hint, type) and is_union(hint):
-        return all(is_plain_value(unwrap(each)[0]) for each in get_args(hint) if each is not NONE)
+        return all(is_plain_value(unwrap(argument)[0]) for argument in get_args(hint) if argument is not NONE)
     return getattr(builtins, getattr(hint, "__name__", ""), None) is hint
 
 
@@ -117,8 +119,8 @@ def parts_of(hint: Any, depth: int = 0) -> Iterator[Any]:
         yield core
     if depth < DEPTH_MAX // 4 and get_origin(core) is not Literal:
         parts = core if isinstance(core, list) else get_args(core)
-        for each in parts:
-            yield from parts_of(each, depth + 1)
+        for part in parts:
+            yield from parts_of(part, depth + 1)
 
 
 def substitute(hint: Any, values: Mapping[Any, Any]) -> Any:
@@ -126,10 +128,10 @@ def substitute(hint: Any, values: Mapping[Any, Any]) -> Any:
     if isinstance(hint, TypeVar):
         return values.get(hint, hint)
     variables = getattr(hint, "__parameters__", ()) if get_origin(hint) is not None else ()
-    if not any(each in values for each in variables):
+    if not any(variable in values for variable in variables):
         return hint
     try:
-        return hint[tuple(values.get(each, each) for each in variables)]
+        return hint[tuple(values.get(variable, variable) for variable in variables)]
     except TypeError:  # a variable for several types
         return hint
 
@@ -152,7 +154,7 @@ def variables_of(hint: Any) -> dict[Any, Any]:
     variables = getattr(origin, "__parameters__", None)
     if not isinstance(variables, tuple):  # `class Page(list[T])` does not list its variables
         bases = getattr(origin, "__orig_bases__", ())
-        variables = tuple(dict.fromkeys(each for base in bases for each in getattr(base, "__parameters__", ())))
+        variables = tuple(dict.fromkeys(variable for base in bases for variable in getattr(base, "__parameters__", ())))
     return dict(zip(variables, get_args(hint), strict=False))
 
 

@@ -1,4 +1,4 @@
-"""Finds marks that have no effect where they stand. Each is reported as a warning at the start."""
+"""Finds markers that have no effect where they stand. Each is reported as a warning at the start."""
 
 from __future__ import annotations
 
@@ -44,19 +44,19 @@ _METHODS = (types.FunctionType, staticmethod, classmethod)
 
 
 def idle_markers_of_module(module: types.ModuleType) -> Iterator[str]:
-    """Yield a warning for each function of a source module whose mark is not used."""
+    """Yield a warning for each function of a source module whose marker is not used."""
     for function in list(vars(module).values()):
         if inspect.isfunction(function):
             if (hidden := _hidden_function(function)) is not None and hidden.__module__ == module.__name__:
                 yield _hidden_warning(hidden)
             elif function.__module__ == module.__name__:
-                for mark in markers_of(function):
-                    if isinstance(mark, MethodMarker) and not getattr(mark, "is_implied", False):
-                        yield _warning(function, mark, "it is not a method. Move it into a @component class")
+                for marker in markers_of(function):
+                    if isinstance(marker, MethodMarker) and not getattr(marker, "is_implied", False):
+                        yield _warning(function, marker, "it is not a method. Move it into a @component class")
 
 
 def idle_markers_of_component(definition: Definition) -> Iterator[str]:
-    """Yield a warning for each mark of a component, or of its methods, that is not used."""
+    """Yield a warning for each marker of a component, or of its methods, that is not used."""
     cls = definition.provided_class
     yield from _repeated(definition.target)
     yield from find_dropped_markers(cls)
@@ -81,13 +81,13 @@ def idle_markers_of_component(definition: Definition) -> Iterator[str]:
             yield _hidden_warning(hidden)
         elif inspect.isroutine(member):
             yield from _repeated(member)
-            for mark in effective_markers(member):
-                if reason := _idle_reason(mark, definition):
-                    yield _warning(member, mark, reason)
+            for marker in effective_markers(member):
+                if reason := _idle_reason(marker, definition):
+                    yield _warning(member, marker, reason)
 
 
 def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
-    """Yield a warning for each mark of a base class whose method is overridden by one without that mark.
+    """Yield a warning for each marker of a base class whose method is overridden by one without that marker.
 
     Args:
         cls: the class of a component.
@@ -101,12 +101,14 @@ def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
             owner, used = members.setdefault(name, (base, member))
             if used is member or type(used) not in _METHODS or type(member) not in _METHODS or _hidden_function(used):
                 continue
-            kept = {type(each) for each in markers_of(used)}
-            kept |= {
-                type(each) for each in markers_of(getattr(declared, name, None)) if getattr(each, "is_unit", False)
+            remaining = {type(marker) for marker in markers_of(used)}
+            remaining |= {
+                type(marker)
+                for marker in markers_of(getattr(declared, name, None))
+                if getattr(marker, "is_unit", False)
             }
-            for mark in effective_markers(member):
-                if type(mark) not in kept and (decorator := name_decorator(mark)):
+            for marker in effective_markers(member):
+                if type(marker) not in remaining and (decorator := name_decorator(marker)):
                     method = f"{describe(owner)}.{name}"
                     yield (
                         f"{decorator} on {describe(base)}.{name} has no effect, because {method} ({locate(used)}) "
@@ -115,7 +117,7 @@ def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
 
 
 def _idle_reason(marker: object, definition: Definition) -> str:
-    """Return why the mark of a method has no effect in a component, or nothing."""
+    """Return why the marker of a method has no effect in a component, or nothing."""
     target = definition.target
     if isinstance(marker, BeanMarker):
         is_read = isinstance(target, type) and definition.kind is FactoryKind.PLAIN
@@ -132,9 +134,9 @@ def _idle_reason(marker: object, definition: Definition) -> str:
 
 def _repeated(target: object) -> Iterator[str]:
     effective = effective_markers(target)
-    for mark in markers_of(target):
-        if mark not in effective and name_decorator(mark):
-            yield _warning(target, mark, "another one is applied above it. Remove one of them")
+    for marker in markers_of(target):
+        if marker not in effective and name_decorator(marker):
+            yield _warning(target, marker, "another one is applied above it. Remove one of them")
 
 
 def _hidden_function(member: object) -> types.FunctionType | None:
@@ -145,8 +147,8 @@ def _hidden_function(member: object) -> types.FunctionType | None:
     elif inspect.isfunction(member) and member.__closure__ and not markers_of(member):
         is_wrapper = member.__code__.co_flags & inspect.CO_VARARGS or "<locals>" in member.__qualname__
         inner = [_content(cell) for cell in member.__closure__] if is_wrapper else []
-    marked = (each for each in inner if inspect.isfunction(each))
-    return next((each for each in marked if name_decorator(next(iter(markers_of(each)), None))), None)
+    marked = (function for function in inner if inspect.isfunction(function))
+    return next((function for function in marked if name_decorator(next(iter(markers_of(function)), None))), None)
 
 
 def _content(cell: types.CellType) -> object:
@@ -166,7 +168,7 @@ def _hidden_warning(function: types.FunctionType) -> str:
 
 
 def name_decorator(marker: object) -> str:
-    """Return the decorator that sets a mark, such as ``@scheduled``; empty for an unknown mark."""
+    """Return the decorator that sets a marker, such as ``@scheduled``; empty for an unknown marker."""
     if getattr(marker, "is_implied", False):
         return "@after_commit"
     return _DECORATORS.get(type(marker), marker.decorator if isinstance(marker, MethodMarker | FunctionMarker) else "")

@@ -41,12 +41,12 @@ def compare(provided: Any, wanted: Any, depth: int = 0) -> Fit:
     if depth > DEPTH_MAX:
         return Fit.NONE
     if is_union(provided):
-        return min(Fit.DERIVED, *(compare(each, wanted, depth + 1) for each in get_args(provided)))
+        return min(Fit.DERIVED, *(compare(argument, wanted, depth + 1) for argument in get_args(provided)))
     if is_union(wanted):
-        return min(Fit.DERIVED, max(compare(provided, each, depth + 1) for each in get_args(wanted)))
+        return min(Fit.DERIVED, max(compare(provided, argument, depth + 1) for argument in get_args(wanted)))
     if isinstance(wanted, TypeVar):
         limits = limits_of(wanted)
-        return min(Fit.DERIVED, max((compare(provided, each, depth + 1) for each in limits), default=Fit.NONE))
+        return min(Fit.DERIVED, max((compare(provided, limit, depth + 1) for limit in limits), default=Fit.NONE))
     if isinstance(provided, NewType):  # it exists to be told apart from the type behind it
         return Fit.EXACT if wanted is object else Fit.NONE
     if isinstance(wanted, type):
@@ -66,7 +66,7 @@ def limits_of(variable: TypeVar) -> tuple[Any, ...]:
         limits = (variable.__bound__,) if variable.__bound__ is not None else variable.__constraints__
     except NameError:  # they are evaluated only now, and may be imported only for type checkers
         return ()
-    return tuple(resolve_quoted(each, variable.__module__) for each in limits)
+    return tuple(resolve_quoted(limit, variable.__module__) for limit in limits)
 
 
 def is_named(cls: type, wanted: str) -> bool:
@@ -93,12 +93,12 @@ def _compare_generic(base: Any, wanted: Any, origin: type, depth: int) -> Fit:
     if not given:
         given = getattr(cls, "__parameters__", ()) or (Any,) * len(needed)
     if cls is tuple and (origin is not tuple or needed[-1:] == (...,)):
-        fits = [_compare_argument(each, needed[0], 1, depth) for each in given if each is not ...]
+        fits = [_compare_argument(argument, needed[0], 1, depth) for argument in given if argument is not ...]
         return min([Fit.DERIVED, *fits])
     if len(given) != len(needed):
-        return Fit.OPEN if all(type(each).__name__ == "TypeVarTuple" for each in given) else Fit.NONE
+        return Fit.OPEN if all(type(argument).__name__ == "TypeVarTuple" for argument in given) else Fit.NONE
     pairs = zip(given, needed, _variances(origin, len(needed)), strict=True)
-    return min([Fit.DERIVED, *(_compare_argument(*each, depth) for each in pairs)])
+    return min([Fit.DERIVED, *(_compare_argument(*pair, depth) for pair in pairs)])
 
 
 def _variances(origin: type, count: int) -> list[int]:
@@ -108,7 +108,10 @@ def _variances(origin: type, count: int) -> list[int]:
     if origin.__module__ in STANDARD_MODULES:
         return [1] * count
     variables = getattr(origin, "__parameters__", ())
-    found = [getattr(each, "__covariant__", False) - getattr(each, "__contravariant__", False) for each in variables]
+    found = [
+        getattr(variable, "__covariant__", False) - getattr(variable, "__contravariant__", False)
+        for variable in variables
+    ]
     return found if len(found) == count else [0] * count
 
 
@@ -127,7 +130,7 @@ def _compare_argument(given: Any, needed: Any, variance: int, depth: int) -> Fit
     if given is Any or given is ... or type(given).__name__ == "ParamSpec":
         return Fit.OPEN
     if isinstance(given, list | tuple) and isinstance(needed, list | tuple):  # the parameters of a function
-        fits = [_compare_argument(*each, variance, depth) for each in zip(given, needed, strict=False)]
+        fits = [_compare_argument(*pair, variance, depth) for pair in zip(given, needed, strict=False)]
         return min([Fit.DERIVED, *fits]) if len(given) == len(needed) else Fit.NONE
     if (name := quoted_name(given)) is not None:  # a base such as `Repository["User"]`, imported for type checkers
         return Fit.DERIVED if name.rpartition(".")[2] == getattr(needed, "__name__", None) else Fit.NONE
@@ -140,5 +143,7 @@ def _compare_argument(given: Any, needed: Any, variance: int, depth: int) -> Fit
 
 def _is_within(hint: Any, variable: TypeVar, depth: int) -> bool:
     """Return whether a type variable can stand for a type."""
-    limits = [each for each in limits_of(variable) if quoted_name(each) is None]
-    return not limits or hint is Any or isinstance(hint, TypeVar) or any(compare(hint, each, depth) for each in limits)
+    limits = [limit for limit in limits_of(variable) if quoted_name(limit) is None]
+    return (
+        not limits or hint is Any or isinstance(hint, TypeVar) or any(compare(hint, limit, depth) for limit in limits)
+    )

@@ -49,18 +49,18 @@ def read_event_type(cls: type, name: str) -> Any:
     skipped = not isinstance(inspect.getattr_static(cls, name), staticmethod | classmethod)
     first = list(read_signature(method).parameters)[skipped:][:1]
     hint = next(iter(read_hints(method, first, cls).values()), None)
-    kinds = tuple(_event_kind(each, method) for each in _event_members(hint)) if hint is not None else ()
+    kinds = tuple(_event_kind(member, method) for member in _event_members(hint)) if hint is not None else ()
     if not kinds or None in kinds:
         raise InvalidListenerError(method, hint)
     return kinds
 
 
 def _event_members(hint: Any) -> list[Any]:
-    members = [unwrap(each)[0] for each in alternatives(hint)]
+    members = [unwrap(alternative)[0] for alternative in alternatives(hint)]
     return [
         member
-        for each in members
-        for member in (limits_of(each) or (object,) if isinstance(each, TypeVar) else (each,))
+        for option in members
+        for member in (limits_of(option) or (object,) if isinstance(option, TypeVar) else (option,))
     ]
 
 

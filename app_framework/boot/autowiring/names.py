@@ -34,14 +34,14 @@ def add_namesake(definition: Definition, other: Definition, definitions: Definit
         return DuplicateName(other, definition)
     if other.name == definition.name and _is_named_after_function(other):
         renamed = _qualified(other, definition, definitions)
-        definitions.reset([renamed if each is other else each for each in definitions.values()])
+        definitions.reset([renamed if existing is other else existing for existing in definitions.values()])
     definitions.add(_qualified(definition, other, definitions))
     return None
 
 
 def _is_named_after_function(definition: Definition) -> bool:
-    mark = marker_of(definition.target, ComponentMarker)
-    return mark is not None and mark.name is None and not isinstance(definition.target, type)
+    marker = marker_of(definition.target, ComponentMarker)
+    return marker is not None and marker.name is None and not isinstance(definition.target, type)
 
 
 def _is_elsewhere(definition: Definition, other: Definition) -> bool:

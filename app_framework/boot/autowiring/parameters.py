@@ -25,7 +25,7 @@ _COLLECTIONS: Mapping[Any, Callable[[Any], Any]] = {
 }
 """The class that is injected for each collection that is first of all a request for components."""
 _RARE_COLLECTIONS: Mapping[Any, Callable[[Any], Any]] = {
-    **{each: each for each in (tuple, set, frozenset, deque, OrderedDict)},
+    **{collection: collection for collection in (tuple, set, frozenset, deque, OrderedDict)},
     abc.MutableSequence: list,
     abc.MutableMapping: dict,
     abc.MutableSet: set,
@@ -99,7 +99,7 @@ class Parameter:
     def types(self) -> tuple[Any, ...]:
         """The types of which it may receive a component."""
         is_single = isinstance(self.type, type) or not is_union(self.type)
-        members = (self.type,) if is_single else tuple(unwrap(each)[0] for each in get_args(self.type))
+        members = (self.type,) if is_single else tuple(unwrap(argument)[0] for argument in get_args(self.type))
         return (*members, self.whole.type) if self.whole else members
 
 
@@ -119,19 +119,19 @@ def read_parameter(name: str, hint: Any, has_default: bool = False) -> Parameter
         core, inner, has_lazy_value = unwrap_optional(get_args(core)[0])
         labels = (*labels, *inner)
     if has_default and is_union(core):  # in ``size: Policy | int = 7``, the number is not meant to be injected
-        members = tuple(each for each in alternatives(core) if not is_plain_value(unwrap(each)[0]))
+        members = tuple(alternative for alternative in alternatives(core) if not is_plain_value(unwrap(alternative)[0]))
         core = union_of(members) if members else None
-    one = Parameter(
+    single = Parameter(
         name,
         core,
-        qualifier=next((each.name for each in labels if isinstance(each, Named)), None),
+        qualifier=next((label.name for label in labels if isinstance(label, Named)), None),
         has_default=has_default,
         is_optional=is_optional or has_lazy_value,
-        labels=tuple(each for each in labels if not isinstance(each, Named)),
+        labels=tuple(label for label in labels if not isinstance(label, Named)),
         is_lazy=is_lazy,
         has_lazy_value=has_lazy_value,
     )
-    return _read_collection(one) or one
+    return _read_collection(single) or single
 
 
 def _read_collection(whole: Parameter) -> Parameter | None:

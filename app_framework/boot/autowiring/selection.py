@@ -62,9 +62,9 @@ def select(
     else:
         selection = _select_many(parameter, candidates, _collections(definitions, parameter.whole, asker))
     if not in_request and not selection.parameter.is_deferred:
-        for each in [each for each in selection.found if each.scope != "application"]:
-            if selection.is_dispensable(each):
-                selection.leave_out(each, f"which is request-scoped. Use Lazy[{type_name(each.provides)}]")
+        for component in [component for component in selection.found if component.scope != "application"]:
+            if selection.is_dispensable(component):
+                selection.leave_out(component, f"which is request-scoped. Use Lazy[{type_name(component.provides)}]")
     if selection.is_ambiguous and parameter.has_default and all(map(selection.is_dispensable, selection.found)):
         reason = f"keeps its default, because several components fit: {_names(selection.found)}. Select one with Named"
         return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])
@@ -85,9 +85,9 @@ def _is_accidental(selection: ComponentChoice) -> bool:
     """Return whether a parameter for a value, such as a text or a path, receives a bean that it does not name."""
     parameter = selection.parameter
     return is_value_type(parameter.type) and not any(
-        each.is_called(parameter.qualifier or parameter.name)
-        or any(isinstance(label, Named) or label in each.labels for label in parameter.labels)
-        for each in selection.found
+        component.is_called(parameter.qualifier or parameter.name)
+        or any(isinstance(label, Named) or label in component.labels for label in parameter.labels)
+        for component in selection.found
     )
 
 
@@ -99,33 +99,43 @@ def is_value_type(hint: object) -> bool:
 
 def best_fitting(candidates: Sequence[Definition], wanted: object) -> list[Definition]:
     """Return the components that satisfy a type most closely."""
-    fits = [each._fit(wanted) for each in candidates]
-    return [each for each, fit in zip(candidates, fits, strict=True) if fit == max(fits)]
+    fits = [candidate._fit(wanted) for candidate in candidates]
+    return [candidate for candidate, fit in zip(candidates, fits, strict=True) if fit == max(fits)]
 
 
 def _candidates(definitions: Definitions, parameter: Parameter, asker: Definition | None) -> list[Definition]:
     if parameter.made_by is not None:
-        return [each for each in definitions.providing(parameter.type) if each.target is parameter.made_by][:1]
-    found = [each for each in definitions.providing(parameter.type) if each._has_labels(parameter.labels)]
+        return [
+            candidate for candidate in definitions.providing(parameter.type) if candidate.target is parameter.made_by
+        ][:1]
+    found = [
+        candidate for candidate in definitions.providing(parameter.type) if candidate._has_labels(parameter.labels)
+    ]
     if asker is not None:
-        found = [each for each in found if each is not asker and not _is_made_by(each, asker)]
+        found = [candidate for candidate in found if candidate is not asker and not _is_made_by(candidate, asker)]
     if parameter.qualifier is not None and not parameter.is_many:
-        found = [each for each in found if each.is_called(parameter.qualifier)]
+        found = [candidate for candidate in found if candidate.is_called(parameter.qualifier)]
     elif not parameter.is_required:
-        found = [each for each in found if not each._only_if_required]
+        found = [candidate for candidate in found if not candidate._only_if_required]
     if len(found) > 1 and 0 < len(others := _without_providers(found)) < len(found):
         # Providers give way to other components, which often are beans that call them.
-        names = {each.selector for each in others}
-        return [each for each in found if each in others or (parameter.is_many and each.selector not in names)]
+        names = {other.selector for other in others}
+        return [
+            candidate
+            for candidate in found
+            if candidate in others or (parameter.is_many and candidate.selector not in names)
+        ]
     return found
 
 
 def _without_providers(definitions: Sequence[Definition]) -> list[Definition]:
-    return [each for each in definitions if not isinstance(each, ProviderDefinition)]
+    return [definition for definition in definitions if not isinstance(definition, ProviderDefinition)]
 
 
 def _is_made_by(bean: Definition, component: Definition) -> bool:
-    return bean.fallback and any(each.made_by is component.target for each in bean.parameters[:1] if each.made_by)
+    return bean.fallback and any(
+        parameter.made_by is component.target for parameter in bean.parameters[:1] if parameter.made_by
+    )
 
 
 def _collections(definitions: Definitions, whole: Parameter, asker: Definition | None) -> list[Definition]:
@@ -135,11 +145,11 @@ def _collections(definitions: Definitions, whole: Parameter, asker: Definition |
     Otherwise a bean that returns a `dict` would be injected for every ``dict[str, T]``.
     """
     return [
-        each
-        for each in _candidates(definitions, whole, asker)
-        if (fit := each._fit(whole.type)) is Fit.EXACT
-        or (fit is Fit.DERIVED and not (each.owner and isinstance(each.provides, type)))
-        or each.is_called(whole.qualifier or whole.name)
+        candidate
+        for candidate in _candidates(definitions, whole, asker)
+        if (fit := candidate._fit(whole.type)) is Fit.EXACT
+        or (fit is Fit.DERIVED and not (candidate.owner and isinstance(candidate.provides, type)))
+        or candidate.is_called(whole.qualifier or whole.name)
     ]
 
 
@@ -147,8 +157,8 @@ def _select_many(parameter: Parameter, items: list[Definition], collections: lis
     """Return all items, or one bean that is the whole collection."""
     whole = parameter.whole
     assert whole is not None
-    is_exact = any(each._fit(whole.type) is Fit.EXACT for each in collections)
-    is_called = any(each.is_called(parameter.name) for each in collections)
+    is_exact = any(collection._fit(whole.type) is Fit.EXACT for collection in collections)
+    is_called = any(collection.is_called(parameter.name) for collection in collections)
     if collections and (
         not items
         or parameter.qualifier is not None
@@ -160,7 +170,7 @@ def _select_many(parameter: Parameter, items: list[Definition], collections: lis
         return selection
     if not items and (parameter.qualifier is not None or (parameter.is_rare_collection and parameter.is_optional)):
         return ComponentChoice(whole, [])
-    selection = ComponentChoice(parameter, sorted(items, key=lambda each: each.order))
+    selection = ComponentChoice(parameter, sorted(items, key=lambda item: item.order))
     if collections:
         selection.warnings.append(
             f"receives {_names(items)}, not the collection {_names(collections)}. "
@@ -178,8 +188,12 @@ def _select_one(parameter: Parameter, candidates: list[Definition]) -> Component
     """Choose by labels, then by the closest fit, then by ``primary``, then by the parameter's name."""
     if len(candidates) < 2:
         return ComponentChoice(parameter, candidates)
-    labelled = [each for each in candidates if any(label in parameter.labels for label in each.labels)]
-    aliased = [each for each in labelled if any(is_alias(label) and label in parameter.labels for label in each.labels)]
+    labelled = [candidate for candidate in candidates if any(label in parameter.labels for label in candidate.labels)]
+    aliased = [
+        candidate
+        for candidate in labelled
+        if any(is_alias(label) and label in parameter.labels for label in candidate.labels)
+    ]
     best = best_fitting(aliased or labelled or candidates, parameter.type)
     selection = ComponentChoice(parameter, _preferred(best, parameter.name))
     if selection.is_ambiguous or labelled:
@@ -187,7 +201,7 @@ def _select_one(parameter: Parameter, candidates: list[Definition]) -> Component
     (chosen,) = selection.found
     meant = _preferred(candidates, parameter.name)
     if len(meant) > 1:  # nothing says which one is meant
-        meant = [each for each in meant if each.fallback and not chosen.fallback]
+        meant = [candidate for candidate in meant if candidate.fallback and not chosen.fallback]
     if meant and chosen not in meant and not chosen.primary:
         selection.warnings.append(
             f"receives {_names([chosen])}, which fits more closely than {_names(meant)}. "
@@ -197,9 +211,13 @@ def _select_one(parameter: Parameter, candidates: list[Definition]) -> Component
 
 
 def _preferred(candidates: list[Definition], name: str) -> list[Definition]:
-    primary = [each for each in candidates if each.primary]
-    return primary if len(primary) == 1 else [each for each in candidates if each.is_called(name)] or candidates
+    primary = [candidate for candidate in candidates if candidate.primary]
+    return (
+        primary
+        if len(primary) == 1
+        else [candidate for candidate in candidates if candidate.is_called(name)] or candidates
+    )
 
 
 def _names(definitions: Sequence[Definition]) -> str:
-    return ", ".join(f"{each.name!r} ({each.origin})" for each in definitions)
+    return ", ".join(f"{definition.name!r} ({definition.origin})" for definition in definitions)

@@ -20,15 +20,19 @@ from app_framework.boot.origin import describe, locate, type_name
 def find_spring_habits(definitions: Sequence[Definition]) -> Iterator[str]:
     """Yield the warnings about the application's own components."""
     beans = {
-        inspect.unwrap(each.target): each
-        for each in definitions
-        if inspect.isroutine(each.target) and each.kind is not FactoryKind.VALUE
+        inspect.unwrap(definition.target): definition
+        for definition in definitions
+        if inspect.isroutine(definition.target) and definition.kind is not FactoryKind.VALUE
     }
     for definition in definitions:
         yield from _find_autowired_attributes(definition)
     if len(beans) > 1:
         for function, caller in beans.items():
-            parameters = {each.name: each.made_by or class_of(each.type) for each in caller.parameters if each.type}
+            parameters = {
+                parameter.name: parameter.made_by or class_of(parameter.type)
+                for parameter in caller.parameters
+                if parameter.type
+            }
             for called in _find_used_beans(function, parameters, beans, {function}):
                 yield (
                     f"the @bean {caller.name!r} ({caller.origin}) calls the @bean {called.name!r} ({called.origin}), "
@@ -56,18 +60,18 @@ def _read_autowired_hints(cls: type) -> dict[str, Any]:
     aliases = getattr(sys.modules.get(cls.__module__), "__dict__", {})
     try:
         written = read_annotations(cls).items()
-        hints = {name: aliases.get(each, each) if isinstance(each, str) else each for name, each in written}
-        return {name: each for name, each in hints.items() if is_autowired(each)}
+        hints = {name: aliases.get(hint, hint) if isinstance(hint, str) else hint for name, hint in written}
+        return {name: hint for name, hint in hints.items() if is_autowired(hint)}
     except Exception:  # the class may be a library's, such as a proxy whose `__annotations__` is a property
         return {}
 
 
 def _is_assigned(name: str, definition: Definition) -> bool:
     """Return whether a constructor or the factory of a component seems to set an attribute."""
-    functions = (definition.target, *(vars(each).get("__init__") for each in definition.provided_class.__mro__))
-    codes = [each.__code__ for each in functions if isinstance(each, FunctionType)]
-    is_parameter = any(each.name == name for each in definition.parameters)
-    return is_parameter or any(name in each.co_names or name in each.co_varnames for each in codes)
+    functions = (definition.target, *(vars(base).get("__init__") for base in definition.provided_class.__mro__))
+    codes = [function.__code__ for function in functions if isinstance(function, FunctionType)]
+    is_parameter = any(parameter.name == name for parameter in definition.parameters)
+    return is_parameter or any(name in code.co_names or name in code.co_varnames for code in codes)
 
 
 def _find_used_beans(
@@ -92,7 +96,7 @@ def _find_used_beans(
 
 def _read_names(code: CodeType) -> Iterator[tuple[bool, str, str]]:
     """Yield each variable that some code reads: whether it is global, its name, and the attribute after it."""
-    steps = (each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG")
+    steps = (instruction for instruction in dis.get_instructions(code) if instruction.opname != "EXTENDED_ARG")
     for step, following in itertools.pairwise(steps):
         if step.opname in ("LOAD_GLOBAL", "LOAD_DEREF") or "LOAD_FAST" in step.opname:
             name = step.argval[-1] if isinstance(step.argval, tuple) else step.argval  # newer ones load two at once

@@ -59,7 +59,7 @@ class Bound:
 
 
 def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
-    """Return the properties of `model`, or all mistakes in its part of the configuration."""
+    """Return the properties of `model`, or all errors in its part of the configuration."""
     prefix = tuple(prefix_of(model).split(".")) if prefix_of(model) else ()
     section = context.root.find(prefix)
     shape = shape_of_models([model]).at(prefix) or Shape(models=(model,))
@@ -67,8 +67,8 @@ def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
     base = {"directory": context.directory}
     try:
         instance = model.model_validate(data, context=base)
-        if mistakes := list(_check_defaults(instance, (), base)):
-            raise ValidationError.from_exception_data(model.__name__, mistakes)
+        if errors := list(_check_defaults(instance, (), base)):
+            raise ValidationError.from_exception_data(model.__name__, errors)
     except ValidationError as error:
         problems = _Translation(context, prefix).problems(error)
         missing = tuple(problem for problem in problems if problem.code == "missing-value")
@@ -118,7 +118,7 @@ def plain_input(value: ConfigValue, shape: Shape | None, directory: Path) -> obj
 
 
 def _check_defaults(value: object, place: KeyPath, context: Mapping[str, object]) -> Iterator[InitErrorDetails]:
-    """Validate the defaults of all models below a value. Yield the mistakes, and store what the other defaults become.
+    """Validate the defaults of all models below a value. Yield the errors, and store what the other defaults become.
 
     `ConfigProperties` do this themselves, but ordinary models and dataclasses take their defaults as they are.
     """
@@ -131,9 +131,11 @@ def _check_defaults(value: object, place: KeyPath, context: Mapping[str, object]
             except PydanticSchemaGenerationError:
                 pass  # only the model's own configuration allows this type
             except ValidationError as error:
-                for each in error.errors():
-                    loc = (*place, key, *each["loc"])
-                    yield InitErrorDetails(type=each["type"], loc=loc, input=each["input"], ctx=each.get("ctx", {}))
+                for detail in error.errors():
+                    loc = (*place, key, *detail["loc"])
+                    yield InitErrorDetails(
+                        type=detail["type"], loc=loc, input=detail["input"], ctx=detail.get("ctx", {})
+                    )
                 continue
         yield from _check_defaults(inner, (*place, key), context)
 
@@ -147,7 +149,7 @@ def _parts(value: object) -> Iterator[tuple[Any, str, Any]]:
             yield key_of(name, info), name, None if is_valid else Annotated[info.annotation, info]
     elif is_dataclass(value):
         hints = get_type_hints(type(value), include_extras=True)
-        yield from ((each.name, each.name, hints[each.name]) for each in fields(value) if each.init)
+        yield from ((field.name, field.name, hints[field.name]) for field in fields(value) if field.init)
     elif isinstance(value, (dict, list, tuple)):
         keys = value if isinstance(value, dict) else range(len(value))
         yield from ((key, "", None) for key in keys)
@@ -168,7 +170,7 @@ def plain_output(value: object) -> object:
     if isinstance(value, bytes | bytearray):
         return str(text_of_bytes(bytes(value)))
     if is_dataclass(value) and not isinstance(value, type):
-        return {each.name: plain_output(getattr(value, each.name)) for each in fields(value)}
+        return {field.name: plain_output(getattr(value, field.name)) for field in fields(value)}
     try:
         return to_jsonable_python(value, fallback=lambda other: f"<{type(other).__name__}>")
     except ValueError:  # such as an enum of bytes

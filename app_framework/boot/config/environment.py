@@ -94,7 +94,7 @@ class Environment:
     """All settings of one application, which are loaded in two steps.
 
     `load` reads files, variables and arguments while only the section ``app`` is known. `claim` adds the property
-    models of all sources and installed starters, applies their spelling, and collects mistakes. `check` raises all of
+    models of all sources and installed starters, applies their spelling, and collects errors. `check` raises all of
     them at once. A key is written with dots (``nats.connect-timeout``, ``servers[0]``). If a part of it contains dots
     itself, it is given as a tuple.
     """
@@ -121,7 +121,7 @@ class Environment:
         inline: str | None = None,
         prefix: str = "APP_",
     ) -> Environment:
-        """Read every source of settings. Mistakes are kept for `check`.
+        """Read every source of settings. Errors are collected for `check`.
 
         Args:
             directory: the working folder.
@@ -184,7 +184,7 @@ class Environment:
         """Return a new environment from the current files, with the same variables, arguments and models.
 
         Raises:
-            ConfigurationError: if the new environment has mistakes.
+            ConfigurationError: if the new environment has errors.
         """
         if self._again is None:
             raise ValueError("this environment was not loaded from files")
@@ -194,13 +194,13 @@ class Environment:
         return fresh
 
     def check(self, required: Iterable[type[ConfigProperties]] = ()) -> None:
-        """Raise all mistakes at once.
+        """Raise all errors at once.
 
         Args:
             required: models that will be bound even if no source sets them.
 
         Raises:
-            ConfigurationError: if there are mistakes.
+            ConfigurationError: if there are errors.
         """
         problems = self._problems_with(required)
         if problems:
@@ -239,16 +239,16 @@ class Environment:
 
     @property
     def problems(self) -> tuple[ConfigProblem, ...]:
-        """The mistakes that `check` would raise."""
+        """The errors that `check` would raise."""
         return self._problems_with(())
 
     @property
     def warnings(self) -> tuple[ConfigProblem, ...]:
-        """The probable mistakes that do not prevent a start: unknown ``APP_*`` variables, deprecated keys."""
+        """The warnings, which do not prevent a start: unknown ``APP_*`` variables, deprecated keys."""
         found = self._ordered([*self._warned, *self._idle, *self._unread, *(self._unknown if self._is_lenient else [])])
         ignored = self.get("app.ignore-warnings")
         texts = list(map(str, ignored)) if isinstance(ignored, list) else []
-        return tuple(each for each in found if not is_ignored(f"{each}. {each.action}", texts))
+        return tuple(warning for warning in found if not is_ignored(f"{warning}. {warning.action}", texts))
 
     def accepts_profiles(self, expression: str) -> bool:
         """Return whether the profiles satisfy an expression such as ``prod & (us | eu) & !test``.
@@ -294,7 +294,7 @@ class Environment:
         try:
             return _BOOLEAN.validate_python(found.plain())
         except ValidationError:
-            return None  # binding the model reports the mistake
+            return None  # binding the model reports the error
 
     def _takes_true(self, key: Key) -> bool:
         """Return whether a key may be a switch, and is not known to be a section, a text or a number."""
@@ -323,7 +323,7 @@ class Environment:
         """Return the properties of a model. An unclaimed model is claimed first.
 
         Raises:
-            ConfigurationError: with every mistake in the model's part of the configuration.
+            ConfigurationError: with every error in the model's part of the configuration.
         """
         if model not in self.models:
             self.claim((*self.models, model), self._defaults)
@@ -400,7 +400,9 @@ class Environment:
         self._unknown: list[ConfigProblem] = []
         self._warned: list[ConfigProblem] = []
         collected = self._collected()
-        self._sources = tuple(PropertySource(each.name, self._carried(each.root, collected)) for each in collected)
+        self._sources = tuple(
+            PropertySource(source.name, self._carried(source.root, collected)) for source in collected
+        )
         self._merged = self._resolved = _over_each_other([source.root for source in self._sources])
         placeholders = self._placeholders()
         self._resolved = placeholders.resolved()
@@ -415,7 +417,7 @@ class Environment:
     def _collected(self) -> list[PropertySource]:
         """Return all sources in canonical spelling, the lowest precedence first."""
         canonical = Canonical(self._shape)
-        lenient = Canonical(self._shape)  # defaults of a starter for another one that is absent are not a mistake
+        lenient = Canonical(self._shape)  # defaults of a starter for another one that is absent are not an error
         sources = [
             PropertySource(name, lenient.root(from_python(values, Origin(name)))) for name, values in self._defaults
         ]
@@ -436,10 +438,10 @@ class Environment:
     def _carried(self, root: ConfigValue, sources: Sequence[PropertySource]) -> ConfigValue:
         """Return the root of a source in which values of deprecated keys are also at the keys that replace them."""
         carried = root
-        for path, value, mark in _marked(root, self._shape, ()):
-            (self._found if mark.level == "error" else self._warned).append(_deprecation(path, value, mark))
-            target = _successor(path, mark)
-            if target and mark.level == "warning" and not any(source.root.find(target) for source in sources):
+        for path, value, marker in _marked(root, self._shape, ()):
+            (self._found if marker.level == "error" else self._warned).append(_deprecation(path, value, marker))
+            target = _successor(path, marker)
+            if target and marker.level == "warning" and not any(source.root.find(target) for source in sources):
                 carried = merged(carried, _below(target, value))
         return carried
 
@@ -687,7 +689,7 @@ def _is_part(key: str, prefix: str) -> bool:
 def _marked(
     value: ConfigValue, shape: Shape | None, path: KeyPath
 ) -> Iterator[tuple[KeyPath, ConfigValue, Deprecated]]:
-    """Yield the values at deprecated keys, with their paths and marks."""
+    """Yield the values at deprecated keys, with their paths and markers."""
     if shape is None:
         return
     if shape.deprecated:

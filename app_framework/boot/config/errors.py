@@ -1,4 +1,4 @@
-"""The mistakes in a configuration, the text that reports all of them at once, and the secrets that no text may show.
+"""The errors in a configuration, the text that reports all of them at once, and the secrets that no text may show.
 
 FrameworkError
 └── ConfigurationError    one or more ConfigProblem, in the order of the files
@@ -19,16 +19,16 @@ _CORRECT = re.compile(r"Correct the value of (?P<key>\S+)\.\Z")
 
 @dataclass(frozen=True, slots=True)
 class ConfigProblem:
-    """One mistake in the configuration.
+    """One error in the configuration.
 
     Args:
-        code: the kind of mistake, such as ``unknown-key`` or ``bad-value``.
+        code: the kind of error, such as ``unknown-key`` or ``bad-value``.
         message: one sentence without a full stop. It never contains a secret.
-        origin: where the mistake was written; None for a missing value.
+        origin: where the error was written; None for a missing value.
         near: the names that were probably meant.
         action: how to solve it, as a complete sentence.
         snippet: the lines around a syntax error, with a caret below the place.
-        key: the property with the mistake, in its dotted form.
+        key: the property with the error, in its dotted form.
 
     >>> print(ConfigProblem("unknown-key", "unknown key 'prot' in 'server'", Origin("a.yml", 2, 3), ("port",)))
     a.yml:2:3: unknown key 'prot' in 'server'. Did you mean: port
@@ -49,10 +49,10 @@ class ConfigProblem:
 
 
 class ConfigurationError(FrameworkError):
-    """Raised when the configuration has mistakes. It contains all that were found, not only the first.
+    """Raised when the configuration has errors. It contains all that were found, not only the first.
 
     Attributes:
-        problems: the mistakes in the order of the files.
+        problems: the errors in the order of the files.
     """
 
     code = "CONFIGURATION"
@@ -76,7 +76,7 @@ def is_ignored(warning: str, ignored: Iterable[str]) -> bool:
     >>> is_ignored("@component on shop.old.Till has no effect", ["shop.old"]), is_ignored("shop.older", ["shop.old"])
     (True, False)
     """
-    return any(re.search(rf"(?<![\w-]){re.escape(each)}(?![\w-])", warning) for each in ignored if each.strip())
+    return any(re.search(rf"(?<![\w-]){re.escape(text)}(?![\w-])", warning) for text in ignored if text.strip())
 
 
 def describe(problems: Sequence[ConfigProblem]) -> str:
@@ -101,16 +101,16 @@ def advise(problems: Sequence[ConfigProblem]) -> str:
 
 def _joined(actions: Iterable[str]) -> list[str]:
     """Return the actions, with all "Correct …" actions joined to one sentence."""
-    kept: list[str] = []
+    joined: list[str] = []
     keys: list[str] = []
     for action in actions:
         if found := _CORRECT.match(action):
             keys.append(found["key"])
         else:
-            kept.append(action)
+            joined.append(action)
     if len(keys) == 1:
-        return [*kept, f"Correct the value of {keys[0]}."]
-    return [*kept, f"Correct the values of {', '.join(keys)}."] if keys else kept
+        return [*joined, f"Correct the value of {keys[0]}."]
+    return [*joined, f"Correct the values of {', '.join(keys)}."] if keys else joined
 
 
 def _paragraph(problem: ConfigProblem, indent: str) -> str:

@@ -100,7 +100,7 @@ def variables(
 
 
 def resembles_setting(name: str, prefix: str, shape: Shape, below: ConfigValue) -> bool:
-    """Return whether a variable sets a property, also one of a missing starter, or differs by a typing mistake."""
+    """Return whether a variable sets a property, also one of a missing starter, or differs by a typo."""
     if not name.startswith(prefix):
         return False
     key = name.removeprefix(prefix)
@@ -376,7 +376,7 @@ def _index(token: str) -> int | None:
 
 
 def near_variables(name: str, prefix: str, shape: Shape, below: ConfigValue) -> tuple[str, ...]:
-    """Return known variables that differ from `name` by a typing mistake, the most similar first."""
+    """Return known variables that differ from `name` by a typo, the most similar first."""
     word = squashed(name.removeprefix(prefix))
     slips = 0 if len(word) < 4 else 1 if len(word) < 8 else 2
     tokens = {token.lower() for token in name.removeprefix(prefix).split("_") if token}
@@ -489,7 +489,9 @@ def _read(found: EnvFile, path: Path, named_at: Origin, environ: Mapping[str, st
             return
         found.add(path.read_text(encoding="utf-8-sig"), path, environ)
     except FileNotFoundError:
-        near = near_matches(path.name, (each.name for each in path.parent.iterdir()) if path.parent.is_dir() else ())
+        near = near_matches(
+            path.name, (sibling.name for sibling in path.parent.iterdir()) if path.parent.is_dir() else ()
+        )
         action = f"Create {found.name}, correct its name, or write 'optional:{found.name}'."
         message = f"there is no file {found.name}"
         found.problems.append(ConfigProblem("missing-import", message, named_at, near, action))

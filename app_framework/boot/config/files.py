@@ -43,7 +43,7 @@ def is_profile_name(name: str) -> bool:
 
 def list_profile_names(expression: str) -> list[str]:
     """Return the profiles that an expression or a list with commas names."""
-    return [each for each in _TOKEN.findall(expression) if is_profile_name(each)]
+    return [token for token in _TOKEN.findall(expression) if is_profile_name(token)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +157,7 @@ class Gathered:
     json: PropertySource | None = None  # the content of ``APP_APPLICATION_JSON``
     files: tuple[PropertySource, ...] = ()  # the documents that are used, the lowest precedence first
     profiles: Profiles = field(default_factory=Profiles)  # the active and the default profiles
-    problems: tuple[ConfigProblem, ...] = ()  # the mistakes found so far
+    problems: tuple[ConfigProblem, ...] = ()  # the errors found so far
     # Random values that were generated for placeholders.
     drawn: dict[tuple[KeyPath, str], str] = field(default_factory=dict)
     env_files: tuple[EnvFile, ...] = ()  # the ``.env`` files, the lowest precedence first
@@ -213,13 +213,13 @@ def gather(
 def _env_files(start: Gathered) -> tuple[EnvFile, ...]:
     """Read the files that ``app.env-file`` names on the command line or in the variables of the process."""
     above = empty(Origin(""))
-    for each in start.above_files(above, Canonical(shape_of_models(OWN_MODELS, open_root=True))):
-        above = merged(above, each.source.root)
+    for file in start.above_files(above, Canonical(shape_of_models(OWN_MODELS, open_root=True))):
+        above = merged(above, file.source.root)
     named = above.find(("app", "env-file"))
     if named is None:
         return ()
     names = named.value if isinstance(named.value, list) else str(named.text or named.value or "").split(",")
-    texts = (str(each.value if isinstance(each, ConfigValue) else each).strip() for each in names)
+    texts = (str(name.value if isinstance(name, ConfigValue) else name).strip() for name in names)
     return tuple(read_env_files(filter(None, texts), named.origin, start.directory, start.environ))
 
 
@@ -256,7 +256,7 @@ class _FirstPass:
         self._shape = shape_of_models(OWN_MODELS, open_root=True)
         self._texts: dict[Path, YamlText] = {}
         self._problems: list[ConfigProblem] = []
-        self._above = [each.source.root for each in start.above_files(empty(Origin("")), Canonical(self._shape))]
+        self._above = [file.source.root for file in start.above_files(empty(Origin("")), Canonical(self._shape))]
 
     def run(self, problems: Sequence[ConfigProblem]) -> Gathered:
         first = self._read(None)
@@ -345,7 +345,7 @@ class _FirstPass:
 
         placeholders = Placeholders(root, self._shape, find, self._start.environ, _named_secret, {})
         found = placeholders.value(value, self._shape.at(path), path)
-        self._problems.extend(each for each in placeholders.problems if each not in self._problems)
+        self._problems.extend(problem for problem in placeholders.problems if problem not in self._problems)
         return found
 
 
@@ -394,7 +394,7 @@ class ConfigFiles:
 
     Attributes:
         sources: the documents that are used.
-        problems: the mistakes in the files and their imports.
+        problems: the errors in the files and their imports.
         stems: the files whose variants for profiles were looked for.
         activations: the profile expressions of the documents.
     """
@@ -564,7 +564,7 @@ class ConfigFiles:
         """Read an imported file and its variants for the profiles, or the ``application`` files of a folder."""
         resolved = path.resolve()
         if resolved in self._open:
-            cycle = [self._name(each) for each in self._open[self._open.index(resolved) :]]
+            cycle = [self._name(open_file) for open_file in self._open[self._open.index(resolved) :]]
             chain = " → ".join([*cycle, self._name(resolved)])
             self._problem("import-cycle", f"the files import each other: {chain}", origin, "Remove one of the imports.")
         elif path.is_dir():

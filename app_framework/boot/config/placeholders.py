@@ -229,7 +229,7 @@ class Placeholders:
 
     def _refer(self, found: ConfigValue, target: KeyPath, path: KeyPath) -> ConfigValue:
         if any(_within(opened, target) or _within(target, opened) for opened in self._open):
-            chain = " → ".join(dotted(each) for each in (*self._open, target))
+            chain = " → ".join(dotted(open_path) for open_path in (*self._open, target))
             raise _Unresolved(
                 "placeholder-cycle",
                 f"the placeholders refer to each other: {chain}",

@@ -170,7 +170,7 @@ def dotted(path: Sequence[str | int]) -> str:
     """
     text = ""
     for step in path:
-        if isinstance(step, int) or any(mark in step for mark in ".[]") or not step:
+        if isinstance(step, int) or any(character in step for character in ".[]") or not step:
             text += f"[{step}]"
         else:
             text += f".{step}" if text else step

@@ -26,13 +26,13 @@ def json_schema(models: Iterable[type[ConfigProperties]], known_sections: Mappin
         models: the claimed property models; the framework's own are added.
         known_sections: the sections of starters that are not installed, with their distributions.
     """
-    every = tuple(dict.fromkeys((*OWN_MODELS, *models)))
+    all_models = tuple(dict.fromkeys((*OWN_MODELS, *models)))
     by_model, shared = models_json_schema(
-        [(model, "validation") for model in every], by_alias=True, ref_template="#/definitions/{model}"
+        [(model, "validation") for model in all_models], by_alias=True, ref_template="#/definitions/{model}"
     )
     definitions = shared.get("$defs", {})
     root: Schema = {"type": "object", "properties": {}, "additionalProperties": False}
-    for model in every:
+    for model in all_models:
         own = _unfolded(by_model[model, "validation"], definitions)
         path = prefix_of(model).split(".") if prefix_of(model) else []
         _place(root, path, own, definitions)
@@ -81,7 +81,7 @@ def _not_installed(distribution: str) -> Schema:
 def _relaxed(schema: Any) -> Any:
     """Return a draft-07 schema in which every scalar may be a placeholder."""
     if isinstance(schema, list):
-        return [_relaxed(each) for each in schema]
+        return [_relaxed(item) for item in schema]
     if not isinstance(schema, dict):
         return schema
     about = {key: schema[key] for key in _ABOUT if key in schema}
@@ -101,7 +101,7 @@ def _relaxed(schema: Any) -> Any:
 def _inner(key: str, value: Any) -> Any:
     """Return the converted value of one schema keyword."""
     if key in ("properties", "patternProperties"):
-        return {name: _relaxed(each) for name, each in value.items()}
+        return {name: _relaxed(subschema) for name, subschema in value.items()}
     if key in ("items", "additionalProperties", "prefixItems", "allOf"):
         return _relaxed(value)
     return value

@@ -61,7 +61,7 @@ class _Speller:
         """Yield the schemas behind references and unions, with their pointers."""
         if "$ref" in schema:
             yield from self._list_members(self._definitions[schema["$ref"].rpartition("/")[2]], schema["$ref"])
-        elif union := next((each for each in ("anyOf", "allOf") if each in schema), None):
+        elif union := next((keyword for keyword in ("anyOf", "allOf") if keyword in schema), None):
             for position, member in enumerate(schema[union]):
                 yield from self._list_members(member, f"{pointer}/{union}/{position}")
         else:

@@ -43,7 +43,7 @@ class Shape:
     optional: bool = False  # whether null is accepted
     open: bool = False  # whether unknown keys are accepted, because their models are not claimed yet
     located: bool = False  # whether text is a path relative to its file
-    deprecated: Deprecated | None = None  # the deprecation mark of the field
+    deprecated: Deprecated | None = None  # the deprecation marker of the field
     description: str = ""  # the description of the field, for messages
 
     @cached_property
@@ -81,7 +81,7 @@ class Shape:
 
     @cached_property
     def takes_other_keys(self) -> bool:
-        """True if unknown keys are no mistake: a model reads them itself, or their models are not claimed yet."""
+        """True if unknown keys are not an error: a model reads them itself, or their models are not claimed yet."""
         return self.open or self.anything or bool(self.of_values) or any(map(_takes_any_key, self.models))
 
     @cached_property
@@ -177,10 +177,10 @@ def model_of_key(key: str) -> type[ConfigProperties]:
 def shape_of(annotation: object, *metadata: object) -> Shape:
     """Return the shape that a field's annotation accepts."""
     shape = _shape(annotation)
-    for mark in metadata:
-        if isinstance(mark, Deprecated):
-            shape.deprecated = mark
-        elif isinstance(mark, RelativeToOrigin):
+    for extra in metadata:
+        if isinstance(extra, Deprecated):
+            shape.deprecated = extra
+        elif isinstance(extra, RelativeToOrigin):
             shape.located = True
     return shape
 
@@ -233,7 +233,7 @@ def _class_shape(annotation: object, kind: object, arguments: tuple[object, ...]
     if kind in _MAPS:
         return Shape(of_values=(arguments[1] if len(arguments) == 2 else Any,))
     if kind in _LISTS:
-        items = tuple(each for each in arguments if each is not Ellipsis)
+        items = tuple(argument for argument in arguments if argument is not Ellipsis)
         return Shape(of_items=items or (Any,))
     return Shape(scalars=(annotation,))
 
@@ -246,7 +246,7 @@ def _as_model(annotation: type) -> type[BaseModel]:
     except NameError:  # `bind` reports it
         return create_model(annotation.__name__, __config__={"extra": "allow"})
     if is_dataclass(annotation):
-        hints = {each.name: hints[each.name] for each in fields(annotation) if each.init}
+        hints = {declared.name: hints[declared.name] for declared in fields(annotation) if declared.init}
     optional: dict[str, Any] = {name: (hint, None) for name, hint in hints.items()}
     return create_model(annotation.__name__, **optional)
 
@@ -290,7 +290,7 @@ def _takes_any_key(model: type[BaseModel]) -> bool:
     """Return whether a model handles unknown keys itself: it allows them, or reads them before validation."""
     if model.model_config.get("extra") == "allow":
         return True
-    return any(each.info.mode == "before" for each in model.__pydantic_decorators__.model_validators.values())
+    return any(validator.info.mode == "before" for validator in model.__pydantic_decorators__.model_validators.values())
 
 
 def _is_text(scalar: object) -> bool:
@@ -311,7 +311,7 @@ class Canonical:
         shape: the combined shape of the claimed models.
 
     Attributes:
-        problems: the mistakes that were found.
+        problems: the errors that were found.
         unknown: the unknown keys and sections.
     """
 
@@ -359,7 +359,9 @@ class Canonical:
                 return self._place(found, head, inner, shape, path)
         if name is None:
             if not shape.takes_other_keys:
-                below = [".".join(step for step in each if isinstance(step, str)) for each, _ in child.leaves()]
+                below = [
+                    ".".join(step for step in leaf_path if isinstance(step, str)) for leaf_path, _ in child.leaves()
+                ]
                 self.unknown.append(unknown_key(key, shape, path, child.key_origin, self.shape, below))
             name = key
         self._put(found, name, self.value(child, shape.child(name), (*path, name)), path)
@@ -369,7 +371,7 @@ class Canonical:
         found[key] = self._combined(found[key], child, (*path, key)) if key in found else child
 
     def _combined(self, first: ConfigValue, second: ConfigValue, path: KeyPath) -> ConfigValue:
-        """Merge two spellings of one map. Two values for the same key are a mistake."""
+        """Merge two spellings of one map. Two values for the same key are an error."""
         if not (isinstance(first.value, dict) and isinstance(second.value, dict)):
             message = f"{dotted(path)} is written twice; the first is at {first.key_origin}"
             action = f"Keep one of the two values of {dotted(path)}."
@@ -407,13 +409,13 @@ def unknown_key(
     from app_framework._internal.foreign_names import find_setting
 
     problem = _describe_unknown(key, shape, path, origin, root)
-    written = dict.fromkeys(".".join(filter(None, (dotted(path), key, each))) for each in below or [""])
-    ours = {each: found for each in written if (found := find_setting(each)) not in ("", each)}
-    suggested = {dotted((*path, each)) for each in problem.near[:1] if path}
-    if suggested.issuperset(ours.values()) or problem.code == MISSING_STARTER:
+    written = dict.fromkeys(".".join(filter(None, (dotted(path), key, suffix))) for suffix in below or [""])
+    replacements = {spelling: found for spelling in written if (found := find_setting(spelling)) not in ("", spelling)}
+    suggested = {dotted((*path, near_key)) for near_key in problem.near[:1] if path}
+    if suggested.issuperset(replacements.values()) or problem.code == MISSING_STARTER:
         return problem
-    changes = ", ".join(f"{found} instead of {each}" for each, found in ours.items())
-    rest = "" if len(ours) == len(written) else f" Remove the other keys of '{problem.key}'."
+    changes = ", ".join(f"{found} instead of {spelling}" for spelling, found in replacements.items())
+    rest = "" if len(replacements) == len(written) else f" Remove the other keys of '{problem.key}'."
     return replace(problem, near=(), action=f"Write {changes}.{rest}")
 
 

@@ -29,12 +29,14 @@ def find_unknown_profiles(
         return
     groups = values.find(("app", "profiles", "group"))
     known = {"default", *(groups.children if groups else ())}
-    known.update(name for each in (*gathered.activations, *expressions) for name in list_profile_names(each))
+    known.update(
+        name for expression in (*gathered.activations, *expressions) for name in list_profile_names(expression)
+    )
     known.update(name for name, _ in _list_variants(gathered))
     written = values.find(("app", "profiles"))
-    for name in (each for each in gathered.profiles.active if each not in known):
+    for name in (profile for profile in gathered.profiles.active if profile not in known):
         leaves = written.leaves() if written else ()
-        origin = next((each.origin for _, each in leaves if name in list_profile_names(str(each.value))), None)
+        origin = next((leaf.origin for _, leaf in leaves if name in list_profile_names(str(leaf.value))), None)
         yield ConfigProblem(
             "unknown-profile",
             f"the active profile {name} has no effect, because no file and no condition knows it",
@@ -106,7 +108,7 @@ def find_files_in_packages(gathered: Gathered, folders: Iterable[Path]) -> Itera
 
 def find_properties_files(gathered: Gathered) -> Iterator[ConfigProblem]:
     """Yield the files in Spring's other format that stand where YAML files are looked for."""
-    for stem in dict.fromkeys(each.with_suffix("") for each in gathered.stems):
+    for stem in dict.fromkeys(stem.with_suffix("") for stem in gathered.stems):
         for path in sorted(stem.parent.glob("*.properties")):
             if f"{path.stem}-".startswith(f"{stem.name}-"):
                 shown = path.relative_to(gathered.directory) if path.is_relative_to(gathered.directory) else path
@@ -141,12 +143,12 @@ def find_unprefixed_variables(
     used = {*_list_placeholders(gathered, sources, texts), *find_service_links(environ, "")}
     origins = {name: origin for file in gathered.env_files for name, origin in file.origins.items()}
     for name in sorted(paths.keys() - used):
-        ours = paths[name].removeprefix("app.").upper().replace(".", "_").replace("-", "_")
+        prefixed = paths[name].removeprefix("app.").upper().replace(".", "_").replace("-", "_")
         yield ConfigProblem(
             "unprefixed-variable",
             f"{name} does not set {paths[name]}, because only variables that begin with {prefix} are settings",
             origins.get(name, Origin(f"environment variable {name}")),
-            action=f"Rename it to {prefix}{ours if name.startswith('SPRING_') else name}. {offer_to_ignore(name)}.",
+            action=f"Rename it to {prefix}{prefixed if name.startswith('SPRING_') else name}. {offer_to_ignore(name)}.",
         )
 
 

@@ -38,10 +38,10 @@ class YamlLimits:
 
 @dataclass(frozen=True, slots=True)
 class YamlText:
-    """The documents and mistakes of one text."""
+    """The documents and errors of one text."""
 
     documents: tuple[ConfigValue, ...]  # the root map of each document, in order
-    problems: tuple[ConfigProblem, ...]  # all mistakes. Reading stops at a syntax error.
+    problems: tuple[ConfigProblem, ...]  # all errors. Reading stops at a syntax error.
 
 
 def read_yaml(
@@ -197,8 +197,8 @@ class _Reader:
             else:
                 own[key] = value
         base: dict[str, ConfigValue] = {}
-        for each in reversed(inherited):
-            base |= each
+        for base_map in reversed(inherited):
+            base |= base_map
         return {**base, **own}
 
     def _sequence(self) -> list[ConfigValue]:
@@ -283,7 +283,7 @@ class _Reader:
     def _bases(self, value: ConfigValue) -> list[dict[str, ConfigValue]]:
         """Return the maps of a merge key, the highest precedence first."""
         maps = value.value if isinstance(value.value, list) else [value]
-        bases = [each.value for each in maps if isinstance(each.value, dict)]
+        bases = [item.value for item in maps if isinstance(item.value, dict)]
         if len(bases) != len(maps):
             self._problem(
                 "bad-merge",

@@ -103,7 +103,7 @@ class Requirement:
 
 @dataclass(frozen=True, slots=True)
 class PlainParameter(Requirement):
-    """A parameter of a request handler that is filled from the request. The type of a component is a mistake there."""
+    """A parameter of a request handler that is filled from the request. The type of a component is an error there."""
 
 
 class UnknownExclusionError(UserError):
@@ -143,7 +143,7 @@ class Assembly:
     problems: list[UnresolvableHintError | InvalidSourceError | DuplicateName | InvalidMethod] = field(
         default_factory=list
     )
-    warnings: list[str] = field(default_factory=list)  # marks and beans that have no effect
+    warnings: list[str] = field(default_factory=list)  # markers and beans that have no effect
     dispensable: list[object] = field(default_factory=list)  # the functions of beans that `Candidate.is_dispensable`
     analyzers: list[Callable[..., Any]] = field(default_factory=list)  # the failure analyzers of starters
     # Functions of starters that read which components a ready-made source requires, and what they have read.
@@ -167,28 +167,36 @@ class Assembly:
         """
         if not self.late or is_model(wanted):
             return []
-        found = [each.definition for each in self.late if not each.problem and each.definition.satisfies(wanted)]
+        found = [
+            candidate.definition
+            for candidate in self.late
+            if not candidate.problem and candidate.definition.satisfies(wanted)
+        ]
         if isinstance(wanted, str):
-            late = [each.definition for each in self.late if each.definition not in found]
+            late = [candidate.definition for candidate in self.late if candidate.definition not in found]
             name = wanted.partition(":")[2]
-            return found + [each for each in late if wanted == each.name or name in _returned(each.target)]
-        unloaded = [each.definition for each in self.late if each.problem]
-        members = [wanted] if isinstance(wanted, type) else [unwrap(each)[0] for each in alternatives(wanted)]
+            return found + [
+                definition for definition in late if wanted == definition.name or name in _returned(definition.target)
+            ]
+        unloaded = [candidate.definition for candidate in self.late if candidate.problem]
+        members = (
+            [wanted] if isinstance(wanted, type) else [unwrap(alternative)[0] for alternative in alternatives(wanted)]
+        )
         for member in members:
             cls = get_origin(member) or member
             name = getattr(cls, "__qualname__", "")
-            named = [each for each in unloaded if name in _returned(each.target)]
+            named = [definition for definition in unloaded if name in _returned(definition.target)]
             if not named and not found and not self.definitions.providing(member):
                 package = _package_of(cls)
-                named = [each for each in unloaded if _package_of(each.target) == package]
-            found += [each for each in named if each not in found]
+                named = [definition for definition in unloaded if _package_of(definition.target) == package]
+            found += [definition for definition in named if definition not in found]
         return found
 
     def with_late(self, environment: Environment) -> Assembly:
         """Return the assembly in which the late components are defined like all others."""
         complete = replace(self, definitions=self.definitions.copy(), problems=[], warnings=[], late=[])
-        for each in self.late:
-            candidate = each.completed()
+        for late in self.late:
+            candidate = late.completed()
             _define(candidate, complete)
             cls = candidate.definition.provided_class
             if any(marked_attributes(cls, kind) for kind in (ScheduledMarker, BackgroundTaskMarker, RunnerMarker)):
@@ -215,11 +223,15 @@ def property_models(
         notes = Assembly()
         required = _requirements(definitions, readers, notes)
         found.update(_models_of(definitions, [*required, *notes.plain_parameters]))
-        marks = [mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMarker)]
-        keys.update(dict.fromkeys(key for mark in marks for key in mark.keys))
+        markers = [
+            marker
+            for definition in definitions
+            for _, marker in marked_attributes(definition.provided_class, ScheduledMarker)
+        ]
+        keys.update(dict.fromkeys(key for marker in markers for key in marker.keys))
     found.update(dict.fromkeys(source for source in sources if is_model(source)))
     for module in import_scanned(sources):
-        found.update({each: None for each in vars(module).values() if _is_model_of(module, each)})
+        found.update({member: None for member in vars(module).values() if _is_model_of(module, member)})
     shape = shape_of_models(found) if keys else Shape()
     return (*found, *(model_of_key(key) for key in keys if shape.at(segments(key)) is None))
 
@@ -258,8 +270,8 @@ def assemble(
         _note_declarations(source, assembly)
         _decide_source(source, assembly, context)
     providers = withdraw_providers(assembly.definitions)
-    kept = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
-    waiting = order_auto_configurations(kept)
+    included = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
+    waiting = order_auto_configurations(included)
     while any(auto.mark.order <= 0 for auto in waiting):
         _decide_auto_configuration(waiting.pop(0), assembly, context)
     for auto in order_auto_configurations([*waiting, *_find_companions(assembly, auto_configurations)]):
@@ -269,7 +281,9 @@ def assemble(
     for definition in assembly.definitions.values():  # also those of other people's starters
         if not str(getattr(definition.target, "__module__", "")).startswith("app_framework."):
             assembly.warnings += idle_markers_of_component(definition)
-    assembly.warnings += find_spring_habits([each for each in assembly.definitions.values() if not is_ours(each)])
+    assembly.warnings += find_spring_habits(
+        [definition for definition in assembly.definitions.values() if not is_ours(definition)]
+    )
     _bind_properties(assembly, environment)
     if assembly.late and any(map(assembly.late_ones, (*_required_types(assembly), *(overrides or ())))):
         complete = assembly.with_late(environment)
@@ -299,10 +313,10 @@ def _find_companions(assembly: Assembly, known: Iterable[AutoConfiguration]) -> 
 
     So a manager or a database that an application has built by hand, without their starter, is still served.
     """
-    paths = {getattr(each.provided_class, "_af_companion", None) for each in assembly.definitions.values()}
+    paths = {getattr(definition.provided_class, "_af_companion", None) for definition in assembly.definitions.values()}
     named = [auto_configuration_of(resolve_name(path)) for path in paths if isinstance(path, str)]
-    targets = {each.target for each in known}
-    return [each for each in with_included(named) if each.target not in targets]
+    targets = {configuration.target for configuration in known}
+    return [configuration for configuration in with_included(named) if configuration.target not in targets]
 
 
 def _requirements(
@@ -310,29 +324,29 @@ def _requirements(
 ) -> list[Requirement]:
     """Return the components that ready-made sources, such as routers, and marked methods require when they are used.
 
-    The assembly receives the mistakes in the methods, and the parameters of handlers that are not injected.
+    The assembly receives the errors in the methods, and the parameters of handlers that are not injected.
     """
-    values = [each.factory() for each in definitions if each.kind is FactoryKind.VALUE]
+    values = [definition.factory() for definition in definitions if definition.kind is FactoryKind.VALUE]
     found = [requirement for read in readers for value in values for requirement in read(value)]
-    assembly.plain_parameters += [each for each in found if isinstance(each, PlainParameter)]
-    found = [each for each in found if not isinstance(each, PlainParameter)]
-    for each in definitions:
-        cls = each.provided_class
+    assembly.plain_parameters += [requirement for requirement in found if isinstance(requirement, PlainParameter)]
+    found = [requirement for requirement in found if not isinstance(requirement, PlainParameter)]
+    for definition in definitions:
+        cls = definition.provided_class
         seen = set()
-        for name, mark in marked_attributes(cls, MethodMarker):
-            if (name, mark.given, mark.is_unit) in seen:  # it has several schedules
+        for name, marker in marked_attributes(cls, MethodMarker):
+            if (name, marker.given, marker.is_unit) in seen:  # it has several schedules
                 continue
-            seen.add((name, mark.given, mark.is_unit))
+            seen.add((name, marker.given, marker.is_unit))
             try:
-                if isinstance(mark, ListenerMarker):
+                if isinstance(marker, ListenerMarker):
                     read_event_type(cls, name)
-                found += method_requirements(each, cls, name, mark)
-                for wanted in mark.requires:
-                    asker = f"{mark.decorator} on {each.name}.{name}"
+                found += method_requirements(definition, cls, name, marker)
+                for wanted in marker.requires:
+                    asker = f"{marker.decorator} on {definition.name}.{name}"
                     found.append(Requirement(wanted, asker, str(locate(getattr(cls, name)))))
             except (UnresolvableHintError, InvalidListenerError) as error:
                 place = str(locate(getattr(cls, name)))
-                if each.scope == "application" or mark.is_unit:
+                if definition.scope == "application" or marker.is_unit:
                     assembly.problems.append(InvalidMethod(place, error))
                 else:
                     assembly.warnings.append(f"the mark at {place} has no effect: {error}")
@@ -345,13 +359,15 @@ def method_requirements(component: Definition, cls: type, name: str, marker: Met
     if not parameters:
         return []
     method = getattr(cls, name)
-    hints = read_hints(method, [each.name for each in parameters], cls)
+    hints = read_hints(method, [parameter.name for parameter in parameters], cls)
     asker = f"method {component.name}.{name}"
     place = str(locate(method))
     owner = None if marker.is_unit else component
     return [
-        Requirement(hints.get(each.name), asker, place, each.name, each.default is not each.empty, owner)
-        for each in parameters
+        Requirement(
+            hints.get(parameter.name), asker, place, parameter.name, parameter.default is not parameter.empty, owner
+        )
+        for parameter in parameters
     ]
 
 
@@ -359,8 +375,8 @@ def _read(
     sources: Sequence[object], auto_configurations: Sequence[AutoConfiguration], assembly: Assembly
 ) -> list[Candidate | ConfigurationSource]:
     instance_types = [name for auto in auto_configurations for name in auto.mark.instances]
-    listed = _read_each((each for each in sources if not isinstance(each, Scan)), instance_types, assembly)
-    known = [candidate.definition.target for each in listed for candidate in candidates_of(each)]
+    listed = _read_each((source for source in sources if not isinstance(source, Scan)), instance_types, assembly)
+    known = [candidate.definition.target for source in listed for candidate in candidates_of(source)]
     known += [*sources, *(auto.target for auto in auto_configurations)]
     scanned = read_scanned(import_scanned(sources), known, instance_types, assembly.warnings)
     # The order of scanned modules is an accident of their names, so conditions on components wait for the others.
@@ -368,7 +384,9 @@ def _read(
 
 
 def _looks_at_components(source: Candidate | ConfigurationSource) -> bool:
-    return any(condition.late for each in (source, *candidates_of(source)) for condition in each.conditions)
+    return any(
+        condition.late for declaration in (source, *candidates_of(source)) for condition in declaration.conditions
+    )
 
 
 def _read_each(
@@ -388,16 +406,16 @@ def _read_each(
 def _readable(
     sources: Sequence[object], auto_configurations: Sequence[AutoConfiguration]
 ) -> list[Candidate | ConfigurationSource]:
-    """Read the sources for their property models. Mistakes in them are reported later, by `assemble`."""
+    """Read the sources for their property models. Errors in them are reported later, by `assemble`."""
     return _read(sources, auto_configurations, Assembly())
 
 
 def _note_declarations(source: Candidate | ConfigurationSource, assembly: Assembly) -> None:
     if isinstance(source, ConfigurationSource):
-        assembly.conditions += [(source.target, each) for each in source.conditions]
+        assembly.conditions += [(source.target, condition) for condition in source.conditions]
     for candidate in candidates_of(source):
         assembly.declared.append(candidate.definition)
-        assembly.conditions += [(candidate.definition.target, each) for each in candidate.conditions]
+        assembly.conditions += [(candidate.definition.target, condition) for condition in candidate.conditions]
 
 
 def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, context: ConditionContext) -> None:
@@ -507,7 +525,7 @@ def _define(candidate: Candidate, assembly: Assembly) -> None:
     taken = definitions.get(definition.name)
     is_users = not is_ours(definition)
     namesakes = definitions.find_by_alias(definition.name) if is_users else []
-    if any(_is_same(each, definition) for each in (taken, *namesakes) if each is not None):
+    if any(_is_same(existing, definition) for existing in (taken, *namesakes) if existing is not None):
         return  # it was given twice
     if candidate.is_dispensable:
         assembly.dispensable.append(definition.target)
@@ -534,8 +552,8 @@ def _has_instance(definition: Definition, others: Iterable[Definition]) -> bool:
     """Return whether another definition has the same instance."""
     instance = definition.factory()
     return any(
-        each.kind is FactoryKind.VALUE and each.target is definition.target and each.factory() is instance
-        for each in others
+        other.kind is FactoryKind.VALUE and other.target is definition.target and other.factory() is instance
+        for other in others
     )
 
 
@@ -554,7 +572,8 @@ def _bind_properties(assembly: Assembly, environment: Environment) -> None:
     definitions = assembly.definitions
     for model in _models_of(definitions.values(), assembly.requirements):
         if not any(
-            each.provides is model and each.kind is not FactoryKind.PROVIDER for each in definitions.providing(model)
+            definition.provides is model and definition.kind is not FactoryKind.PROVIDER
+            for definition in definitions.providing(model)
         ):
             properties = Definition(
                 name=snake_case(model.__name__),
@@ -570,12 +589,16 @@ def _override(assembly: Assembly, overrides: Mapping[Any, object]) -> None:
     """Replace the components of a type by an instance, so that the originals are never created."""
     for wanted, value in overrides.items():
         if isinstance(wanted, str):
-            replaced = [each for each in assembly.definitions.values() if wanted in (each.name, each.alias)]
+            replaced = [
+                definition
+                for definition in assembly.definitions.values()
+                if wanted in (definition.name, definition.alias)
+            ]
         else:
             replaced = assembly.definitions.providing(wanted)
             if not isinstance(unwrap(wanted)[0], type):  # `Repository[User]` leaves other repositories as they are
                 replaced = best_fitting(replaced, wanted)
-                replaced = [each for each in replaced if each._fit(wanted) is not Fit.OPEN]
+                replaced = [definition for definition in replaced if definition._fit(wanted) is not Fit.OPEN]
         if not replaced and isinstance(wanted, str):
             raise UnknownOverrideError(wanted, assembly.definitions)
         if not replaced:
@@ -605,7 +628,7 @@ def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
 
     They must work before any component exists.
     """
-    methods = [each for each in _marked_members(target) if marker_of(each, kind)]
+    methods = [member for member in _marked_members(target) if marker_of(member, kind)]
     if not methods:
         return []
     instance: object = object.__new__(target)
@@ -614,15 +637,17 @@ def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
 
 @cached_by_class
 def _marked_members(target: type) -> tuple[Any, ...]:
-    """Return the members of a class that have another mark than `@bean`."""
-    members = (each for base in reversed(target.__mro__[:-1]) for each in vars(base).values())
-    return tuple(each for each in members if not all(isinstance(mark, BeanMarker) for mark in markers_of(each)))
+    """Return the members of a class that have another marker than `@bean`."""
+    members = (attribute for base in reversed(target.__mro__[:-1]) for attribute in vars(base).values())
+    return tuple(
+        member for member in members if not all(isinstance(marker, BeanMarker) for marker in markers_of(member))
+    )
 
 
 def _required_types(assembly: Assembly) -> Iterator[Any]:
     """Return the types of the components that other components and handlers require."""
     parameters = _parameters_of(assembly.definitions.values(), assembly.requirements)
-    return iter({id(wanted): wanted for each in parameters for wanted in each.types}.values())
+    return iter({id(wanted): wanted for parameter in parameters for wanted in parameter.types}.values())
 
 
 def _package_of(target: object) -> str:
@@ -647,14 +672,17 @@ def _models_of(
 ) -> dict[type[ConfigProperties], None]:
     """Return the property models that components and handlers require."""
     return {
-        wanted: None for each in _parameters_of(definitions, requirements) for wanted in each.types if is_model(wanted)
+        wanted: None
+        for parameter in _parameters_of(definitions, requirements)
+        for wanted in parameter.types
+        if is_model(wanted)
     }
 
 
 def _parameters_of(definitions: Iterable[Definition], requirements: Iterable[Requirement]) -> list[Parameter]:
     return [
-        *(parameter for each in definitions for parameter in each.parameters),
-        *(each.parameter for each in requirements),
+        *(parameter for definition in definitions for parameter in definition.parameters),
+        *(requirement.parameter for requirement in requirements),
     ]
 
 
@@ -662,8 +690,10 @@ def _parameters_of(definitions: Iterable[Definition], requirements: Iterable[Req
 def _models_in_hints(target: type) -> tuple[type[ConfigProperties], ...]:
     """Return the property models in the type hints of a class, without loading the other types."""
     models: list[type[ConfigProperties]] = []
-    members = (getattr(each, "__func__", each) for base in target.__mro__[:-1] for each in vars(base).values())
-    for function in (inspect.unwrap(each) for each in members if isinstance(each, FunctionType)):
+    members = (
+        getattr(attribute, "__func__", attribute) for base in target.__mro__[:-1] for attribute in vars(base).values()
+    )
+    for function in (inspect.unwrap(member) for member in members if isinstance(member, FunctionType)):
         for hint in read_annotations(function).values():
             words = re.findall(r"\w+", hint) if isinstance(hint, str) else ()
             models += filter(is_model, (hint, *get_args(hint), *(function.__globals__.get(word) for word in words)))

@@ -239,10 +239,10 @@ def on_condition(question: Callable[[ConditionContext], Outcome | bool], *, late
     name = getattr(question, "__name__", repr(question))
 
     def evaluate(context: ConditionContext) -> Outcome:
-        answer = question(context)
-        if isinstance(answer, Outcome):
-            return answer
-        return Outcome(bool(answer), "said yes" if answer else "said no")
+        outcome = question(context)
+        if isinstance(outcome, Outcome):
+            return outcome
+        return Outcome(bool(outcome), "said yes" if outcome else "said no")
 
     return Condition(f"on_condition({name})", evaluate, late)
 
@@ -270,7 +270,7 @@ def in_order(conditions: Iterable[Condition]) -> list[Condition]:
 def list_parts(condition: Condition) -> list[Condition]:
     """Return the single conditions that one combines, or else itself."""
     if isinstance(condition, _Combination):
-        return [each for part in condition.parts for each in list_parts(part)]
+        return [leaf for part in condition.parts for leaf in list_parts(part)]
     return [condition]
 
 

@@ -71,8 +71,8 @@ class AbsentComponentError(FrameworkError):
     def __str__(self) -> str:
         bean = self.definition
         wanted = type_name(self.definition.provides)
-        cure = f"Receive it as {wanted} | None" if bean.is_optional else f"Let it return a {wanted}"
-        return f"the bean {bean.name!r} ({bean.origin}) is required, but has returned None. {cure}"
+        hint = f"Receive it as {wanted} | None" if bean.is_optional else f"Let it return a {wanted}"
+        return f"the bean {bean.name!r} ({bean.origin}) is required, but has returned None. {hint}"
 
 
 CURRENT_REQUEST: ContextVar[Mapping[str, object]] = ContextVar("components of the request")
@@ -95,7 +95,9 @@ class ComponentStore:
         self.wiring = wiring
         self.absent: set[str] = set()
         self.providers = {
-            name: each for name, each in wiring.definitions.items() if isinstance(each, ProviderDefinition)
+            name: definition
+            for name, definition in wiring.definitions.items()
+            if isinstance(definition, ProviderDefinition)
         }
         self.sources: dict[str, RunningContainer] = {}
         self._components: dict[str, Any] = {}
@@ -131,7 +133,8 @@ class ComponentStore:
         for binding in self.wiring.bindings[name]:
             names = () if binding.parameter.is_deferred else binding.names
             found = {
-                each: await self.provide(each, unit) if each in self.providers else resolve(each) for each in names
+                needed: await self.provide(needed, unit) if needed in self.providers else resolve(needed)
+                for needed in names
             }
             arguments |= self.arguments_of([binding], found.__getitem__)
         return arguments
@@ -208,9 +211,9 @@ class ComponentStore:
     def arguments_of(self, bindings: Iterable[Binding], resolve: Callable[[str], Any]) -> dict[str, Any]:
         """Return the arguments for some parameters, without those that keep their defaults."""
         return {
-            each.parameter.name: self.argument(each, resolve)
-            for each in bindings
-            if each.is_given and not self._keeps_default(each, resolve)
+            binding.parameter.name: self.argument(binding, resolve)
+            for binding in bindings
+            if binding.is_given and not self._keeps_default(binding, resolve)
         }
 
     def argument(self, binding: Binding, resolve: Callable[[str], Any]) -> Any:
@@ -239,19 +242,19 @@ class ComponentStore:
         from app_framework.boot.injector.running import RunningContainer
 
         source = self.sources[name] = RunningContainer(name, container)
-        for each in self.providers.values():
-            if each.container == name and each.kind is FactoryKind.VALUE:
-                source.override(each, each.factory())
+        for provider in self.providers.values():
+            if provider.container == name and provider.kind is FactoryKind.VALUE:
+                source.override(provider, provider.factory())
 
     def _find_source(self, provider: ProviderDefinition) -> RunningContainer:
         self.get(provider.container)  # a job creates it now
         return self.sources[provider.container]
 
     def _share_providers(self, container: containers.DynamicContainer) -> None:
-        for each in self.providers.values():
-            if each.container in self.sources:
-                for name in filter(None, (each.name, each.qualifier and each.alias)):
-                    container.set_provider(self._key(name), self.sources[each.container].find_provider(each))
+        for provider in self.providers.values():
+            if provider.container in self.sources:
+                for name in filter(None, (provider.name, provider.qualifier and provider.alias)):
+                    container.set_provider(self._key(name), self.sources[provider.container].find_provider(provider))
 
     def _value(self, binding: Binding, resolve: Callable[[str], Any]) -> Any:
         parameter = binding.parameter

@@ -128,7 +128,9 @@ class Definition:
         """Return how closely this component satisfies a type."""
         if isinstance(wanted, str):
             is_class = not isinstance(self.provides, typing.NewType)
-            fit = Fit.EXACT if is_class and any(is_named(each, wanted) for each in self._ancestors) else Fit.NONE
+            fit = (
+                Fit.EXACT if is_class and any(is_named(ancestor, wanted) for ancestor in self._ancestors) else Fit.NONE
+            )
         elif isinstance(wanted, type):
             is_subclass = wanted in self._ancestors and (
                 isinstance(self.provides, type) or compare(self.provides, wanted)
@@ -154,8 +156,8 @@ class Definition:
                 if not self.is_called(label.name):
                     return False
             elif not is_alias(label):
-                own = [each for each in self.labels if type(each) is type(label)]
-                if own and not any(each in labels for each in own):
+                own = [own_label for own_label in self.labels if type(own_label) is type(label)]
+                if own and not any(own_label in labels for own_label in own):
                     return False
         return True
 
@@ -235,12 +237,12 @@ class Definitions(dict[str, Definition]):
 
     def reset(self, definitions: Iterable[Definition]) -> None:
         """Replace all definitions."""
-        kept = list(definitions)
+        retained = list(definitions)
         self.clear()
         self._by_class.clear()
         self._by_alias.clear()
-        for each in kept:
-            self.add(each)
+        for definition in retained:
+            self.add(definition)
 
     def copy(self) -> Definitions:
         """Return the same definitions, to which others can be added."""

@@ -105,10 +105,10 @@ class ConditionReport:
 
     def decision_about(self, ids: Sequence[str]) -> tuple[bool, str]:
         """Return whether any of several auto-configurations is on, and the deciding reason for each."""
-        on = any(each in self and self[each].matched for each in ids)
+        on = any(id_ in self and self[id_].matched for id_ in ids)
         if len(ids) == 1:
             return on, self._reason(ids[0], short=False)
-        return on, "; ".join(f"{each}: {self._reason(each, short=True)}" for each in ids)
+        return on, "; ".join(f"{id_}: {self._reason(id_, short=True)}" for id_ in ids)
 
     def _reason(self, auto_configuration: str, *, short: bool) -> str:
         if auto_configuration in self.exclusions:
@@ -152,7 +152,7 @@ def _lines(entries: Iterable[ReportEntry], explain: Callable[[ReportEntry], Iter
     return [
         line
         for entry in entries
-        for line in (f"  {entry.subject}  {entry.origin}", *(f"    - {each}" for each in explain(entry)))
+        for line in (f"  {entry.subject}  {entry.origin}", *(f"    - {reason}" for reason in explain(entry)))
     ]
 
 

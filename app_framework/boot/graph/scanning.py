@@ -137,7 +137,7 @@ def check_exclusions(sources: Iterable[object]) -> Iterator[str]:
     """Yield a warning for each pattern of `scan_exclude` that fits no module.
 
     Raises:
-        ScanError: for such a name without wildcards. A typing mistake would serve what was meant to be left out.
+        ScanError: for such a name without wildcards. A typo would serve what was meant to be left out.
     """
     scans = [source for source in sources if isinstance(source, Scan)]
     names = [name for scan in scans for name in (scan.package, *scan.names)]
@@ -165,7 +165,7 @@ def _is_scanned_folder(name: str, scans: Iterable[Scan]) -> bool:
 
 def import_scanned(sources: Iterable[object]) -> list[ModuleType]:
     """Import the packages that some sources scan, and return each of their modules once."""
-    return list(dict.fromkeys(module for each in sources if isinstance(each, Scan) for module in each.modules))
+    return list(dict.fromkeys(module for source in sources if isinstance(source, Scan) for module in source.modules))
 
 
 def list_modules(package: str, folders: Iterable[str], above: frozenset[str] = frozenset()) -> Iterator[str]:
@@ -176,14 +176,14 @@ def list_modules(package: str, folders: Iterable[str], above: frozenset[str] = f
         folders: its folders. A package without `__init__.py` can have several.
         above: the real paths of the folders around it, to which a link may lead back.
     """
-    folders = [each for each in folders if os.path.realpath(each) not in above]
+    folders = [folder for folder in folders if os.path.realpath(folder) not in above]
     above |= set(map(os.path.realpath, folders))
-    is_package = {each.name: each.ispkg for each in pkgutil.iter_modules(folders)}
+    is_package = {module.name: module.ispkg for module in pkgutil.iter_modules(folders)}
     for name in sorted({*is_package, *_list_folders(folders)}):
         if is_left_out(name):
             continue
-        inner = [str(Path(each, name)) for each in folders] if is_package.get(name, True) else []
-        if any(_is_foreign(each) or os.path.realpath(each) in above for each in inner):
+        inner = [str(Path(folder, name)) for folder in folders] if is_package.get(name, True) else []
+        if any(_is_foreign(subfolder) or os.path.realpath(subfolder) in above for subfolder in inner):
             continue
         if name in is_package:
             yield f"{package}.{name}"
@@ -204,7 +204,7 @@ def _list_folders(folders: Sequence[str]) -> Iterator[str]:
     for folder in folders:
         try:
             with os.scandir(folder) as entries:
-                yield from [each.name for each in entries if each.is_dir()]
+                yield from [entry.name for entry in entries if entry.is_dir()]
         except OSError:  # it is in an archive, or only another folder of the package has it
             yield from _list_archived_folders(folder)
 
@@ -234,7 +234,7 @@ def _adopt_running_script(package: str) -> None:
     if script is None or not (file := getattr(script, "__file__", None)):
         return
     path = Path(file).resolve().with_suffix("")
-    for root in (Path(each).resolve() for each in sys.path):
+    for root in (Path(entry).resolve() for entry in sys.path):
         name = ".".join(path.relative_to(root).parts) if path.is_relative_to(root) else ""
         if f"{name}.".startswith(f"{package}.") and not is_left_out(path.name):
             sys.modules.setdefault(name, script)
@@ -243,6 +243,6 @@ def _adopt_running_script(package: str) -> None:
 def _suggest_package(name: str) -> str:
     parent = name.rpartition(".")[0]
     folders = list(getattr(sys.modules.get(parent), "__path__", ())) if parent else [str(Path.cwd())]
-    known = [f"{parent}.{each}".lstrip(".") for each in _list_folders(folders)]
-    hint = did_you_mean(near_matches(name, [each for each in known if each != name]))
+    known = [f"{parent}.{folder}".lstrip(".") for folder in _list_folders(folders)]
+    hint = did_you_mean(near_matches(name, [sibling for sibling in known if sibling != name]))
     return hint or "Start the application in the folder that contains it, or install it."

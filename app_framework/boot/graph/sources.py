@@ -63,7 +63,7 @@ class Candidate:
 
     definition: Definition
     conditions: tuple[Condition, ...] = ()  # its own conditions, without those of its configuration class
-    # A mistake in its declaration, reported with all others.
+    # An error in its declaration, reported with all others.
     problem: UnresolvableHintError | InvalidSourceError | None = None
     # Whether the user chose the name, directly or as a function's name. Such a name must be unique.
     is_named: bool = False
@@ -85,7 +85,7 @@ class Candidate:
             name=f"{name}_{self.definition.name}".replace("-", "_"),
             qualifier=name,
             factory=partial(self.definition.factory, name=name),
-            parameters=tuple(each for each in self.definition.parameters if each.name != "name"),
+            parameters=tuple(parameter for parameter in self.definition.parameters if parameter.name != "name"),
         )
         return replace(self, definition=definition, each="")
 
@@ -113,7 +113,7 @@ def read_sources(
     Args:
         sources: classes, `@bean` functions, modules, or ready-made instances.
         instance_types: types (``module:Class``) whose instances are used if a source module defines them.
-        warnings: receives a sentence for each mark in a module that has no effect.
+        warnings: receives a sentence for each marker in a module that has no effect.
 
     Raises:
         InvalidSourceError: when a source is none of these.
@@ -138,9 +138,9 @@ def read_scanned(
         modules: the scanned modules.
         listed: the classes and functions of the other sources and of starters.
         instance_types: types (``module:Class``) whose instances are used.
-        warnings: receives a sentence for each mark in a module that has no effect.
+        warnings: receives a sentence for each marker in a module that has no effect.
     """
-    seen = {id(each) for each in listed}
+    seen = {id(source) for source in listed}
     wanted = frozenset(instance_types)
     for module in modules:
         warnings += idle_markers_of_module(module)
@@ -182,9 +182,9 @@ def _read_module(
     """Return the marked classes and functions of a module. For a package without any, search its submodules."""
     found = list(_read_names(module, instance_types, warnings))
     if not found and hasattr(module, "__path__"):
-        for each in pkgutil.walk_packages(module.__path__, f"{module.__name__}."):
-            if not each.name.endswith(".__main__"):  # importing it would run the program
-                found += _read_names(importlib.import_module(each.name), instance_types, warnings)
+        for submodule in pkgutil.walk_packages(module.__path__, f"{module.__name__}."):
+            if not submodule.name.endswith(".__main__"):  # importing it would run the program
+                found += _read_names(importlib.import_module(submodule.name), instance_types, warnings)
         if not found:
             raise InvalidSourceError(module, "neither it nor a module below it has a component")
     return found
@@ -241,15 +241,15 @@ def _read_source(source: object) -> Candidate | ConfigurationSource:
 def _read_class(source: Any, cls: type) -> Candidate | ConfigurationSource:
     """Read a class, which may be given with type arguments: ``Repository[User]``."""
     configuration = marker_of(cls, ConfigurationMarker)
-    mark = marker_of(cls, ComponentMarker) or ComponentMarker()
+    marker = marker_of(cls, ComponentMarker) or ComponentMarker()
     if configuration is not None:
-        conditions = (*configuration.conditions, *mark.conditions)
+        conditions = (*configuration.conditions, *marker.conditions)
         return ConfigurationSource(snake_case(cls.__name__), cls, conditions, read_beans(cls))
-    candidate = _class_candidate(source, mark, None)
+    candidate = _class_candidate(source, marker, None)
     if not marked_attributes(cls, BeanMarker):
         return candidate
     candidates = (replace(candidate, conditions=()), *_bean_methods(cls, candidate.definition.provides, None))
-    return ConfigurationSource(candidate.definition.name, cls, mark.conditions, candidates)
+    return ConfigurationSource(candidate.definition.name, cls, marker.conditions, candidates)
 
 
 def _class_candidate(source: Any, marker: ComponentMarker, owner: str | None) -> Candidate:
@@ -280,8 +280,8 @@ def _class_candidate(source: Any, marker: ComponentMarker, owner: str | None) ->
 @cached_by_class
 def _auto_configured_beans(cls: type, owner_id: str) -> tuple[Candidate, ...]:
     beans = tuple(_bean_methods(cls, cls, owner_id))
-    for problem in (each.problem for each in beans if each.problem is not None):
-        # Their frames would keep the application alive. `Candidate.completed` finds a real mistake again.
+    for problem in (bean.problem for bean in beans if bean.problem is not None):
+        # Their frames would keep the application alive. `Candidate.completed` finds a real error again.
         problem.__traceback__ = problem.__cause__ = problem.__context__ = None
     return beans
 
@@ -291,12 +291,12 @@ def _bean_methods(cls: type, provided: Any, owner_id: str | None) -> Iterator[Ca
     is_configuration = owner_id is not None or marker_of(cls, ConfigurationMarker) is not None
     methods = {name: attribute for base in reversed(cls.__mro__[:-1]) for name, attribute in vars(base).items()}
     for name, attribute in methods.items():
-        mark = marker_of(attribute, BeanMarker)
-        if mark is None:
+        marker = marker_of(attribute, BeanMarker)
+        if marker is None:
             continue
         is_bound = isinstance(attribute, staticmethod | classmethod)
         function = getattr(cls, name) if is_bound else attribute
-        read = partial(_bean_candidate, function, mark, owner_id, cls, None if is_bound else provided)
+        read = partial(_bean_candidate, function, marker, owner_id, cls, None if is_bound else provided)
         if owner_id is not None:
             yield read(bring=False, complete=read)
         elif is_configuration and isinstance(attribute, types.FunctionType):
@@ -328,7 +328,7 @@ def _bean_candidate(
 
     Args:
         function: the function or method.
-        marker: its mark.
+        marker: the marker of `@bean`.
         owner: the id of its auto-configuration.
         cls: the class of which it is a method.
         receiver: the type of the component that is injected for ``self``; None if it has no such parameter.
@@ -342,7 +342,7 @@ def _bean_candidate(
         hints = read_hints(function, ["return"], cls, bring=bring)  # it is the first to fail if a starter is off
         signature = named_parameters(function)
         injected = signature[1:] if receiver is not None else signature
-        hints |= read_hints(function, (each.name for each in injected), cls, bring=bring)
+        hints |= read_hints(function, (parameter.name for parameter in injected), cls, bring=bring)
     except UnresolvableHintError as error:
         hints = {}
         problem = error
@@ -354,7 +354,7 @@ def _bean_candidate(
         raise InvalidSourceError(function, "a @bean needs a return annotation")
     if marker.background and kind not in (FactoryKind.COROUTINE, FactoryKind.ASYNC_GENERATOR):
         raise InvalidSourceError(function, "only an `async def` can be created in the background")
-    if marker.each and not problem and "name" not in [each.name for each in parameters]:
+    if marker.each and not problem and "name" not in [parameter.name for parameter in parameters]:
         raise InvalidSourceError(function, "a @bean with `each` needs a parameter `name: str` for the entry's name")
     if marker.background and marker.scope != "application":
         raise InvalidSourceError(function, "a request-scoped component cannot be created in the background")
@@ -385,14 +385,17 @@ def _providing(definition: Definition, hint: Any) -> Definition:
     return replace(
         definition,
         provides=provides,
-        qualifier=next((each.name for each in labels if isinstance(each, Named)), ""),
+        qualifier=next((label.name for label in labels if isinstance(label, Named)), ""),
         labels=labels,
         is_optional=is_optional,
     )
 
 
 def _parameters(parameters: Iterable[inspect.Parameter], hints: dict[str, Any]) -> tuple[Parameter, ...]:
-    return tuple(read_parameter(each.name, hints.get(each.name), each.default is not each.empty) for each in parameters)
+    return tuple(
+        read_parameter(parameter.name, hints.get(parameter.name), parameter.default is not parameter.empty)
+        for parameter in parameters
+    )
 
 
 def _type_names(cls: type) -> set[str]:

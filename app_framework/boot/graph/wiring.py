@@ -65,7 +65,7 @@ class Wiring:
     # up fewer come first, so that a transaction exists before the components that use it while they are created.
     looked_up: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     request_listeners: tuple[str, ...] = ()  # the request-scoped components that have listeners
-    warnings: tuple[str, ...] = ()  # hints and marks that do not do what they seem to do
+    warnings: tuple[str, ...] = ()  # hints and markers that do not do what they seem to do
     in_every_unit: tuple[str, ...] = ()  # the request-scoped components whose class has `_af_begins_unit`
     required: tuple[tuple[Requirement, Binding], ...] = ()  # the parameters of handlers and marked methods
 
@@ -84,7 +84,7 @@ def wire(assembly: Assembly) -> Wiring:
     """Return the component graph.
 
     Raises:
-        WiringError: with every mistake in the graph.
+        WiringError: with every error in the graph.
     """
     wiring, problems = _connect(assembly)
     if problems and assembly.dispensable:
@@ -95,21 +95,23 @@ def wire(assembly: Assembly) -> Wiring:
 
 
 def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
-    """Return the component graph with its mistakes."""
+    """Return the component graph with its errors."""
     definitions = assembly.definitions
     matcher = _Matcher(definitions, assembly.report)
     selections = {name: matcher.bind(definition) for name, definition in definitions.items()}
-    required = tuple((each, matcher.require(each)) for each in assembly.requirements)
+    required = tuple((requirement, matcher.require(requirement)) for requirement in assembly.requirements)
     while True:
         bindings = {name: tuple(map(binding_of, found)) for name, found in selections.items()}
         wiring = Wiring(definitions, bindings, ())
         order, cycles = _creation_order(wiring)
-        if not any(_open_cycle(each, selections) for each in cycles):
+        if not any(_open_cycle(cycle, selections) for cycle in cycles):
             break
     problems: list[WiringProblem] = [*assembly.problems, *matcher.problems, *_wider_scopes(wiring), *cycles]
-    short_lived = [each for each in definitions.values() if each.scope != "application"]
-    order = _without_idle_providers(wiring, order, [each for _, each in required])
-    listeners = tuple(each.name for each in short_lived if marked_attributes(each.provided_class, ListenerMarker))
+    short_lived = [definition for definition in definitions.values() if definition.scope != "application"]
+    order = _without_idle_providers(wiring, order, [binding for _, binding in required])
+    listeners = tuple(
+        definition.name for definition in short_lived if marked_attributes(definition.provided_class, ListenerMarker)
+    )
     return Wiring(
         definitions,
         bindings,
@@ -117,7 +119,7 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
         _looked_up(wiring, has_request_listeners=bool(listeners)),
         listeners,
         tuple(dict.fromkeys((*assembly.warnings, *matcher.warnings()))),
-        tuple(each.name for each in short_lived if hasattr(each.provided_class, "_af_begins_unit")),
+        tuple(definition.name for definition in short_lived if hasattr(definition.provided_class, "_af_begins_unit")),
         required,
     ), problems
 
@@ -125,18 +127,22 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
 def _connect_without_broken_beans(
     assembly: Assembly, problems: list[WiringProblem]
 ) -> tuple[Wiring, list[WiringProblem]] | None:
-    """Remove the dispensable beans that have mistakes. Return None if the rest does not work without them."""
+    """Remove the dispensable beans that have errors. Return None if the rest does not work without them."""
     rest = replace(assembly, definitions=assembly.definitions.copy(), warnings=list(assembly.warnings))
     while problems:
         broken = {
-            each: problem for problem in problems for each in _affected(problem) if each.target in assembly.dispensable
+            definition: problem
+            for problem in problems
+            for definition in _affected(problem)
+            if definition.target in assembly.dispensable
         }
         if not broken:
             return None
-        rest.definitions.reset(each for each in rest.definitions.values() if each not in broken)
-        rest.requirements = [each for each in rest.requirements if each.component not in broken]
+        rest.definitions.reset(definition for definition in rest.definitions.values() if definition not in broken)
+        rest.requirements = [requirement for requirement in rest.requirements if requirement.component not in broken]
         rest.warnings += [
-            f"the @bean {each.name!r} is left out: {describe_problem(why)}" for each, why in broken.items()
+            f"the @bean {definition.name!r} is left out: {describe_problem(problem)}"
+            for definition, problem in broken.items()
         ]
         wiring, problems = _connect(rest)
     assembly.definitions.reset(rest.definitions.values())
@@ -160,17 +166,23 @@ def _open_cycle(cycle: Cycle, selections: Mapping[str, Sequence[ComponentChoice]
     """Remove one dispensable dependency from a cycle, and return whether it had one."""
     ring = cycle.definitions
     for asker, needed in zip(ring, (*ring[1:], ring[0]), strict=True):
-        links = [each for each in selections[asker.name] if needed in each.found and not each.parameter.is_deferred]
-        if all(each.is_dispensable(needed) for each in links):
-            for each in links:
-                each.leave_out(needed, f"because they depend on each other. Use Lazy[{type_name(each.parameter.type)}]")
+        links = [
+            selection
+            for selection in selections[asker.name]
+            if needed in selection.found and not selection.parameter.is_deferred
+        ]
+        if all(link.is_dispensable(needed) for link in links):
+            for link in links:
+                link.leave_out(needed, f"because they depend on each other. Use Lazy[{type_name(link.parameter.type)}]")
             return True
     return False
 
 
 def binding_of(selection: ComponentChoice) -> Binding:
     """Return the binding for a selection. An ambiguous one has no components."""
-    return Binding(selection.parameter, () if selection.is_ambiguous else tuple(each.name for each in selection.found))
+    return Binding(
+        selection.parameter, () if selection.is_ambiguous else tuple(definition.name for definition in selection.found)
+    )
 
 
 class NoSuchComponentError(FrameworkError):
@@ -204,7 +216,7 @@ class NoSuchComponentError(FrameworkError):
 
 
 class _Matcher:
-    """Binds the parameters of components and collects the mistakes."""
+    """Binds the parameters of components and collects the errors."""
 
     def __init__(self, definitions: Definitions, report: ConditionReport) -> None:
         self._definitions = definitions
@@ -263,7 +275,7 @@ class _Matcher:
     def _missing(self, parameter: Parameter, asker: str, place: str, component: Definition | None) -> Missing:
         wanted = parameter.type
         ruled_out = tuple(entry for entry in self._report.negative if _would_provide(entry, wanted))
-        names = tuple(each.selector for each in self._definitions.providing(wanted))
+        names = tuple(definition.selector for definition in self._definitions.providing(wanted))
         near = tuple(near_misses(parameter, self._definitions, component))
         return Missing(asker, place, parameter.name, wanted, parameter.qualifier, ruled_out, names, near, component)
 
@@ -292,7 +304,9 @@ def _wider(asker: Definition, binding: Binding, definitions: Mapping[str, Defini
     if asker.scope == "request" or binding.parameter.is_deferred:
         return []
     needed = [definitions[name] for name in binding.names]
-    return [WiderScope(asker, binding.parameter.name, each) for each in needed if each.scope == "request"]
+    return [
+        WiderScope(asker, binding.parameter.name, dependency) for dependency in needed if dependency.scope == "request"
+    ]
 
 
 def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tuple[str, ...]]:
@@ -307,16 +321,16 @@ def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tupl
     }
     of_units = {
         name
-        for name, each in wiring.definitions.items()
-        if each.scope == "request" or (isinstance(each, ProviderDefinition) and each.needs_unit)
+        for name, definition in wiring.definitions.items()
+        if definition.scope == "request" or (isinstance(definition, ProviderDefinition) and definition.needs_unit)
     }
     is_looked_up = any(name in of_units for names in lazily.values() for name in names)
     if not (is_looked_up or has_request_listeners):
         return {}
     publishers = {
         name
-        for name, each in wiring.definitions.items()
-        if has_request_listeners and (each.provides is Events or each.satisfies(_CONTEXT))
+        for name, definition in wiring.definitions.items()
+        if has_request_listeners and (definition.provides is Events or definition.satisfies(_CONTEXT))
     }
     found = {}
     for start in wiring.definitions:
@@ -324,13 +338,17 @@ def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tupl
         waiting = [start]
         while waiting:
             name = waiting.pop()
-            new = [each for each in (*wiring.dependencies(name), *lazily[name]) if each not in reached]
+            new = [
+                dependency for dependency in (*wiring.dependencies(name), *lazily[name]) if dependency not in reached
+            ]
             reached |= dict.fromkeys(new)
             waiting += new
         names = [name for name in reached if name != start and name in of_units]
         if names or not publishers.isdisjoint(reached):
             found[start] = tuple(names)
-    return {start: tuple(sorted(names, key=lambda each: len(found.get(each, ())))) for start, names in found.items()}
+    return {
+        start: tuple(sorted(names, key=lambda member: len(found.get(member, ())))) for start, names in found.items()
+    }
 
 
 def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
@@ -342,7 +360,7 @@ def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
     def visit(name: str, path: tuple[str, ...]) -> None:
         if name in path:
             ring = path[path.index(name) :]
-            cycles.setdefault(frozenset(ring), Cycle(tuple(wiring.definitions[each] for each in ring)))
+            cycles.setdefault(frozenset(ring), Cycle(tuple(wiring.definitions[member] for member in ring)))
             return
         if name in done:
             return
@@ -359,11 +377,17 @@ def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
 
 def _without_idle_providers(wiring: Wiring, order: tuple[str, ...], required: Sequence[Binding]) -> tuple[str, ...]:
     """Leave out factories, and singletons and resources that nobody needs. Their library creates them on first use."""
-    providers = [each for each in wiring.definitions.values() if isinstance(each, ProviderDefinition)]
+    providers = [definition for definition in wiring.definitions.values() if isinstance(definition, ProviderDefinition)]
     if not providers:
         return order
-    needed = {name for bindings in (*wiring.bindings.values(), required) for each in bindings for name in each.names}
-    idle = {each.name for each in providers if not (each.is_shared and (each.name in needed or each.is_active))}
+    needed = {
+        name for bindings in (*wiring.bindings.values(), required) for binding in bindings for name in binding.names
+    }
+    idle = {
+        provider.name
+        for provider in providers
+        if not (provider.is_shared and (provider.name in needed or provider.is_active))
+    }
     return tuple(name for name in order if name not in idle)
 
 
@@ -381,7 +405,9 @@ def _changes_last(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:
     late.update(
         name
         for name in own
-        if any(each.parameter.is_deferred or contexts.intersection(each.names) for each in wiring.bindings[name])
+        if any(
+            binding.parameter.is_deferred or contexts.intersection(binding.names) for binding in wiring.bindings[name]
+        )
     )
     for name in order:
         if not late.isdisjoint(wiring.dependencies(name)):

@@ -1,4 +1,4 @@
-"""The mistakes that a component graph can have, with their messages and advice."""
+"""The errors that a component graph can have, with their messages and advice."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Missing:
     qualifier: str | None
     ruled_out: tuple[ReportEntry, ...]
     names: tuple[str, ...] = ()
-    near_misses: tuple[str, ...] = ()  # the components that look as if they fit, each with the cure
+    near_misses: tuple[str, ...] = ()  # the components that look as if they fit, each with a hint
     component: Definition | None = None  # the component that has the parameter
 
 
@@ -42,7 +42,7 @@ class UnusableHint:
     place: str
     parameter: str
     type: Any
-    flaw: str  # the reason and the cure, as two sentences
+    flaw: str  # the reason and how to fix it, as two sentences
     component: Definition | None = None  # the component that has the parameter
 
 
@@ -88,7 +88,7 @@ WiringProblem = (
 
 
 class WiringError(FrameworkError):
-    """Raised when the component graph has mistakes. No component was created."""
+    """Raised when the component graph has errors. No component was created."""
 
     def __init__(self, problems: Sequence[WiringProblem]) -> None:
         self.problems = tuple(problems)
@@ -99,7 +99,7 @@ class WiringError(FrameworkError):
 
 
 def describe_problem(problem: WiringProblem) -> str:
-    """Return the mistake and its place as text."""
+    """Return the problem and its place as text."""
     match problem:
         case Missing():
             return _describe_missing(problem)
@@ -109,7 +109,10 @@ def describe_problem(problem: WiringProblem) -> str:
             return f"{problem.place}: {problem.error}."
         case Ambiguous():
             lines = [f"{_requirement_text(problem)}, and {len(problem.candidates)} components provide it:"]
-            lines += [f"  - {each.selector!r}  {each.origin}{_offered_by(each.owner)}" for each in problem.candidates]
+            lines += [
+                f"  - {candidate.selector!r}  {candidate.origin}{_offered_by(candidate.owner)}"
+                for candidate in problem.candidates
+            ]
             return "\n".join(lines)
         case Cycle():
             return _draw_cycle(problem)
@@ -151,13 +154,13 @@ def advise(problem: WiringProblem) -> str:
         case UnresolvableHintError() if not problem.name:
             return "Correct the type hint, so that Python can evaluate it."
         case Ambiguous():
-            selectors = [f"{each.selector!r}" for each in problem.candidates]
+            selectors = [f"{candidate.selector!r}" for candidate in problem.candidates]
             return (
                 f"Mark one {type_name(problem.type)} with primary=True, name the parameter {' or '.join(selectors)}, "
                 f"or select one by name: Annotated[{type_name(problem.type)}, Named({selectors[0]})]."
             )
         case Cycle():
-            names = ", ".join(f"{each.name!r}" for each in problem.definitions)
+            names = ", ".join(f"{definition.name!r}" for definition in problem.definitions)
             lazy = type_name(problem.definitions[0].provides)
             return f"Remove one dependency from the cycle {names}, or receive one lazily: Lazy[{lazy}]."
         case WiderScope():
@@ -178,7 +181,7 @@ def _describe_missing(problem: Missing) -> str:
         lines = [f"{_requirement_text(problem)} by the name {problem.qualifier!r}, and there is none of that name."]
         if problem.names:
             lines.append(f"  Components of that type: {', '.join(problem.names)}")
-    lines += [f"  {each}." for each in problem.near_misses]
+    lines += [f"  {miss}." for miss in problem.near_misses]
     if problem.ruled_out:
         lines.append("  These would have provided it:")
         lines += [f"    - {entry.subject}  did not match: {entry.reason}" for entry in problem.ruled_out]
@@ -222,7 +225,7 @@ def _offered_by(owner: str | None) -> str:
 
 
 def _draw_cycle(problem: Cycle) -> str:
-    names: Sequence[str] = [f"{each.name}  {each.origin}" for each in problem.definitions]
+    names: Sequence[str] = [f"{definition.name}  {definition.origin}" for definition in problem.definitions]
     lines = ["these components form a dependency cycle:", "", "  ┌─────┐"]
     for index, name in enumerate(names):
         if index:

@@ -38,19 +38,19 @@ class LocalResources:
         """Call a provider with the resources of this unit. `needed` is the result of `list_local_providers`."""
         with self._lock:
             tokens = {}
-            for each in needed:
-                if isinstance(each, LOCAL_RESOURCE):
-                    tokens[each] = _find_variable(each).set(self._states.get(each))
-                elif isinstance(each, providers.ContextLocalSingleton) and each not in self._singletons:
-                    self._singletons.add(each)
-                    each.reset()  # it may hold the resource of an earlier unit
+            for resource in needed:
+                if isinstance(resource, LOCAL_RESOURCE):
+                    tokens[resource] = _find_variable(resource).set(self._states.get(resource))
+                elif isinstance(resource, providers.ContextLocalSingleton) and resource not in self._singletons:
+                    self._singletons.add(resource)
+                    resource.reset()  # it may hold the resource of an earlier unit
             try:
                 return provider()
             finally:
-                for each, token in tokens.items():
-                    if each not in self._states and each.initialized:
-                        self._states[each] = token.var.get()
-                        self._on_end(partial(self._close, each, token))
+                for resource, token in tokens.items():
+                    if resource not in self._states and resource.initialized:
+                        self._states[resource] = token.var.get()
+                        self._on_end(partial(self._close, resource, token))
 
     async def _close(self, resource: Any, token: Token[object], *_: object) -> None:
         is_closed = not resource.initialized
@@ -72,13 +72,13 @@ def list_local_providers(provider: Any) -> list[Any]:
     seen = set()
     found = dict[Any, None]()
 
-    def visit(each: Any) -> bool:
-        if each not in seen and not isinstance(each, providers.Delegate):  # its receiver makes the call
-            seen.add(each)
-            needs = [visit(other) for other in (each.overridden[-1:] or each.related)]
-            if any(needs) or (isinstance(each, LOCAL_RESOURCE) and not each.overridden):
-                found[each] = None
-        return each in found
+    def visit(current: Any) -> bool:
+        if current not in seen and not isinstance(current, providers.Delegate):  # its receiver makes the call
+            seen.add(current)
+            needs = [visit(other) for other in (current.overridden[-1:] or current.related)]
+            if any(needs) or (isinstance(current, LOCAL_RESOURCE) and not current.overridden):
+                found[current] = None
+        return current in found
 
     visit(provider)
     return list(found)

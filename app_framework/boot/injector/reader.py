@@ -79,7 +79,7 @@ def read_container(container: Any, component: Definition) -> tuple[ContainerDefi
                 needs_unit=bool(local),
             )
         )
-    known = {each.name: getattr(component, each.name) for each in fields(Definition)}
+    known = {field.name: getattr(component, field.name) for field in fields(Definition)}
     return ContainerDefinition(**known, left_out=tuple(left_out)), found
 
 
@@ -108,8 +108,8 @@ def _read_type(provider: Any) -> Any:
         if found is object:
             found = _read_type(provider.last_overriding or provider.default)
     elif isinstance(provider, providers.Selector) and provider.providers:
-        first, *others = (class_of(_read_type(each)).__mro__ for each in provider.providers.values())
-        common = (base for base in first if all(base in each for each in others))
+        first, *others = (class_of(_read_type(option)).__mro__ for option in provider.providers.values())
+        common = (base for base in first if all(base in mro for mro in others))
         found = next((base for base in common if base.__module__ not in (*STANDARD_MODULES, "abc", "typing")), None)
     elif isinstance(provider, _CALLING):
         found = _read_result(provider.provides, is_entered=isinstance(provider, RESOURCE))
@@ -136,7 +136,7 @@ def _read_result(factory: Any, *, is_entered: bool) -> Any:
         return made
     cls: Any = class_of(made)
     if issubclass(cls, resources.Resource | resources.AsyncResource):
-        declared = (each for base in getattr(cls, "__orig_bases__", ()) for each in get_args(base))
+        declared = (argument for base in getattr(cls, "__orig_bases__", ()) for argument in get_args(base))
         return _read_return(cls.init, cls) or next(declared, None)
     enter = getattr(cls, "__enter__", None) or getattr(cls, "__aenter__", None)
     entered = enter and _read_return(enter, made)
@@ -158,7 +158,7 @@ def _check_arguments(provider: Any) -> None:
         factory: Any = provider.provides
         if hasattr(factory, "__signature__") or hasattr(factory, "__wrapped__"):
             return  # settings classes and decorators find arguments on their own
-        with contextlib.suppress(TypeError, ValueError):  # it has no signature, or the call will name the mistake
+        with contextlib.suppress(TypeError, ValueError):  # it has no signature, or the call will name the error
             signature = read_signature(factory)
             bound = signature.bind_partial(*provider.args, **provider.kwargs)
             bound.apply_defaults()
@@ -167,7 +167,10 @@ def _check_arguments(provider: Any) -> None:
 
 
 def _check_lifetimes(local: list[Any]) -> None:
-    if any(isinstance(each, (*_SHARED, providers.ThreadLocalSingleton)) and not each.overridden for each in local):
+    if any(
+        isinstance(dependency, (*_SHARED, providers.ThreadLocalSingleton)) and not dependency.overridden
+        for dependency in local
+    ):
         raise _UnusableProviderError(
             "a singleton would keep a ContextLocalResource after its unit of work has closed it. Use a Factory"
         )

@@ -70,8 +70,10 @@ class RunningContainer:
         for provider in self._overridden:
             yield self._name, provider.reset_last_overriding
         # A resource has more dependencies than each of its dependencies.
-        for each in sorted(self._container.traverse(types=[RESOURCE]), key=lambda each: len(list(each.traverse()))):
-            yield f"the resource {describe(each.provides)} of {self._name}", each.shutdown
+        for resource in sorted(
+            self._container.traverse(types=[RESOURCE]), key=lambda resource: len(list(resource.traverse()))
+        ):
+            yield f"the resource {describe(resource.provides)} of {self._name}", resource.shutdown
 
 
 def _call(provider: Any, definition: ProviderDefinition, unit: LocalResources | None) -> Any:

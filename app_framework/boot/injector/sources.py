@@ -22,7 +22,7 @@ def define_providers(source: Definition, definitions: Definitions) -> Sequence[s
     library = sys.modules.get("dependency_injector.containers")
     if library is None or not (isinstance(source.target, type) and issubclass(source.target, library.Container)):
         return ()
-    component = next((each for each in definitions.values() if each.factory is source.factory), None)
+    component = next((definition for definition in definitions.values() if definition.factory is source.factory), None)
     if component is None or isinstance(component, ContainerDefinition) or component.scope != "application":
         return ()
     container = source.factory() if source.kind is FactoryKind.VALUE else source.target
@@ -32,34 +32,36 @@ def define_providers(source: Definition, definitions: Definitions) -> Sequence[s
 
     own, providers = read_container(container, component)
     definitions.add(own)
-    for each in providers:
-        add_under_free_name(each, definitions)
+    for provider in providers:
+        add_under_free_name(provider, definitions)
     return own.left_out
 
 
 def withdraw_providers(definitions: Definitions) -> list[ProviderDefinition]:
     """Remove and return the providers, so that a container's own engine or session switches no starter on or off."""
-    providers = [each for each in definitions.values() if isinstance(each, ProviderDefinition)]
+    providers = [definition for definition in definitions.values() if isinstance(definition, ProviderDefinition)]
     if providers:
-        definitions.reset(each for each in definitions.values() if not isinstance(each, ProviderDefinition))
+        definitions.reset(
+            definition for definition in definitions.values() if not isinstance(definition, ProviderDefinition)
+        )
     return providers
 
 
 def restore_providers(providers: Sequence[ProviderDefinition], definitions: Definitions) -> None:
     """Add the providers again, now that the names of all other components are known."""
-    uses = Counter(each.qualifier for each in providers)
-    for each in providers:
-        if each.is_active and _is_returned_by_bean(each, definitions):
+    uses = Counter(provider.qualifier for provider in providers)
+    for provider in providers:
+        if provider.is_active and _is_returned_by_bean(provider, definitions):
             continue  # its listeners and schedules would run twice
-        name = each.qualifier
+        name = provider.qualifier
         definitions.add(
-            replace(each, alias="" if name in definitions else name, qualifier=name if uses[name] == 1 else "")
+            replace(provider, alias="" if name in definitions else name, qualifier=name if uses[name] == 1 else "")
         )
 
 
 def _is_returned_by_bean(provider: ProviderDefinition, definitions: Definitions) -> bool:
     bases = provider.provided_class.__mro__[:-1]
     return any(
-        not (each.owner or isinstance(each, ProviderDefinition)) and each.provided_class in bases
-        for each in definitions.values()
+        not (definition.owner or isinstance(definition, ProviderDefinition)) and definition.provided_class in bases
+        for definition in definitions.values()
     )

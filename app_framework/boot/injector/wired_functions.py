@@ -24,10 +24,10 @@ _wired_by_starts: dict[tuple[object, str], object] = {}
 def keep_wiring(cls: Any) -> Iterator[None]:
     """Undo the rewiring by an instance of a container class that is created in the block, and warn of it."""
     functions = wiring._patched_registry._callables
-    before = {each: (dict(each.injections), dict(each.closing)) for each in list(functions.values())}
+    before = {function: (dict(function.injections), dict(function.closing)) for function in list(functions.values())}
     yield
     declared = set(cls.traverse())
-    kept = []
+    retained = []
     for function in list(functions.values()):
         injections, closing = before.get(function, ({}, {}))
         for name, provider in list(function.injections.items()):
@@ -38,10 +38,10 @@ def keep_wiring(cls: Any) -> Iterator[None]:
             elif provider is not earlier or (isinstance(marked, providers.Provider) and marked in declared):
                 function.injections[name] = earlier
                 function.closing.update(closing)
-                kept.append(function.original)
-    if kept:
+                retained.append(function.original)
+    if retained:
         _logger.warning(
             "the source %s (%s) is a class, but %s is already wired to an instance, and stays so. Components come from "
             "a second instance, without the configuration and overrides of the first. List your instance as the source",
-            *(cls.__name__, locate(cls), describe(kept[0])),
+            *(cls.__name__, locate(cls), describe(retained[0])),
         )

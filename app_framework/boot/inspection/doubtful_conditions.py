@@ -31,7 +31,7 @@ def check_condition(
     if environment.contains(condition.key):
         return
     try:
-        defaults = [each.value for each in environment.explain(condition.key)]
+        defaults = [setting.value for setting in environment.explain(condition.key)]
         problem = _compare_default(condition, defaults[0]) if defaults else ""
     except UnknownPropertyError as error:
         if _may_be_declared_elsewhere(condition.key, target, environment, is_whole=is_whole):

@@ -19,7 +19,7 @@ from typing import Any
 from app_framework.boot.graph.scanning import Scan, is_left_out, is_test, list_modules
 
 FILES_MAX = 5_000
-"""The most files of one application that are searched for marks."""
+"""The maximum number of files of one application that are searched for markers."""
 _LIBRARIES = frozenset({"site-packages", "dist-packages"})
 _WORD = re.compile(r"\w+")
 _DEFINITION = re.compile(r"(?:def|class) +(\w+)")
@@ -144,7 +144,7 @@ def list_own_files(home: Home | None, read: Sequence[ModuleType], listed: Sequen
         read: the modules that are scanned or listed.
         listed: those that are listed. A package among them may leave out modules.
     """
-    packages = {each.__name__: list(each.__path__) for each in listed if hasattr(each, "__path__")}
+    packages = {module.__name__: list(module.__path__) for module in listed if hasattr(module, "__path__")}
     files: list[OwnFile] = []
     if home is not None and home.file is not None and home.is_project:
         if home.package:
@@ -153,7 +153,7 @@ def list_own_files(home: Home | None, read: Sequence[ModuleType], listed: Sequen
             files += _list_top_level(home.file.parent, packages, read)
         else:
             files.append(OwnFile(home.file.stem, home.file))
-    below = (each for name, folders in packages.items() for each in _list_package(name, folders))
+    below = (file for name, folders in packages.items() for file in _list_package(name, folders))
     return list({file.name: file for file in (*files, *islice(below, FILES_MAX + 1))}.values())[: FILES_MAX + 1]
 
 
@@ -165,9 +165,9 @@ def _list_around(package: str, packages: dict[str, list[str]], read: Sequence[Mo
     outermost = package
     while getattr(sys.modules.get(parent := outermost.rpartition(".")[0]), "__file__", None):
         outermost = parent
-    used = {package, *(each.__name__.rpartition(".")[0] for each in read)}
-    for name, module in sorted(each for each in sys.modules.copy().items() if _is_within(each[0], outermost)):
-        if name in used and not any(_is_within(name, each) for each in packages):
+    used = {package, *(module.__name__.rpartition(".")[0] for module in read)}
+    for name, module in sorted(item for item in sys.modules.copy().items() if _is_within(item[0], outermost)):
+        if name in used and not any(_is_within(name, listed_package) for listed_package in packages):
             packages[name] = list(getattr(module, "__path__", ()))
         if (file := getattr(module, "__file__", None)) and not any(map(is_left_out, name.split("."))):
             yield OwnFile(name, Path(file))
@@ -188,9 +188,9 @@ def _list_top_level(folder: Path, packages: dict[str, list[str]], read: Iterable
         elif not is_left_out(name) and os.path.exists(folder / name / "__init__.py"):  # noqa: PTH110 - never raises
             packages[name] = [str(folder / name)]
     # Other folders, such as `scripts` and `examples`, count only if the application uses them.
-    for name in sorted({*names, *(each.__name__.partition(".")[0] for each in read)} & sys.modules.keys()):
-        paths = [Path(each).resolve() for each in vars(sys.modules[name]).get("__path__", ())]
-        own = [str(each) for each in paths if each.is_relative_to(folder) and _LIBRARIES.isdisjoint(each.parts)]
+    for name in sorted({*names, *(module.__name__.partition(".")[0] for module in read)} & sys.modules.keys()):
+        paths = [Path(entry).resolve() for entry in vars(sys.modules[name]).get("__path__", ())]
+        own = [str(path) for path in paths if path.is_relative_to(folder) and _LIBRARIES.isdisjoint(path.parts)]
         if own and not is_left_out(name):
             packages[name] = own
 
@@ -202,8 +202,8 @@ def _list_package(package: str, folders: list[str]) -> Iterator[OwnFile]:
 
 
 def _locate(name: str, package: str, folders: list[str]) -> Iterator[OwnFile]:
-    places = (Path(each, *name.removeprefix(package).split(".")) for each in folders)
-    paths = (path for each in places for path in (each / "__init__.py", each.with_name(f"{each.name}.py")))
+    places = (Path(folder, *name.removeprefix(package).split(".")) for folder in folders)
+    paths = (path for place in places for path in (place / "__init__.py", place.with_name(f"{place.name}.py")))
     return islice((OwnFile(name, path) for path in paths if _is_file(path)), 1)
 
 

@@ -32,12 +32,12 @@ class Declared:
     name: str  # its name in the module
     line: int
     decorator: str  # such as ``@component``; empty for a router
-    method: str = ""  # the marked method of a class that has no mark itself
+    method: str = ""  # the marked method of a class that has no marker itself
 
 
 def may_declare(text: str) -> bool:
     """Return whether a text is worth parsing, which takes a hundred times as long as this test."""
-    is_renamed = " as " in text and any(f"{each} as " in text for each in _DECORATORS)
+    is_renamed = " as " in text and any(f"{decorator} as " in text for decorator in _DECORATORS)
     return is_renamed or f"{ROUTER}(" in text or _MAY_DECLARE.search(text) is not None
 
 
@@ -119,9 +119,11 @@ class SourceText:
         """Yield the full names of what may be a source of some application: items of lists, and scanned packages."""
         for node in self._nodes:
             if isinstance(node, ast.Call) and _is_call_of(node, "Application"):
-                yield from self._resolve_all([*node.args, *(each.value for each in node.keywords)])
-                scans = (inner for each in node.keywords if each.arg == "scan" for inner in ast.walk(each.value))
-                for name in (str(each.value) for each in scans if isinstance(each, ast.Constant)):
+                yield from self._resolve_all([*node.args, *(keyword.value for keyword in node.keywords)])
+                scans = (
+                    inner for keyword in node.keywords if keyword.arg == "scan" for inner in ast.walk(keyword.value)
+                )
+                for name in (str(scan.value) for scan in scans if isinstance(scan, ast.Constant)):
                     yield f"{self._package}{name}".strip(".") if name.startswith(".") else name
             elif isinstance(node, ast.Call) and _is_call_of(node, "append", "insert", "extend"):
                 yield from self._resolve_all(node.args)
@@ -136,26 +138,26 @@ class SourceText:
         """Yield the full names of what is given to a function or returned by one, as a router is to be served."""
         for node in self._nodes:
             if isinstance(node, ast.Call) and not _is_call_of(node, "Application"):
-                given = self._resolve_all([*node.args, *(each.value for each in node.keywords)])
-                yield from (each.removesuffix(".routes") for each in given)
+                given = self._resolve_all([*node.args, *(keyword.value for keyword in node.keywords)])
+                yield from (argument.removesuffix(".routes") for argument in given)
             elif isinstance(node, ast.Return) and node.value is not None:
                 yield from self._resolve_all([node.value])
 
     def includes_any_router(self) -> bool:
-        """Return whether it includes routers whose names the text does not tell, as a loop does."""
-        known = {*self._imports, *(each.name for each in self.list_declared())}
-        calls = (each for each in self._nodes if isinstance(each, ast.Call))
-        included = (each.args[0] for each in calls if _is_call_of(each, "include_router") and each.args)
-        return any(_read_dotted(each).partition(".")[0] not in known for each in included)
+        """Return whether it includes routers whose names the text does not reveal, as a loop does."""
+        known = {*self._imports, *(declared.name for declared in self.list_declared())}
+        calls = (node for node in self._nodes if isinstance(node, ast.Call))
+        included = (call.args[0] for call in calls if _is_call_of(call, "include_router") and call.args)
+        return any(_read_dotted(router).partition(".")[0] not in known for router in included)
 
     def _read_markers(self, node: ast.ClassDef | _Function) -> Iterator[Declared]:
-        names = [self._name_decorator(each) for each in node.decorator_list]
-        if own := next((each for each in names if each in _DECORATORS), ""):
+        names = [self._name_decorator(decorator) for decorator in node.decorator_list]
+        if own := next((name for name in names if name in _DECORATORS), ""):
             yield Declared(self._file, node.name, node.decorator_list[0].lineno, f"@{own}")
         elif isinstance(node, ast.ClassDef) and "auto_configuration" not in names:
-            for method in (each for each in node.body if isinstance(each, _Function)):
-                for each in self._read_markers(method):
-                    yield Declared(self._file, node.name, each.line, each.decorator, method.name)
+            for method in (statement for statement in node.body if isinstance(statement, _Function)):
+                for marker in self._read_markers(method):
+                    yield Declared(self._file, node.name, marker.line, marker.decorator, method.name)
 
     def _name_decorator(self, node: ast.expr) -> str:
         """Return the name of a decorator of the framework; empty for that of a library."""
@@ -188,13 +190,13 @@ class SourceText:
         """Yield each imported name with its full name. ``*`` is among them if it imports all of the framework."""
         for node in self._nodes:
             if isinstance(node, ast.Import):
-                for each in node.names:
-                    top = each.name.partition(".")[0]
-                    yield (each.asname, each.name) if each.asname else (top, top)
+                for alias in node.names:
+                    top = alias.name.partition(".")[0]
+                    yield (alias.asname, alias.name) if alias.asname else (top, top)
             elif isinstance(node, ast.ImportFrom):
                 module = resolve_import(node.module, node.level, self._package)
-                names = (each for each in node.names if each.name != "*" or module.startswith("app_framework"))
-                yield from ((each.asname or each.name, f"{module}.{each.name}") for each in names)
+                names = (alias for alias in node.names if alias.name != "*" or module.startswith("app_framework"))
+                yield from ((alias.asname or alias.name, f"{module}.{alias.name}") for alias in names)
 
 
 def _list_statements(body: Iterable[ast.stmt]) -> Iterator[ast.stmt]:

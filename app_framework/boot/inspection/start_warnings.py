@@ -43,15 +43,21 @@ def inspect_application(
         environment: the configuration.
     """
     definitions = [*assembly.definitions.values(), *assembly.declared]
-    conditions = [(target, part) for target, each in _list_conditions(assembly, starters) for part in list_parts(each)]
+    conditions = [
+        (target, part) for target, condition in _list_conditions(assembly, starters) for part in list_parts(condition)
+    ]
     is_whole = home is not None and home.is_project
     for target, condition in conditions:
         if isinstance(condition, PropertyCondition):
             assembly.warnings += check_condition(target, condition, environment, is_whole=is_whole)
     assembly.warnings += _find_uninjected(assembly.plain_parameters, definitions)
-    schedules = (mark for each in definitions for _, mark in marked_attributes(each.provided_class, ScheduledMarker))
-    texts = [str(text) for mark in schedules for text in mark.written.values()]
-    profiles = [each.expression for _, each in conditions if isinstance(each, ProfileCondition)]
+    schedules = (
+        marker
+        for definition in definitions
+        for _, marker in marked_attributes(definition.provided_class, ScheduledMarker)
+    )
+    texts = [str(text) for marker in schedules for text in marker.written.values()]
+    profiles = [condition.expression for _, condition in conditions if isinstance(condition, ProfileCondition)]
     assembly.warnings += check_exclusions(sources)
     if home is None:
         environment._check_unread(texts, None, ())
@@ -62,7 +68,7 @@ def inspect_application(
 
 
 def inspect_created(assembly: Assembly, store: ComponentStore, environment: Environment) -> tuple[str, ...]:
-    """Return the warnings about what the application's beans have returned, which their hints may not tell."""
+    """Return the warnings about what the application's beans have returned, which their hints may not reveal."""
     warnings: list[str] = []
     for name, definition in assembly.definitions.items():
         is_bean = inspect.isroutine(definition.target) and definition.kind is not FactoryKind.VALUE
@@ -70,23 +76,23 @@ def inspect_created(assembly: Assembly, store: ComponentStore, environment: Envi
             component = store.get(name)
             if type(component) is not definition.provided_class:
                 warnings += find_dropped_markers(type(component), definition.provided_class)
-            required = (each for read in assembly.requirement_readers for each in read(component))
-            plain = [each for each in required if isinstance(each, PlainParameter)]
+            required = (requirement for read in assembly.requirement_readers for requirement in read(component))
+            plain = [requirement for requirement in required if isinstance(requirement, PlainParameter)]
             warnings += _find_uninjected(plain, assembly.definitions.values())
-    return drop_ignored((each for each in warnings if each not in assembly.warnings), environment)
+    return drop_ignored((warning for warning in warnings if warning not in assembly.warnings), environment)
 
 
 def drop_ignored(warnings: Iterable[str], environment: Environment) -> tuple[str, ...]:
     """Return each warning once, without those that `app.ignore-warnings` silences."""
     ignored = environment.bind(AppProperties).ignore_warnings
-    return tuple(each for each in dict.fromkeys(warnings) if not is_ignored(each, ignored))
+    return tuple(warning for warning in dict.fromkeys(warnings) if not is_ignored(warning, ignored))
 
 
 def _find_uninjected(parameters: Iterable[PlainParameter], definitions: Iterable[Definition]) -> Iterator[str]:
     """Yield a warning for each parameter of a route that has the type of a component, but no `Autowired`."""
-    provided = {each.provided_class for each in definitions}
+    provided = {definition.provided_class for definition in definitions}
     for parameter in parameters:
-        for cls in (class_of(unwrap(each)[0]) for each in alternatives(parameter.type)):
+        for cls in (class_of(unwrap(alternative)[0]) for alternative in alternatives(parameter.type)):
             is_value = cls.__module__.partition(".")[0] in sys.stdlib_module_names or issubclass(cls, Enum)
             if is_model(cls) or marker_of(cls, ComponentMarker) is not None or (cls in provided and not is_value):
                 what = "the configured settings" if is_model(cls) else "the component"
@@ -100,7 +106,9 @@ def _find_uninjected(parameters: Iterable[PlainParameter], definitions: Iterable
 def _list_conditions(assembly: Assembly, starters: Iterable[AutoConfiguration]) -> Iterator[tuple[object, Condition]]:
     """Yield the conditions of the application and of other people's starters, each with its class or function."""
     yield from assembly.conditions
-    for starter in (each for each in starters if not each.target.__module__.startswith("app_framework.")):
-        yield from ((starter.target, each) for each in starter.mark.conditions)
+    for starter in (
+        configuration for configuration in starters if not configuration.target.__module__.startswith("app_framework.")
+    ):
+        yield from ((starter.target, condition) for condition in starter.mark.conditions)
         for bean in read_beans(starter.target, starter.id):
-            yield from ((bean.definition.target, each) for each in bean.conditions)
+            yield from ((bean.definition.target, condition) for condition in bean.conditions)

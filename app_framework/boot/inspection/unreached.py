@@ -1,6 +1,6 @@
 """Finds components, listeners, schedules and routers in an application's own code that none of its sources reaches.
 
-Imported modules are asked for their marks, and the others are read as text. What the code lists as a source under
+Imported modules are asked for their markers, and the others are read as text. What the code lists as a source under
 some condition, or for another application, is left out on purpose.
 """
 
@@ -73,7 +73,7 @@ def list_package_folders(home: Home, files: Iterable[OwnFile]) -> list[Path]:
 def find_unreached(
     home: Home, sources: Sequence[object], definitions: Iterable[Definition], files: Sequence[OwnFile]
 ) -> Iterator[str]:
-    """Yield a warning for each mark and router that no source reaches.
+    """Yield a warning for each marker and router that no source reaches.
 
     Args:
         home: the module of the application.
@@ -93,10 +93,14 @@ def find_unreached(
             found += _search_module(file, file.module, reach)
             yield from idle_markers_of_module(file.module) if file.module not in read else ()
         elif may_declare(file.text) and not _has_other_application(file, home):
-            found += [each for each in SourceText(file).list_declared() if each.name not in reach.names]
-    found = [each for each in found if not (_has_other_application(each.file, home) or _works_by_hand(each, files))]
-    for each in _drop_intended(found, files, {each.__name__ for each in read}):
-        yield _describe(each, is_read=each.file.module in read)
+            found += [declared for declared in SourceText(file).list_declared() if declared.name not in reach.names]
+    found = [
+        declared
+        for declared in found
+        if not (_has_other_application(declared.file, home) or _works_by_hand(declared, files))
+    ]
+    for declared in _drop_intended(found, files, {module.__name__ for module in read}):
+        yield _describe(declared, is_read=declared.file.module in read)
 
 
 class _Reach:
@@ -112,16 +116,16 @@ class _Reach:
         self.has_web_beans = False
         self._ids: set[int] = set()
         self._returned: set[type] = set()
-        for each in definitions:
-            self._ids.update(map(id, (each.target, *each.provided_class.__mro__)))
-            if isinstance(each.target, type):
-                self._ids.update(map(id, each.target.__mro__))
-            if each.kind is FactoryKind.VALUE:
-                self._add_with_parts(each.factory())
-            elif each.owner is None and inspect.isroutine(each.target):
-                self._returned.add(each.provided_class)
-                self.has_web_beans |= _is_of_web(each.provided_class)
-                self.names.update(_list_names(getattr(inspect.unwrap(each.target), "__code__", None)))
+        for definition in definitions:
+            self._ids.update(map(id, (definition.target, *definition.provided_class.__mro__)))
+            if isinstance(definition.target, type):
+                self._ids.update(map(id, definition.target.__mro__))
+            if definition.kind is FactoryKind.VALUE:
+                self._add_with_parts(definition.factory())
+            elif definition.owner is None and inspect.isroutine(definition.target):
+                self._returned.add(definition.provided_class)
+                self.has_web_beans |= _is_of_web(definition.provided_class)
+                self.names.update(_list_names(getattr(inspect.unwrap(definition.target), "__code__", None)))
         self._ids.update(map(id, sources))
 
     def has(self, target: object) -> bool:
@@ -144,31 +148,31 @@ class _Reach:
 
 
 def _is_of_web(cls: type) -> bool:
-    return any(each.__module__ in _WEB_MODULES for each in cls.__mro__)
+    return any(base.__module__ in _WEB_MODULES for base in cls.__mro__)
 
 
 def _list_names(code: CodeType | None) -> Iterator[str]:
     if code is not None:
         yield from code.co_names
-        for inner in (each for each in code.co_consts if isinstance(each, CodeType)):
+        for inner in (const for const in code.co_consts if isinstance(const, CodeType)):
             yield from _list_names(inner)
 
 
 def _search_module(file: OwnFile, module: ModuleType, reach: _Reach) -> Iterator[Declared]:
     yield from _search_members(file, vars(module), module.__name__, "", reach)
-    routers = {name for name, each in vars(module).items() if type(each).__name__ == ROUTER and not reach.has(each)}
+    routers = {name for name, value in vars(module).items() if type(value).__name__ == ROUTER and not reach.has(value)}
     if routers := {name for name in routers if vars(module)[name].routes and not reach.has_web_beans}:
-        yield from (each for each in SourceText(file).list_declared() if each.name in routers)
+        yield from (declared for declared in SourceText(file).list_declared() if declared.name in routers)
 
 
 def _search_members(
     file: OwnFile, members: Mapping[str, Any], module: str, prefix: str, reach: _Reach
 ) -> Iterator[Declared]:
-    """Yield what a module, or a class in it, defines with a mark that is not reached."""
+    """Yield what a module, or a class in it, defines with a marker that is not reached."""
     # Objects are not asked themselves, because proxies and mocks compute their attributes.
     kinds = type if prefix else (type, FunctionType)
-    named = {id(each): each for each in list(members.values()) if issubclass(type(each), kinds)}
-    for target in (each for each in named.values() if each.__module__ == module):
+    named = {id(member): member for member in list(members.values()) if issubclass(type(member), kinds)}
+    for target in (member for member in named.values() if member.__module__ == module):
         name = target.__qualname__
         if isinstance(target, type) and name == f"{prefix}{target.__name__}":
             yield from _search_members(file, vars(target), module, f"{name}.", reach)
@@ -177,9 +181,9 @@ def _search_members(
         if reach.has(target) or marker_of(target, AutoConfigurationMarker) is not None:
             continue
         own = [
-            each
-            for each in markers_of(target)
-            if isinstance(each, ComponentMarker | ConfigurationMarker | FunctionMarker)
+            marker
+            for marker in markers_of(target)
+            if isinstance(marker, ComponentMarker | ConfigurationMarker | FunctionMarker)
         ]
         if own:
             yield Declared(file, name, locate(target).line or 1, name_decorator(own[0]))
@@ -189,9 +193,11 @@ def _search_members(
 
 def _search_methods(file: OwnFile, cls: type) -> Iterator[Declared]:
     for name, method in vars(cls).items():
-        marks = markers_of(method) if issubclass(type(method), FunctionType | staticmethod | classmethod) else ()
-        for mark in (each for each in marks if isinstance(each, ComponentMarker | MethodMarker | FunctionMarker)):
-            yield Declared(file, cls.__qualname__, locate(method).line or 1, name_decorator(mark), name)
+        markers = markers_of(method) if issubclass(type(method), FunctionType | staticmethod | classmethod) else ()
+        for marker in (
+            marker for marker in markers if isinstance(marker, ComponentMarker | MethodMarker | FunctionMarker)
+        ):
+            yield Declared(file, cls.__qualname__, locate(method).line or 1, name_decorator(marker), name)
 
 
 def _has_other_application(file: OwnFile, home: Home) -> bool:
@@ -201,33 +207,34 @@ def _has_other_application(file: OwnFile, home: Home) -> bool:
 def _works_by_hand(declared: Declared, files: Iterable[OwnFile]) -> bool:
     """Return whether it is `@after_commit`, which needs no component, in a class that the code creates itself."""
     creates = rf"(?<!class )\b{declared.name}\("
-    return declared.decorator == "@after_commit" and any(re.search(creates, each.text) for each in files)
+    return declared.decorator == "@after_commit" and any(re.search(creates, file.text) for file in files)
 
 
 def _drop_intended(found: list[Declared], files: Iterable[OwnFile], read: set[str]) -> list[Declared]:
     """Leave out what the code lists for some application, and the routers that it includes in others."""
     if not found:
         return []
-    texts = [SourceText(each) for each in _select_relevant(files, found)]
-    listed = {name for each in texts for name in each.list_sources()} - read
-    passed = {name for each in texts for name in each.list_arguments()} - read
-    has_unknown_routers = any(each.includes_any_router() for each in texts)
+    texts = [SourceText(file) for file in _select_relevant(files, found)]
+    listed = {name for text in texts for name in text.list_sources()} - read
+    passed = {name for text in texts for name in text.list_arguments()} - read
+    has_unknown_routers = any(text.includes_any_router() for text in texts)
     return [
-        each
-        for each in found
-        if not _is_among(each, listed) and (each.decorator or not (has_unknown_routers or _is_among(each, passed)))
+        declared
+        for declared in found
+        if not _is_among(declared, listed)
+        and (declared.decorator or not (has_unknown_routers or _is_among(declared, passed)))
     ]
 
 
 def _select_relevant(files: Iterable[OwnFile], found: Sequence[Declared]) -> Iterator[OwnFile]:
     """Yield the files that may list or include something that was found. Parsing all of them would take seconds."""
-    words = {each.name for each in found} | {"include_router" for each in found if not each.decorator}
-    parts = "|".join({re.escape(part) for each in found for part in each.file.name.split(".")})
+    words = {declared.name for declared in found} | {"include_router" for declared in found if not declared.decorator}
+    parts = "|".join({re.escape(part) for declared in found for part in declared.file.name.split(".")})
     lists_module = re.compile(rf"\b(?:{parts})(?:\s*[\]),]| as | if | else )")
     for file in files:
         text = file.text
         if (
-            any(each in text for each in words)
+            any(word in text for word in words)
             or lists_module.search(text)
             or ("Application(" in text and "scan" in text)
         ):
@@ -238,7 +245,7 @@ def _is_among(declared: Declared, names: set[str]) -> bool:
     """Return whether one of some full names is its own, also in a package around it, or that of such a package."""
     parts = declared.file.name.split(".")
     around = [".".join(parts[: at + 1]) for at in range(len(parts))]
-    return any(each in names or f"{each}.{declared.name}" in names for each in around)
+    return any(prefix in names or f"{prefix}.{declared.name}" in names for prefix in around)
 
 
 def _describe(declared: Declared, *, is_read: bool) -> str:

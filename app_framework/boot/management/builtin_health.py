@@ -14,7 +14,7 @@ DISK_FREE_MIN = 10 * 1024 * 1024
 
 
 class PingHealth(HealthIndicator):
-    """Reports UP whenever the application can answer."""
+    """Reports UP whenever the application can respond."""
 
     async def health(self) -> Health:
         """Return UP."""
@@ -74,7 +74,7 @@ class DiskSpaceHealth(HealthIndicator):
             "free": usage.free,
             "threshold": self._free_min,
             "path": path,
-            "folders": {folder: each.free for folder, each in usages.items()},
+            "folders": {folder: disk.free for folder, disk in usages.items()},
         }
         if usage.free >= self._free_min:
             return Health.up(**details)

@@ -25,8 +25,10 @@ def add_health_metrics(metrics: Metrics, health: HealthService) -> None:
     about = "1 for the status that a component has, 0 for the others."
     for name in health.names:
         metrics._before_reading("health.", partial(check, name))
-        for each in Status:
-            metrics.gauge("health.status", partial(read, name, each), about, labels={"component": name, "status": each})
+        for status in Status:
+            metrics.gauge(
+                "health.status", partial(read, name, status), about, labels={"component": name, "status": status}
+            )
 
 
 def add_disk_metrics(metrics: Metrics, disks: DiskSpaceHealth) -> None:

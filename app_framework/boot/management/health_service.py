@@ -97,7 +97,9 @@ class HealthService:
         limits = timeouts_s or {}
         indicators = dict(flatten(contributors))
         named = {**contributors, **indicators}
-        self.revealing = frozenset(path for path, each in named.items() if getattr(each, "reveals_data", False))
+        self.revealing = frozenset(
+            path for path, indicator in named.items() if getattr(indicator, "reveals_data", False)
+        )
         """The paths of the components whose details have names, row counts, or errors that quote rows."""
         self._probes: dict[str, HealthProbe] = {
             path: HealthProbe(
@@ -134,8 +136,8 @@ class HealthService:
         ]
         if path and not probes:
             return None
-        answers = await asyncio.gather(*(probe.check() for probe in probes))
-        tree = _tree(path, {probe.path: answer for probe, answer in zip(probes, answers, strict=True)})
+        results = await asyncio.gather(*(probe.check() for probe in probes))
+        tree = _tree(path, {probe.path: health for probe, health in zip(probes, results, strict=True)})
         report = _add_up(tree, selection)
         if path or group:
             return report
@@ -169,14 +171,14 @@ def _tree(root: str, answers: Mapping[str, Health]) -> Health | _Tree:
     if root in answers:
         return answers[root]
     tree: _Tree = {}
-    for path, answer in answers.items():
+    for path, health in answers.items():
         *parents, leaf = path.removeprefix(root).strip("/").split("/")
         branch = tree
         for parent in parents:
             below = branch.setdefault(parent, {})
             assert isinstance(below, dict), f"{parent} is an indicator and a composite"
             branch = below
-        branch[leaf] = answer
+        branch[leaf] = health
     return tree
 
 

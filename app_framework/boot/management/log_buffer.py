@@ -12,7 +12,7 @@ from app_framework.boot.management.log_format import OFF, format_stack
 from app_framework.boot.management.redaction import Redactor
 
 LINES_MAX = 1000
-"""The number of lines below WARN that are kept. Warnings and errors have as many, so that routine displaces none."""
+"""The number of retained lines below WARN. Warnings and errors have as many, so routine lines displace none."""
 MESSAGE_CHARS_MAX = 2000
 STACK_CHARS_MAX = 8000
 

@@ -171,7 +171,7 @@ class LogProcess:
 def join_logging(member: LogMember) -> LogProcess:
     """Add the logging of an application to the process, and return what all applications share."""
     with _lock:
-        process = next((each.process for each in _running()), None) or LogProcess()
+        process = next((own_filter.process for own_filter in _running()), None) or LogProcess()
         process.enter(member)
         return process
 
@@ -179,20 +179,20 @@ def join_logging(member: LogMember) -> LogProcess:
 def list_customised_consoles() -> list[logging.Handler]:
     """Return the console handlers of the root logger that have a class, format or filter of their own."""
     with _lock:
-        process = next((each.process for each in _running()), None)
+        process = next((own_filter.process for own_filter in _running()), None)
         handlers = process._handlers_before.get("", ([], True))[0] if process else logging.getLogger().handlers
-        return [each for each in handlers if writes_to_console(each) and is_customised(each)]
+        return [handler for handler in handlers if writes_to_console(handler) and is_customised(handler)]
 
 
 def current_log_member() -> LogMember | None:
     """Return the logging of the application for which the current code runs, or None if it has none."""
     owner = current_log_owner()
-    return next((each.member for each in _running() if each.member.owner is owner), None)
+    return next((own_filter.member for own_filter in _running() if own_filter.member.owner is owner), None)
 
 
 def _running() -> Iterator[OwnRecords]:
     for handler in list(logging.getLogger().handlers):
-        yield from (each for each in handler.filters if isinstance(each, OwnRecords))
+        yield from (log_filter for log_filter in handler.filters if isinstance(log_filter, OwnRecords))
 
 
 def process_level(name: str) -> int:

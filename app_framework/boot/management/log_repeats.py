@@ -84,12 +84,12 @@ class RepeatFilter(logging.Filter):
         return over
 
     def _count(self, messages: list[_Message]) -> None:
-        for each in messages:
-            if each.again:
-                times = "once more" if each.again == 1 else f"{each.again} times more"
-                record = logging.makeLogRecord({"name": each.logger, "levelno": each.level})
-                record.levelname = logging.getLevelName(each.level)
-                record.msg = f"{each.text} ({times} within a minute)"
+        for message in messages:
+            if message.again:
+                times = "once more" if message.again == 1 else f"{message.again} times more"
+                record = logging.makeLogRecord({"name": message.logger, "levelno": message.level})
+                record.levelname = logging.getLevelName(message.level)
+                record.msg = f"{message.text} ({times} within a minute)"
                 self._handler.acquire()
                 try:
                     self._handler.emit(record)
@@ -103,6 +103,6 @@ class RepeatFilter(logging.Filter):
 def flush_repeats(handlers: Iterable[logging.Handler]) -> None:
     """Write the counts of handlers that have not been written yet."""
     for handler in handlers:
-        for each in handler.filters:
-            if isinstance(each, RepeatFilter):
-                each.flush()
+        for log_filter in handler.filters:
+            if isinstance(log_filter, RepeatFilter):
+                log_filter.flush()

@@ -88,7 +88,7 @@ class LoggingSystem:
         file: a file that is written as well.
         file_format: its format; None for text.
         file_size_max: the size in bytes at which the file is rotated.
-        file_history_max: the number of rotated files that are kept.
+        file_history_max: the number of rotated files that are retained.
     """
 
     def __init__(
@@ -177,7 +177,7 @@ class LoggingSystem:
         Args:
             logger: the name of the logger.
             path: the file of the present day.
-            days: the age in days up to which files are kept.
+            days: the age in days up to which files are retained.
             setting: the property that requires the files, for errors.
 
         Raises:
@@ -212,7 +212,9 @@ class LoggingSystem:
         for member in members:
             self.table.set(member, number)
         if name in self.groups:
-            self._group_levels = {known: kept for known, kept in self._group_levels.items() if known != name}
+            self._group_levels = {
+                known: group_level for known, group_level in self._group_levels.items() if known != name
+            }
             if number is not None:
                 self._group_levels[name] = number
         if self._process is not None:
@@ -270,7 +272,10 @@ class LoggingSystem:
         """Return the console handlers that the process has customised, or else ours."""
         formatter = make_formatter(self._console, self.owner, self.redactor)
         if customised := list_customised_consoles():
-            return [DelegatingHandler(each, formatter if self._console else None, self.redactor) for each in customised]
+            return [
+                DelegatingHandler(original, formatter if self._console else None, self.redactor)
+                for original in customised
+            ]
         handler = _ConsoleHandler()
         handler.setFormatter(formatter)
         return [handler]
@@ -346,7 +351,7 @@ class _DailyFile(_LogFile, TimedRotatingFileHandler):
 
     Args:
         path: the file of the present day. The others have their date at the end of their names.
-        days: the age in days up to which files are kept.
+        days: the age in days up to which files are retained.
     """
 
     def __init__(self, path: Path, days: int) -> None:
@@ -372,7 +377,7 @@ class _DailyFile(_LogFile, TimedRotatingFileHandler):
     def getFilesToDelete(self) -> list[str]:  # noqa: N802 (its own name for it)
         """Return the files that are too old. The base class counts them, which keeps old ones after a pause."""
         oldest = f".{datetime.fromtimestamp(self._clock.now_s(), UTC).date() - timedelta(self._days)}"
-        return [str(each) for each in self._path.parent.glob(f"{self._path.name}.????-??-??") if each.suffix < oldest]
+        return [str(file) for file in self._path.parent.glob(f"{self._path.name}.????-??-??") if file.suffix < oldest]
 
 
 class _ConsoleHandler(logging.StreamHandler):  # type: ignore[type-arg]
@@ -409,7 +414,7 @@ def _read_server_levels(environment: Environment) -> dict[str, int]:
     if "uvicorn" not in configured:
         lowest = configured.get("", logging.NOTSET)
         limited = (server, access) if levels else (server,)
-        levels |= {each.name: max(each.level, lowest) for each in limited}
+        levels |= {logger.name: max(logger.level, lowest) for logger in limited}
     return levels
 
 

@@ -131,8 +131,8 @@ class Metrics:
         from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, generate_latest
 
         own = list(self.registry.collect())
-        taken = {name for each in own for name in _list_names(each)}
-        others = [each for each in REGISTRY.collect() if taken.isdisjoint(_list_names(each))]
+        taken = {name for family in own for name in _list_names(family)}
+        others = [family for family in REGISTRY.collect() if taken.isdisjoint(_list_names(family))]
         return generate_latest(_Collector(lambda: [*own, *others])).decode(), CONTENT_TYPE_LATEST
 
     def _before_reading(self, prefix: str, measure: Callable[[], Awaitable[None]]) -> None:
@@ -141,7 +141,9 @@ class Metrics:
 
     async def _refresh(self, name: str | None = None) -> None:
         """Take the measurements for one meter, or for all."""
-        if tasks := [each.start() for each in self._refreshes if not name or _folded(name).startswith(each.prefix)]:
+        if tasks := [
+            refresh.start() for refresh in self._refreshes if not name or _folded(name).startswith(refresh.prefix)
+        ]:
             await asyncio.wait(tasks, timeout=REFRESH_S)
 
     def _families(self) -> list[Metric]:
@@ -247,7 +249,7 @@ def _family(meter: Meter, tags: Mapping[str, str], *, is_counter: bool) -> Metri
 
 
 def _list_names(family: Metric) -> list[str]:
-    return [family.name, *(each.name for each in family.samples)]
+    return [family.name, *(sample.name for sample in family.samples)]
 
 
 def _cumulative(bounds: Sequence[float], counts: Sequence[int]) -> list[tuple[str, float]]:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 STEPS_MAX = 4096
-"""The maximum number of steps that are kept. Further ones are only counted."""
+"""The maximum number of steps that are retained. Further ones are only counted."""
 
 
 @dataclass(slots=True)

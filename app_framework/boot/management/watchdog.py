@@ -50,7 +50,7 @@ class LagState:
     limit_s: float  # the lag from which the loop counts as blocked
     interval_s: float  # the time between two ticks
     requested_at_s: float | None = (
-        None  # the time of the request that the loop has not answered yet; None if there is none
+        None  # the time of the request that the loop has not responded to yet; None if there is none
     )
     ticked_at_s: float | None = None  # the time of the last tick; None before the first one
     lag_s: float = 0.0  # the current lag of the loop, or that of its last response
@@ -78,8 +78,8 @@ def step(state: LagState, event: Event, now_s: float) -> tuple[LagState, tuple[A
 def _record_response(state: LagState, now_s: float) -> tuple[LagState, tuple[Action, ...]]:
     if state.requested_at_s is None:
         return state, ()
-    answered = replace(state, requested_at_s=None, lag_s=now_s - state.requested_at_s, alarmed=False)
-    return answered, (Action.END_ALARM,) if state.alarmed else ()
+    responded = replace(state, requested_at_s=None, lag_s=now_s - state.requested_at_s, alarmed=False)
+    return responded, (Action.END_ALARM,) if state.alarmed else ()
 
 
 def _without_pause(state: LagState, now_s: float) -> LagState:
@@ -167,7 +167,7 @@ class Watchdog:
         stack = self._stack()  # Taken first, because the loop may continue while the log is written.
         # Loading may block the start for a while. No client depends on the application then.
         level = logging.WARNING if APPLICATION in self._availability.readiness.reasons else logging.ERROR
-        with self._lock:  # the loop may have answered in the meantime, and would not withdraw a later reason
+        with self._lock:  # the loop may have responded in the meantime, and would not withdraw a later reason
             if self._state.alarmed:
                 self._availability.liveness.fail(f"the event loop is blocked for {self.lag_s:.1f} s", owner=OWNER)
         _log.log(level, "the event loop has been blocked for %.1f s at:\n%s", self.lag_s, stack)

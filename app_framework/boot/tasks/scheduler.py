@@ -64,7 +64,7 @@ class TaskClaims(Protocol):
         """
 
     async def take_over(self, task: str) -> TaskClaim | None:
-        """Return the claim to repeat a run that was interrupted on another node, or None if there is none."""
+        """Return the claim to retry a run that was interrupted on another node, or None if there is none."""
 
 
 class Replicas(ABC):
@@ -149,7 +149,7 @@ class Scheduler(Lifecycle):
     async def start(self) -> None:
         """Find the tasks. They run once the application is ready."""
         self.tasks = self._find()
-        shared = [each.name for each in self.tasks if each.mark.once_per_cluster]
+        shared = [task.name for task in self.tasks if task.mark.once_per_cluster]
         if shared and self._is_enabled and self._claims is None:
             self._claims = await self._replicas.join(shared) if self._replicas is not None else None
             if self._claims is None:
@@ -175,17 +175,17 @@ class Scheduler(Lifecycle):
                 self._loops.append(asyncio.create_task(self._look_after(task), name=f"look after {task.name}"))
 
     async def _run_on_schedule(self, task: ScheduledTask) -> None:
-        mark = task.mark
-        shared = mark.once_per_cluster and self._claims is not None
+        marker = task.mark
+        shared = marker.once_per_cluster and self._claims is not None
         clock = self._claims.clock if shared and self._claims is not None else self._clock
-        if shared and self._replicas is not None and mark.schedule.every is not None:
-            await self._wait_until_due(task, IntervalTimes(mark.schedule.every, mark.initial_delay, clock))
+        if shared and self._replicas is not None and marker.schedule.every is not None:
+            await self._wait_until_due(task, IntervalTimes(marker.schedule.every, marker.initial_delay, clock))
             await self._run_at_start(task, self._replicas, clock)
         times: DueTimes
-        if mark.schedule.every is None or shared:
-            times = CalendarTimes(mark.schedule, clock)
+        if marker.schedule.every is None or shared:
+            times = CalendarTimes(marker.schedule, clock)
         else:
-            times = IntervalTimes(mark.schedule.every, mark.initial_delay, clock)
+            times = IntervalTimes(marker.schedule.every, marker.initial_delay, clock)
         while await self._wait_until_due(task, times):
             if shared:
                 await self._run_once_per_cluster(task, times.due, clock)
@@ -237,7 +237,7 @@ class Scheduler(Lifecycle):
                 return
 
     async def _look_after(self, task: ScheduledTask) -> None:
-        """Repeat runs that were interrupted on another node."""
+        """Retry runs that were interrupted on another node."""
         while not await self._stops_within(LOOK_S):
             try:
                 await self._run_if(task, lambda claims: claims.take_over(task.name))
@@ -250,9 +250,9 @@ class Scheduler(Lifecycle):
         if task.running.locked():
             return False
         async with task.running:
-            if (ours := await claim(self._claims)) is None:
+            if (claimed := await claim(self._claims)) is None:
                 return False
-            await self._run(task, ours)
+            await self._run(task, claimed)
             return True
 
     async def _run(self, task: ScheduledTask, claim: TaskClaim | None = None) -> None:
@@ -314,9 +314,9 @@ class Scheduler(Lifecycle):
 
 async def _call(run: Callable[[], object]) -> None:
     try:
-        answer = run() if inspect.iscoroutinefunction(run) else await asyncio.to_thread(run)
-        if inspect.isawaitable(answer):  # also that of an `async def` behind an ordinary decorator
-            await answer
+        result = run() if inspect.iscoroutinefunction(run) else await asyncio.to_thread(run)
+        if inspect.isawaitable(result):  # also that of an `async def` behind an ordinary decorator
+            await result
     except asyncio.CancelledError as error:
         if is_cancelling():
             raise
@@ -324,10 +324,10 @@ async def _call(run: Callable[[], object]) -> None:
 
 
 def configured(marker: ScheduledMarker, name: str, method: object, environment: Environment) -> ScheduledMarker:
-    """Return the mark of a method with the placeholders in its schedule replaced.
+    """Return the marker of a method with the placeholders in its schedule replaced.
 
     Args:
-        marker: the mark.
+        marker: the marker.
         name: the names of the component and the method.
         method: the method, for messages.
         environment: has the settings.

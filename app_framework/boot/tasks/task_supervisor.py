@@ -88,7 +88,7 @@ class TaskSupervisor(Lifecycle):
                 supervisor.start_task(partial(self.follow, topic), name=f"follow {topic}")
 
     Args:
-        marked: returns name, mark and method of each `@background_task` once every component exists.
+        marked: returns name, marker and method of each `@background_task` once every component exists.
         clock: the source of the current time.
         events: reports when the application is ready.
         stop_node: stops the application because of a failure.
@@ -121,7 +121,7 @@ class TaskSupervisor(Lifecycle):
 
     async def start(self) -> None:
         """Find the `@background_task` methods. They run once the application is ready."""
-        self.tasks += [BackgroundTask(name, work, mark) for name, mark, work in self._marked()]
+        self.tasks += [BackgroundTask(name, work, marker) for name, marker, work in self._marked()]
 
     def start_task(
         self,
@@ -149,9 +149,9 @@ class TaskSupervisor(Lifecycle):
         if self._is_stopping:
             raise FrameworkError(f"the background task {name!r} cannot start, because the application is stopping")
         task = BackgroundTask(name, work, BackgroundTaskMarker.of(max_restarts, delay, stop_node))
-        ended = [each for each in self.tasks if each.state in (TaskState.ENDED, TaskState.FAILED)]
-        for each in ended[: max(0, len(ended) - ENDED_MAX + 1)]:
-            self.tasks.remove(each)
+        ended = [old_task for old_task in self.tasks if old_task.state in (TaskState.ENDED, TaskState.FAILED)]
+        for old_task in ended[: max(0, len(ended) - ENDED_MAX + 1)]:
+            self.tasks.remove(old_task)
         self.tasks.append(task)
         if self._is_ready:
             self._run(task, CURRENT_USER.get())
@@ -170,8 +170,8 @@ class TaskSupervisor(Lifecycle):
         """Cancel all tasks and wait until they have ended."""
         self._is_stopping = True
         running = [task.running for task in self.tasks if task.running is not None]
-        for each in running:
-            each.cancel()
+        for running_task in running:
+            running_task.cancel()
         await asyncio.gather(*running, return_exceptions=True)
 
     def health(self) -> Health:
@@ -240,10 +240,10 @@ class TaskSupervisor(Lifecycle):
 async def _failure(work: Callable[[], Awaitable[object]]) -> Exception | None:
     """Run the work and return the error that ended it. The cancellation of this task is raised."""
     try:
-        answer = work()
-        if not inspect.isawaitable(answer):
+        result = work()
+        if not inspect.isawaitable(result):
             raise TypeError("a background task must be an `async def`, because only that can be cancelled")
-        await answer
+        await result
     except asyncio.CancelledError as error:
         if is_cancelling():
             raise

@@ -211,8 +211,8 @@ def _explaining(context: ApplicationContext, *kinds: type[Exception]) -> Iterato
 
 
 def _close_all(**_: object) -> None:
-    for each in _open[::-1]:
-        each.close()
+    for context in _open[::-1]:
+        context.close()
 
 
 # Unlike `atexit`, this runs while thread pools still accept the work of closing components.

@@ -46,7 +46,9 @@ class UnitCaller:
                 return run_blocking(context, unit, args, kwargs)
 
         shown = unit.signature.parameters.values()
-        call.__annotations__ = {each.name: each.annotation for each in shown if each.annotation is not each.empty}
+        call.__annotations__ = {
+            parameter.name: parameter.annotation for parameter in shown if parameter.annotation is not parameter.empty
+        }
         vars(call)["__signature__"] = unit.signature
         del call.__wrapped__  # Celery and Typer would find the hidden parameters there
         WRAPPED[call] = unit

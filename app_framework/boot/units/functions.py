@@ -58,10 +58,18 @@ class UnitFunction:
         if not inspect.isroutine(self._target):
             self._owner, self._target = self._target, type(self._target).__call__
         self._whole = read_signature(function)
-        parameters = [each.replace(annotation=self._read_hint(each)) for each in self._whole.parameters.values()]
+        parameters = [
+            parameter.replace(annotation=self._read_hint(parameter)) for parameter in self._whole.parameters.values()
+        ]
         given = getattr(function, "keywords", ())
-        self._names = [each.name for each in parameters if _is_injected(each.annotation) and each.name not in given]
-        self.signature = self._whole.replace(parameters=[each for each in parameters if each.name not in self._names])
+        self._names = [
+            parameter.name
+            for parameter in parameters
+            if _is_injected(parameter.annotation) and parameter.name not in given
+        ]
+        self.signature = self._whole.replace(
+            parameters=[parameter for parameter in parameters if parameter.name not in self._names]
+        )
 
     @classmethod
     def of(cls, function: Callable[..., Any]) -> UnitFunction:
@@ -89,7 +97,7 @@ class UnitFunction:
         values = {name: value for name, value in kwargs.items() if name in self._names}
         values |= self._bind(context, args, {name: kwargs[name] for name in kwargs if name not in values})
         bindings = []
-        for parameter in [each for each in self.injected if each.name not in values]:
+        for parameter in [parameter for parameter in self.injected if parameter.name not in values]:
             if is_model(parameter.type) and not context._core.assembly.definitions.providing(parameter.type):
                 values[parameter.name] = context.environment.bind(parameter.type)
             else:
@@ -101,7 +109,9 @@ class UnitFunction:
                         context.store.has(name) and context.store.get(name) is self._owner
                     ):  # for what it takes with `Lazy`
                         await scope.value_of(Binding(Parameter(name, object), (name,)))
-            values |= {each.parameter.name: await scope.value_of(each) for each in bindings if each.is_given}
+            values |= {
+                binding.parameter.name: await scope.value_of(binding) for binding in bindings if binding.is_given
+            }
             bound = self._whole.bind_partial()
             bound.arguments.update(values)
             bound.apply_defaults()
@@ -122,14 +132,16 @@ class UnitFunction:
         try:
             return self.signature.bind(*args, **kwargs).arguments
         except TypeError as error:
-            mistake = f"{describe(self._target)} ({locate(self._target)}) cannot be called: {error}"
+            message = f"{describe(self._target)} ({locate(self._target)}) cannot be called: {error}"
         with contextlib.suppress(TypeError):  # there are too many arguments
             given = self.signature.bind_partial(*args, **kwargs)
             given.apply_defaults()
-            missing = (each for each in self.signature.parameters.values() if each.name not in given.arguments)
-            if cures := [cure for each in missing if (cure := self._suggest_autowired(context, each))]:
-                mistake += f". To receive a component, write {' and '.join(cures)}"
-        raise TypeError(mistake)
+            missing = (
+                parameter for parameter in self.signature.parameters.values() if parameter.name not in given.arguments
+            )
+            if hints := [hint for parameter in missing if (hint := self._suggest_autowired(context, parameter))]:
+                message += f". To receive a component, write {' and '.join(hints)}"
+        raise TypeError(message)
 
     def _suggest_autowired(self, context: ApplicationContext, parameter: inspect.Parameter) -> str:
         if parameter.annotation is parameter.empty:

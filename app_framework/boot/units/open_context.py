@@ -80,7 +80,7 @@ class OpenContext(ApplicationContext):
 
     async def _begin(self, wanted: Any) -> None:
         """Create the components of a type."""
-        await self._require(each.name for each in self._core.assembly.definitions.providing(wanted))
+        await self._require(definition.name for definition in self._core.assembly.definitions.providing(wanted))
 
     async def _end_after_units(self) -> None:
         await self.stop_requested()
@@ -110,7 +110,7 @@ class OpenContext(ApplicationContext):
 
     async def _create(self, names: list[str]) -> None:
         assert self._core.runner is not None
-        for name in (each for each in names if not self.store.has(each)):
+        for name in (name for name in names if not self.store.has(name)):
             runner = self._core.create_runner(replace(self.wiring, order=(name,)))
             try:
                 with self._in_factory(name):
@@ -156,7 +156,9 @@ class OpenContext(ApplicationContext):
             if (name := waiting.pop()) not in needed:
                 self._refuse_node_only(name)
                 needed.add(name)
-                waiting += [each for binding in self.wiring.bindings[name] for each in self._select_needed(binding)]
+                waiting += [
+                    dependency for binding in self.wiring.bindings[name] for dependency in self._select_needed(binding)
+                ]
         return [name for name in self.wiring.order if name in needed and not self.store.has(name)]
 
     def _select_needed(self, binding: Binding) -> list[str]:
@@ -170,15 +172,18 @@ class OpenContext(ApplicationContext):
     def _find_node_path(self, name: str) -> tuple[str, ...]:
         """Return the dependencies that lead from a component to one that only a node has, or nothing."""
         if name not in self._node_paths:
-            mark = _read_node_only(self.definitions[name])
+            marker = _read_node_only(self.definitions[name])
             facts = ConditionContext(
                 self.environment, self._core.assembly.definitions, self._core.options.hidden_modules
             )
-            if mark(facts).matched if isinstance(mark, Condition) else mark:
+            if marker(facts).matched if isinstance(marker, Condition) else marker:
                 self._node_paths[name] = (name,)
             else:
                 needed = (
-                    one for each in self._bind_outside(name) if not each.parameter.is_deferred for one in each.names
+                    dependency
+                    for binding in self._bind_outside(name)
+                    if not binding.parameter.is_deferred
+                    for dependency in binding.names
                 )
                 self._node_paths[name] = next(((name, *path) for path in map(self._find_node_path, needed) if path), ())
         return self._node_paths[name]
@@ -188,10 +193,12 @@ class OpenContext(ApplicationContext):
         if not isinstance(_read_node_only(self.definitions[name]), Condition):
             return self.wiring.bindings[name]
         return tuple(
-            each
-            if each.parameter.is_required or each.parameter.is_deferred
-            else replace(each, names=tuple(one for one in each.names if not self._find_node_path(one)))
-            for each in self.wiring.bindings[name]
+            binding
+            if binding.parameter.is_required or binding.parameter.is_deferred
+            else replace(
+                binding, names=tuple(dependency for dependency in binding.names if not self._find_node_path(dependency))
+            )
+            for binding in self.wiring.bindings[name]
         )
 
     def _listen_on_demand(self, definition: Definition) -> None:
@@ -205,16 +212,16 @@ class OpenContext(ApplicationContext):
             if _factory.get() in self._creating.intersection(self._list_missing([name])):
                 return  # as in a node, where a listener does not exist before its dependencies
             await self._require([name])
-            for each in method_requirements(definition, cls, attribute, marker):
-                await self._provide(each.parameter)
+            for requirement in method_requirements(definition, cls, attribute, marker):
+                await self._provide(requirement.parameter)
             if definition.scope == "application" and name not in self.store.absent:
-                answer = self._core.methods.inject(name, attribute, marker)(event)
-                if inspect.isawaitable(answer):
-                    await answer
+                result = self._core.methods.inject(name, attribute, marker)(event)
+                if inspect.isawaitable(result):
+                    await result
 
-        for attribute, mark in marked_attributes(cls, ListenerMarker):
+        for attribute, marker in marked_attributes(cls, ListenerMarker):
             with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
-                self.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, mark))
+                self.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, marker))
         if definition.scope != "application":
             self._core.methods.add_request_listeners(definition)
 
@@ -236,5 +243,5 @@ class _OnDemandStore(ComponentStore):
 
 
 def _read_node_only(definition: Definition) -> bool | Condition:
-    mark = marker_of(definition.target, BeanMarker)
-    return mark is not None and definition.kind is not FactoryKind.VALUE and mark.node_only  # a value overrides it
+    marker = marker_of(definition.target, BeanMarker)
+    return marker is not None and definition.kind is not FactoryKind.VALUE and marker.node_only  # a value overrides it

@@ -38,7 +38,7 @@ class UnitRegistry(Generic[ContextT]):
         models: list[object] = []
         for function in self._functions:
             with contextlib.suppress(UnresolvableHintError):  # its call reports it
-                models += [each.type for each in function.injected if is_model(each.type)]
+                models += [parameter.type for parameter in function.injected if is_model(parameter.type)]
         return models
 
     def add(self, context: ContextT) -> None:
@@ -51,4 +51,4 @@ class UnitRegistry(Generic[ContextT]):
 
     def list_contexts(self, *, with_inherited: bool = False) -> list[ContextT]:
         """Return the contexts that run in this process, and optionally those that ran in its parent at the fork."""
-        return [each for each, pid in list(self._contexts.items()) if with_inherited or pid == os.getpid()]
+        return [context for context, pid in list(self._contexts.items()) if with_inherited or pid == os.getpid()]
