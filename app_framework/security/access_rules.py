@@ -95,8 +95,8 @@ class AccessRule:
 
     def leads(self, method: str, path: str) -> bool:
         """Return whether the rule applies to a request. A HEAD request counts as GET."""
-        ours = not self.methods or method in self.methods or (method == "HEAD" and "GET" in self.methods)
-        return ours and (self._matches or self._compile()).match(path) is not None
+        has_method = not self.methods or method in self.methods or (method == "HEAD" and "GET" in self.methods)
+        return has_method and (self._matches or self._compile()).match(path) is not None
 
     def is_within(self, *steps: str) -> bool:
         """Return whether the rule applies to anything at or below a path.
@@ -301,9 +301,9 @@ class AccessRules:
         return self._with(restricted=restricted, protected=ProtectedData(rules, tables, self._given))
 
     def _with(self, **changes: Any) -> AccessRules:
-        kept = {"parts": self._parts, "databases": self._databases, "tables": self._tables}
+        current = {"parts": self._parts, "databases": self._databases, "tables": self._tables}
         others = {"actuator": self._actuator, "restricted": self._restricted, "protected": self.protected}
-        return AccessRules(self._given, **{**kept, **others, **changes})
+        return AccessRules(self._given, **{**current, **others, **changes})
 
     def needs(self, method: str, path: str) -> Needs:
         """Return the role that a request needs.

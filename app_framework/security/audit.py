@@ -95,7 +95,7 @@ class Audit:
         if self._cubes is not None and read.cube not in self._cubes:
             return
         facts = {"user": who[:NAME_SHOWN_MAX], "from": source, "method": method, "path": path, "cube": read.cube}
-        listed = {kind: ",".join(each)[:REASON_SHOWN_MAX] for kind, each in read.names.items()}
+        listed = {kind: ",".join(names)[:REASON_SHOWN_MAX] for kind, names in read.names.items()}
         line = " ".join(f"{key}={_word(text)}" for key, text in {**facts, **listed}.items())
         logger.info("read %s rows=%d", line, read.count())
 

@@ -82,12 +82,12 @@ class SecurityAutoConfiguration:
         """Return the rules for the rows, levels and measures that users may read."""
         if properties.cube_rules and authenticator is None:
             raise RulesWithoutUsersError
-        return CubeRules(each.rule(position) for position, each in enumerate(properties.cube_rules))
+        return CubeRules(rule.rule(position) for position, rule in enumerate(properties.cube_rules))
 
     @bean(on_missing_component(AccessRules))
     def access_rules(self, properties: SecurityProperties) -> AccessRules:
         """Return the access rules, those of the application first."""
-        return AccessRules(each.rule() for each in properties.access_rules)
+        return AccessRules(rule.rule() for rule in properties.access_rules)
 
     @failure_analyzer
     def explain_rules_without_users(self, error: RulesWithoutUsersError, environment: Environment) -> FailureAnalysis:

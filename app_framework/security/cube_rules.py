@@ -137,7 +137,7 @@ class CubeRules:
 
     def digest(self, cube: str) -> str:
         """Return a text that is the same on two nodes if their rules of a cube are. Without rules, it is empty."""
-        rules = [[sorted(each.groups), each.where, sorted(each.hide)] for each in self.by_cube.get(cube, ())]
+        rules = [[sorted(rule.groups), rule.where, sorted(rule.hide)] for rule in self.by_cube.get(cube, ())]
         text = json.dumps(rules, sort_keys=True, default=repr)
         return hashlib.blake2b(text.encode(), digest_size=8).hexdigest() if rules else ""
 

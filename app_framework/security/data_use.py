@@ -73,7 +73,11 @@ class DataDeclarations:
 
     def __init__(self, declared: Iterable[Mapping[DataUse, Iterable[str]]] = ()) -> None:
         self.routes = {
-            route: use for each in declared for use, lines in each.items() for line in lines for route in _parse(line)
+            route: use
+            for routes_by_use in declared
+            for use, lines in routes_by_use.items()
+            for line in lines
+            for route in _parse(line)
         }
 
     def find_route(self, method: str, path: str) -> DeclaredRoute | None:
@@ -89,7 +93,7 @@ class DataDeclarations:
     def _patterns(self) -> Mapping[tuple[str, str], list[tuple[re.Pattern[str], str, DataUse]]]:
         """The patterns of the routes by method and first step. Those with fewer parameters come first."""
         found: dict[tuple[str, str], list[tuple[re.Pattern[str], str, DataUse]]] = {}
-        for (method, template), use in sorted(self.routes.items(), key=lambda each: each[0][1].count("{")):
+        for (method, template), use in sorted(self.routes.items(), key=lambda item: item[0][1].count("{")):
             parts = (
                 "(.*)" if part.endswith(":path}") else "([^/]+)" if part.endswith("}") else re.escape(part)
                 for part in re.split(r"(\{[^}]*\})", template)

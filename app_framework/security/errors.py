@@ -101,8 +101,8 @@ def describe_groups(groups: Collection[str]) -> str:
     >>> describe_groups({"/b", "b", "/a/b"}), describe_groups(())
     ("These groups arrived: '/a/b', '/b'", 'No groups arrived')
     """
-    arrived = sorted(each for each in groups if f"/{each}" not in groups)
-    shown = ", ".join(repr(each[:GROUP_CHARS_MAX]) for each in arrived[:GROUPS_SHOWN_MAX])
+    arrived = sorted(group for group in groups if f"/{group}" not in groups)
+    shown = ", ".join(repr(group[:GROUP_CHARS_MAX]) for group in arrived[:GROUPS_SHOWN_MAX])
     more = f", and {len(arrived) - GROUPS_SHOWN_MAX} more" if len(arrived) > GROUPS_SHOWN_MAX else ""
     return f"These groups arrived: {shown}{more}" if arrived else "No groups arrived"
 
@@ -135,7 +135,7 @@ class RestrictedDataError(ForbiddenError):
 class InvalidHashError(UserError):
     """Raised when a text is not a valid password hash."""
 
-    reason: str  # the mistake, without the hash itself
+    reason: str  # the error, without the hash itself
 
     def __str__(self) -> str:
         return f"the password hash cannot be read: {self.reason}. Generate a new one with: af security hash"
@@ -145,7 +145,7 @@ class InvalidHashError(UserError):
 class InvalidPasswordError(UserError):
     """Raised when a text is not allowed as a password."""
 
-    reason: str  # the mistake
+    reason: str  # the error
 
     def __str__(self) -> str:
         return f"that cannot be a password: {self.reason}"

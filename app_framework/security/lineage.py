@@ -27,7 +27,7 @@ class CubeSources:
 
     def __init__(self, lineages: Sequence[Lineage] = ()) -> None:
         self._lineages = lineages
-        self._readers = tuple(dict.fromkeys(each.read_state for each in lineages))
+        self._readers = tuple(dict.fromkeys(lineage.read_state for lineage in lineages))
         self._known: tuple[list[object], object] = ([], object())
         self._trace_once = lru_cache(TRACED_MAX)(self._trace)
 
@@ -45,8 +45,8 @@ class CubeSources:
 
     def _trace(self, kind: DataKind, cube: str, version: object) -> frozenset[str]:
         found: set[str] = set()
-        for each in self._lineages:
-            if each.source == kind:
-                targets = (cube,) if each.target == "cube" else self._trace_once(each.target, cube, version)
-                found.update(*map(each.find, targets))
+        for lineage in self._lineages:
+            if lineage.source == kind:
+                targets = (cube,) if lineage.target == "cube" else self._trace_once(lineage.target, cube, version)
+                found.update(*map(lineage.find, targets))
         return frozenset(found)

@@ -19,13 +19,13 @@ _logger = logging.getLogger(__name__)
 
 CHECK_EVERY_S = 1.0
 CHECK_TIMEOUT_S = 30.0
-"""The time after which a check that has not answered is abandoned and repeated."""
+"""The time after which a check that has not finished is abandoned and retried."""
 
 
 class LoginWatch:
     """Checks the login of one connection every second, until `cancel` is called.
 
-    A request that is answered within a second costs only a timer.
+    A request that completes within a second costs only a timer.
 
     Args:
         principal: the user with the rights for which the connection was opened.

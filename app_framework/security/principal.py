@@ -59,10 +59,10 @@ class Principal:
             ValueError: when a role does not exist.
         """
         try:
-            included = frozenset(each.value for role in roles for each in Role(role).included)
+            included = frozenset(included_role.value for role in roles for included_role in Role(role).included)
         except ValueError as error:
             raise ValueError(f"{error}: the roles are {', '.join(Role)}. Give your own roles as `groups`") from None
-        values = {attribute: tuple(each) for attribute, each in (attributes or {}).items()}
+        values = {attribute: tuple(members) for attribute, members in (attributes or {}).items()}
         return cls(name, included, frozenset(groups), values)
 
     def may(self, role: Role) -> bool:

@@ -387,15 +387,17 @@ class SecurityProperties(ConfigProperties, prefix="security"):
     def known_tokens(self) -> list[Token]:
         """Return the tokens. Requests with a token that two programs share count as those of the last one."""
         first: dict[str, str] = {}
-        for name, each in self.tokens.items():
-            other = first.setdefault(each.token.get_secret_value(), name)
+        for name, settings in self.tokens.items():
+            other = first.setdefault(settings.token.get_secret_value(), name)
             if other != name:
                 _logger.warning(
                     "the tokens %r and %r are the same, so the roles of %r hold for both", other, name, name
                 )
         return [
-            Token(name, each.token.get_secret_value(), self._roles_of(each), each.groups, each.attributes)
-            for name, each in self.tokens.items()
+            Token(
+                name, settings.token.get_secret_value(), self._roles_of(settings), settings.groups, settings.attributes
+            )
+            for name, settings in self.tokens.items()
         ]
 
 

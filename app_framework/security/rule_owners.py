@@ -47,7 +47,7 @@ class ApplicationRules(_SelectedRules):
     """The rules for the routes of the application: all but those with ``for: node``."""
 
     def __init__(self, rules: AccessRules) -> None:
-        super().__init__(rules, (each for each in rules._given if each.owner != "node"))
+        super().__init__(rules, (rule for rule in rules._given if rule.owner != "node"))
 
 
 class ExplicitRules(ApplicationRules):
@@ -87,7 +87,7 @@ class NodeRules(_SelectedRules):
         admin_paths: Iterable[str] = (),
         read_version: Callable[[], object] = lambda: None,
     ) -> None:
-        super().__init__(rules, (each for each in rules._given if each.owner != "application"), defaults)
+        super().__init__(rules, (rule for rule in rules._given if rule.owner != "application"), defaults)
         self._all = _SelectedRules(self, self._given)
         self._built_in = _SelectedRules(self, ())
         self._reach_of = reach_of
@@ -132,7 +132,7 @@ class NodeRules(_SelectedRules):
         groups = self._all._list_groups(method, path)
         for step, closed in self._admin_rules.items():
             if closed.leads(method, path):
-                naming = (each for each in self._own if each.names(step) and each.leads(method, path))
+                naming = (rule for rule in self._own if rule.names(step) and rule.leads(method, path))
                 needs = _stricter(needs, next(naming, closed).needs)
         opening = self._select_for_changes(method, path)
         if opening is not self._all:
@@ -149,9 +149,9 @@ class NodeRules(_SelectedRules):
         usual = self._built_in._first_rule(method, path) if method not in READS and self._own else None
         if usual is None or usual.needs is not Role.ADMIN:
             return rules
-        wildcards = (each for each in rules._own if each._is_for_reading and each.leads(method, path))
-        too_wide = [each for each in wildcards if not self._names_change(each, usual)]
-        return _SelectedRules(self, (each for each in rules._given if each not in too_wide)) if too_wide else rules
+        wildcards = (rule for rule in rules._own if rule._is_for_reading and rule.leads(method, path))
+        too_wide = [wildcard for wildcard in wildcards if not self._names_change(wildcard, usual)]
+        return _SelectedRules(self, (rule for rule in rules._given if rule not in too_wide)) if too_wide else rules
 
     def _names_change(self, rule: AccessRule, usual: AccessRule) -> bool:
         """Return whether a rule spells out a step that sets an administrative route apart from those for reading.
@@ -166,7 +166,10 @@ class NodeRules(_SelectedRules):
         # Below `/api/cluster` or `/actuator`, much is only read. So only a further step names a change.
         is_area = "*" not in stem and (
             self._built_in.needs("GET", stem) is not Role.ADMIN
-            or any(each.needs is not Role.ADMIN and each.path.startswith(f"{stem}/") for each in self._built_in.table)
+            or any(
+                built_in.needs is not Role.ADMIN and built_in.path.startswith(f"{stem}/")
+                for built_in in self._built_in.table
+            )
         )
         first = stem.count("/") + (is_area or stem.endswith("*"))
         return any("*" not in step for step in rule.path.split("/")[first:])

@@ -28,7 +28,7 @@ _PROHIBITED = (
 
 @dataclass(frozen=True, slots=True, repr=False)
 class ScramProof:
-    """The answer of a client to a challenge."""
+    """The response of a client to a challenge."""
 
     transcript: bytes  # the messages of both sides, which RFC 5802 calls AuthMessage
     proof: bytes
@@ -67,7 +67,7 @@ def _prepare(secret: str) -> str:
     """
     mapped = "".join(" " if stringprep.in_table_c12(c) else "" if stringprep.in_table_b1(c) else c for c in secret)
     text = unicodedata.normalize("NFKC", mapped)
-    if not text or any(is_in(each) for each in text for is_in in _PROHIBITED):
+    if not text or any(is_in(character) for character in text for is_in in _PROHIBITED):
         return secret
     if any(map(stringprep.in_table_d1, text)):  # a text from right to left must not be mixed with others
         is_whole = stringprep.in_table_d1(text[0]) and stringprep.in_table_d1(text[-1])

@@ -163,7 +163,7 @@ def check_validity(file: Path) -> datetime:
     if times is None:
         advice = "Convert it: openssl x509 -in FILE -inform der, or openssl pkcs12 -in FILE -nodes."
         raise TlsFileError("certificate", file, _NO_CERTIFICATE, advice)
-    begins, ends = (_time(each.decode()) for each in times.groups())
+    begins, ends = (_time(text.decode()) for text in times.groups())
     now = datetime.now(UTC)
     if now > ends:
         raise TlsFileError("certificate", file, f"expired on {ends:%Y-%m-%d %H:%M} UTC", "Renew it, then restart.")
