@@ -139,11 +139,11 @@ class BrowserSessions(Sessions, Lifecycle):
         while True:
             await asyncio.sleep(SWEEP_S)
             now_s = time.monotonic()
-            since_s = {each: since_s.get(each, now_s) for each in self.records.find_postdated()}
+            since_s = {record: since_s.get(record, now_s) for record in self.records.find_postdated()}
             with suppress(ServiceUnavailableError):
                 await self.records.remove_expired()
-                for each in [each for each in since_s if now_s >= since_s[each] + POSTDATED_S]:
-                    await self.records.end(each.id, each.name, each.ends_s)
+                for record in [record for record in since_s if now_s >= since_s[record] + POSTDATED_S]:
+                    await self.records.end(record.id, record.name, record.ends_s)
 
     async def _end_outdated(self, records: list[SessionRecord]) -> None:
         """End sessions of earlier credentials, also on nodes that still have the earlier configuration."""
@@ -191,7 +191,7 @@ class BrowserSessions(Sessions, Lifecycle):
         """Return the open session for the content of a cookie, also if another node began it a moment ago.
 
         Raises:
-            ServiceUnavailableError: the session is not in the cookie, and the cluster does not answer.
+            ServiceUnavailableError: the session is not in the cookie, and the cluster does not respond.
         """
         if self._complete(carried) is None and self.records.is_open(carried.id):
             self._keep_stored(await self.records.fetch_details(carried.id))
@@ -291,7 +291,7 @@ class BrowserSessions(Sessions, Lifecycle):
             name: the name of the user. The identity provider may have another user of the same name.
         """
         subject = session.subject if session is not None else ""
-        return [each for each in self.records.of(name) if each.subject == subject]
+        return [record for record in self.records.of(name) if record.subject == subject]
 
     async def begin(self, session: Session, client: str, details: SessionDetails, *, once: bool = False) -> str:
         """Return the cookie of a new session. Without a majority, the list of open sessions gets it later.
@@ -329,7 +329,7 @@ class BrowserSessions(Sessions, Lifecycle):
     def _with_other_rights(self, subject: str, rights: str) -> Iterable[SessionRecord]:
         """Return the sessions of a person that began before the identity provider changed the groups."""
         known = self.records.of_subject(subject)
-        return [each for each in known if self.records.details(each.id).rights not in ("", rights)]
+        return [record for record in known if self.records.details(record.id).rights not in ("", rights)]
 
     async def end(self, *sessions: Session | SessionRecord) -> bool:
         """End sessions on all nodes. Return False if the other nodes learn it later, as soon as they have a majority.
@@ -337,9 +337,12 @@ class BrowserSessions(Sessions, Lifecycle):
         Raises:
             ServiceUnavailableError: too many sessions wait for a majority.
         """
-        for each in sessions:
-            self.records.end_here(each.id)
-        ends = (self._record(partial(self.records.end, each.id, each.name, each.ends_s), each) for each in sessions)
+        for session in sessions:
+            self.records.end_here(session.id)
+        ends = (
+            self._record(partial(self.records.end, session.id, session.name, session.ends_s), session)
+            for session in sessions
+        )
         return all(await asyncio.gather(*ends))
 
     async def _record(self, change: Callable[[], Awaitable[object]], session: Session | SessionRecord) -> bool:

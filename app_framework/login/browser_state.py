@@ -43,8 +43,8 @@ def set_session_cookie(request: Request, response: Response, sessions: BrowserSe
     """Set the cookie of a session. Its path is ``/`` also behind a prefix, because ``__Host-`` requires that."""
     is_secure = request.url.scheme == "https"
     name = f"{SECURE_PREFIX if is_secure else ''}{sessions.cookie}"
-    kept_s = int(sessions.lifetime_s) + ENDED_S
-    response.set_cookie(name, sealed, max_age=kept_s, path="/", secure=is_secure, httponly=True, samesite="lax")
+    max_age_s = int(sessions.lifetime_s) + ENDED_S
+    response.set_cookie(name, sealed, max_age=max_age_s, path="/", secure=is_secure, httponly=True, samesite="lax")
 
 
 def delete_session_cookie(response: Response, sessions: BrowserSessions) -> None:

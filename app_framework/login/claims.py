@@ -47,8 +47,8 @@ class ClaimMapping:
             UnauthenticatedError: the user may not log in, or would lack some groups or attributes.
         """
         settings = self._settings
-        names = (_claim(claims, each) for each in (settings.name_claim, "client_id", "sub", "azp"))
-        name = next((str(each) for each in names if each), None)
+        names = (_claim(claims, claim) for claim in (settings.name_claim, "client_id", "sub", "azp"))
+        name = next((str(value) for value in names if value), None)
         if name is None:
             raise UnauthenticatedError("a token that names neither a user nor a client")
         self._check_email(claims, name)
@@ -60,7 +60,7 @@ class ClaimMapping:
         """Refuse an address that anybody could have typed in, and one of another domain."""
         is_google = self._settings.issuer == GOOGLE
         # Some providers send "true" and "false" as text.
-        verified = next((str(claims[each]).lower() == "true" for each in VERIFIED if each in claims), None)
+        verified = next((str(claims[claim]).lower() == "true" for claim in VERIFIED if claim in claims), None)
         if verified is False and (self.uses_email or is_google):
             raise UnauthenticatedError(f"the identity provider has not verified the email address of {name}", name)
         if not self._domains:
@@ -105,7 +105,7 @@ def _add_top_level_names(groups: tuple[str, ...]) -> tuple[str, ...]:
     >>> _add_top_level_names(("/employees", "/other/admins", "sales"))
     ('/employees', '/other/admins', 'sales', 'employees')
     """
-    return (*groups, *(each[1:] for each in groups if each.rfind("/") == 0 and each != "/"))
+    return (*groups, *(group[1:] for group in groups if group.rfind("/") == 0 and group != "/"))
 
 
 def _claim(claims: Mapping[str, Any], path: str) -> Any:
@@ -134,6 +134,6 @@ def _values(claims: Mapping[str, Any], path: str, name: str) -> tuple[str, ...]:
             name,
         )
     values = list(found) if isinstance(found, list | dict) else [found]
-    if any(isinstance(each, list | dict) for each in values):
+    if any(isinstance(value, list | dict) for value in values):
         raise UnauthenticatedError(f"the claim {path!r} of {name} has objects or lists instead of names", name)
-    return tuple(str(each) for each in values if each is not None)
+    return tuple(str(value) for value in values if value is not None)

@@ -28,7 +28,7 @@ class LoginRequest:
     """A login that has begun in a browser."""
 
     url: str  # the address of the provider to which the browser goes
-    state: str  # the text that the provider returns with the answer
+    state: str  # the text that the provider returns with the response
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class CompanyUser:
 class CompanyLogin:
     """Logs people in at the identity provider.
 
-    No node remembers a login that has begun, so the answer may reach another node. The secrets of the login follow from
+    No node remembers a login that has begun, so the response may reach any node. The secrets of the login follow from
     its state and the key of the sessions.
 
     Args:
@@ -72,7 +72,7 @@ class CompanyLogin:
         """Return where a browser begins a login.
 
         Raises:
-            ProviderAwayError: the provider does not answer, so the browser would show its own error.
+            ProviderAwayError: the provider does not respond, so the browser would show its own error.
         """
         await self.provider.check_reachable()
         state = secrets.token_urlsafe(24)
@@ -97,8 +97,8 @@ class CompanyLogin:
             response: the query of that address. The caller has checked that this browser began its ``state``.
 
         Raises:
-            UnauthenticatedError: the answer of the provider is not valid.
-            ProviderAwayError: the provider does not answer.
+            UnauthenticatedError: the response of the provider is not valid.
+            ProviderAwayError: the provider does not respond.
         """
         if "error" in response or not response.get("code"):
             raise UnauthenticatedError(describe_refusal(response))

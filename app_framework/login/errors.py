@@ -23,7 +23,7 @@ class LoginRefusedError(UnauthenticatedError):
 
 
 class ProviderAwayError(ServiceUnavailableError):
-    """Raised when the identity provider does not answer, or its certificate is refused. The log has the reason."""
+    """Raised when the identity provider does not respond, or its certificate is refused. The log has the reason."""
 
     def __init__(self, issuer: str, reason: Exception) -> None:
         if refusal := describe_certificate_error(reason):

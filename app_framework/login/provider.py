@@ -1,6 +1,6 @@
 """The calls to the identity provider of a company.
 
-Its addresses and keys are public, so they are kept in a file. A node that starts while the provider is away still
+Its addresses and keys are public, so they are cached in a file. A node that starts while the provider is down still
 recognises tokens that are signed with a known key.
 """
 
@@ -41,7 +41,7 @@ KNOWN_KEYS_WAIT_S = 2.0
 """The time that a token with a known key waits for the hourly read of the keys."""
 WARN_AGAIN_S = 60.0
 RESPONSE_CHARS = 300
-"""The beginning of an unexpected answer that the log shows."""
+"""The beginning of an unexpected response that the log shows."""
 DISCOVERY = "/.well-known/openid-configuration"
 ENDPOINTS = ("jwks_uri", "authorization_endpoint", "token_endpoint", "userinfo_endpoint", "end_session_endpoint")
 BASIC = "client_secret_basic"
@@ -86,7 +86,7 @@ class IdentityProvider:
         """Return an address of the provider, such as ``end_session_endpoint``; None if it has none.
 
         Raises:
-            ProviderAwayError: it is not known yet, and the provider does not answer.
+            ProviderAwayError: it is not known yet, and the provider does not respond.
         """
         await self._read_if_outdated()
         found = self._addresses.get(name)
@@ -96,7 +96,7 @@ class IdentityProvider:
         """Return an address without which nobody can log in.
 
         Raises:
-            ProviderAwayError: the provider does not answer, or has no such address.
+            ProviderAwayError: the provider does not respond, or has no such address.
         """
         found = await self.address(name)
         if found is None:
@@ -104,10 +104,10 @@ class IdentityProvider:
         return found
 
     async def check_reachable(self) -> None:
-        """Check that the provider answers, so that nobody is sent to an error page of the browser.
+        """Check that the provider responds, so that nobody is sent to an error page of the browser.
 
         Raises:
-            ProviderAwayError: it does not answer.
+            ProviderAwayError: it does not respond.
         """
         try:
             (await self._client.get(f"{self.issuer}{DISCOVERY}")).raise_for_status()
@@ -118,7 +118,7 @@ class IdentityProvider:
         """Check the parameter ``iss`` with which the browser returns from a login (RFC 9207).
 
         Raises:
-            UnauthenticatedError: the answer is that of another provider.
+            UnauthenticatedError: the response is that of another provider.
         """
         await self._read_if_outdated()
         if issuer is not None or self._addresses.get("authorization_response_iss_parameter_supported") is True:
@@ -133,7 +133,7 @@ class IdentityProvider:
 
         Raises:
             UnauthenticatedError: the provider has not issued the token.
-            ProviderAwayError: no key is known yet, and the provider does not answer.
+            ProviderAwayError: no key is known yet, and the provider does not respond.
         """
         token = ProviderToken.parse(text)
         await self._read_if_outdated()
@@ -149,12 +149,12 @@ class IdentityProvider:
 
         Raises:
             UnauthenticatedError: the provider refuses the code.
-            ProviderAwayError: it does not answer.
+            ProviderAwayError: it does not respond.
         """
         address = await self.required_address("token_endpoint")
         supported = self._addresses.get("token_endpoint_auth_methods_supported") or (BASIC, POST)
         # A provider that supports both methods may accept only the one with which the client was registered.
-        for method in [each for each in (BASIC, POST) if each in supported] or [BASIC]:
+        for method in [offered for offered in (BASIC, POST) if offered in supported] or [BASIC]:
             status, document = await self._request_tokens(address, form, method, client_id, client_secret)
             if status != httpx.codes.UNAUTHORIZED and document.get("error") != "invalid_client":
                 break
@@ -172,7 +172,7 @@ class IdentityProvider:
         """Return the claims of the UserInfo endpoint; None if there is none, or it does not take the token.
 
         Raises:
-            UnauthenticatedError: the answer is signed, but not valid.
+            UnauthenticatedError: the response is signed, but not valid.
             ProviderAwayError: the endpoint fails, so that the user would lack groups.
         """
         address = await self.address("userinfo_endpoint")
@@ -181,7 +181,7 @@ class IdentityProvider:
         try:
             response = await self._client.get(address, headers={"Authorization": f"Bearer {access_token}"})
             if response.is_client_error and response.status_code not in (408, 429):
-                # Entra ID and AD FS answer so if `scopes` names an API, because the token is then for that API.
+                # Entra ID and AD FS respond so if `scopes` names an API, because the token is then for that API.
                 _logger.warning(
                     "%s responds with %d, so only the ID token describes the user", address, response.status_code
                 )
@@ -214,7 +214,7 @@ class IdentityProvider:
             raise ProviderAwayError(self.issuer, error) from error
 
     def _check_issuer(self, claims: Mapping[str, Any], what: str) -> None:
-        """Refuse another issuer, and name it in the log, because it is usually a mistake in a registration."""
+        """Refuse another issuer, and name it in the log, because it is usually an error in a registration."""
         issuer = claims.get("iss")
         expected = self._addresses["issuer"]
         if issuer == expected or (expected == GOOGLE and issuer == "accounts.google.com"):  # both are documented
@@ -232,7 +232,7 @@ class IdentityProvider:
         """Read addresses and keys at the first use, and then every hour.
 
         Raises:
-            ProviderAwayError: nothing is known yet, and the provider does not answer.
+            ProviderAwayError: nothing is known yet, and the provider does not respond.
         """
         if not self._addresses:
             await asyncio.wait([self._start_reading()])

@@ -111,7 +111,7 @@ async def begin_session(
         details = SessionDetails(replaced=replaced)
     else:
         session = Session(principal.name, ends_s, (), groups, attributes, COMPANY, subject=user.subject)
-        rights = json.dumps([groups, sorted((name, sorted(map(str, each))) for name, each in attributes.items())])
+        rights = json.dumps([groups, sorted((name, sorted(map(str, values))) for name, values in attributes.items())])
         digest = sha256(rights.encode()).hexdigest()
         details = SessionDetails(None, user.id_token, user.provider_session, digest, replaced)
     sealed = await sessions.begin(session, request.headers.get("user-agent", ""), details)
@@ -209,7 +209,7 @@ async def log_out(
 
 
 async def _log_out_at_provider(request: Request, company: CompanyLogin, id_token: str) -> Response | None:
-    """Return the answer that leads the browser to the logout of the provider; None if it has none."""
+    """Return the response that leads the browser to the logout of the provider; None if it has none."""
     await company.provider.check_reachable()
     address = await company.provider.address("end_session_endpoint")
     if address is None:
@@ -249,13 +249,13 @@ async def show_sessions(
         "groups": sorted(principal.groups),
         "sessions": [
             {
-                "id": each.id,
-                "began": _time(each.began_s),
-                "ends": _time(each.ends_s),
-                "client": browser_of(each.client),
-                "current": current is not None and each.id == current.id,
+                "id": record.id,
+                "began": _time(record.began_s),
+                "ends": _time(record.ends_s),
+                "client": browser_of(record.client),
+                "current": current is not None and record.id == current.id,
             }
-            for each in sessions.of_same_user(current, principal.name)
+            for record in sessions.of_same_user(current, principal.name)
         ],
     }
     if format == "json":
@@ -287,8 +287,8 @@ def browser_of(user_agent: str) -> str:
     """
     browsers = {"Edg/": "Edge", "OPR/": "Opera", "Firefox/": "Firefox", "Chrome/": "Chrome", "Safari/": "Safari"}
     systems = {"Windows": "Windows", "iPhone": "iPhone", "iPad": "iPad", "Mac OS": "Mac", "Android": "Android"}
-    browser = next((name for mark, name in browsers.items() if mark in user_agent), user_agent.partition("/")[0])
-    system = next((name for mark, name in {**systems, "Linux": "Linux"}.items() if mark in user_agent), "")
+    browser = next((name for token, name in browsers.items() if token in user_agent), user_agent.partition("/")[0])
+    system = next((name for token, name in {**systems, "Linux": "Linux"}.items() if token in user_agent), "")
     return f"{browser or 'A program'}{f' on {system}' if system else ''}"
 
 

@@ -22,7 +22,7 @@ USERS, COMPANY = "users", "company"
 STORED = "stored"
 """The source in a cookie that only has the id of its session, because the session is too large."""
 COOKIE_JSON_MAX = 1_000
-"""The largest session that a cookie contains. By default, nginx allows 4 kB for all headers of an answer."""
+"""The largest session that a cookie contains. By default, nginx allows 4 kB for all headers of a response."""
 
 
 @dataclass(frozen=True, slots=True)

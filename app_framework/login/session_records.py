@@ -90,18 +90,18 @@ class SessionRecords:
         """Read the sessions that have ended, and return the open ones. Until then, none is recognised.
 
         Raises:
-            ServiceUnavailableError: the cluster does not answer.
+            ServiceUnavailableError: the cluster does not respond.
         """
         records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
         self._removed_until_s = _latest_s(await self._store.entries(REMOVED_UNTIL))
-        self._ended_before = frozenset(each.id for each in records if each.is_ended)
-        return [each for each in records if not each.is_ended]
+        self._ended_before = frozenset(record.id for record in records if record.is_ended)
+        return [record for record in records if not record.is_ended]
 
     def is_open(self, id_: str) -> bool:
         """Return whether a session has not been ended by somebody. This does not wait for other nodes."""
         if self._ended_before is None or id_ in self._ended_before:
             return False
-        return not any(each.is_ended for each in self._known(_key(id_)))
+        return not any(record.is_ended for record in self._known(_key(id_)))
 
     def may_be_removed(self, id_: str, ends_s: float) -> bool:
         """Return whether a session has no record here, and ends no later than one whose record was removed."""
@@ -112,7 +112,7 @@ class SessionRecords:
         """Return whether the cluster has the record of an open session, which this node may not have received yet.
 
         Raises:
-            ServiceUnavailableError: the cluster does not answer.
+            ServiceUnavailableError: the cluster does not respond.
         """
         (entry,) = await self._store.read([_key(id_)])
         return entry is not None and not SessionRecord.from_bytes(entry.value).is_ended
@@ -121,7 +121,7 @@ class SessionRecords:
         """Return the open sessions of a user, the newest first."""
         now_s = self.now_s()
         found = [r for r in self._known() if r.name == name and r.ends_s > now_s and self.is_open(r.id)]
-        return sorted(found, key=lambda each: -each.began_s)
+        return sorted(found, key=lambda record: -record.began_s)
 
     def known_key(self) -> bytes | None:
         """Return the key with which sessions are signed, None before the first login."""
@@ -147,13 +147,13 @@ class SessionRecords:
         """Return the details of a session that another node may have begun a moment ago.
 
         Raises:
-            ServiceUnavailableError: the cluster does not answer.
+            ServiceUnavailableError: the cluster does not respond.
         """
         return _details((await self._store.read([_details_key(id_)]))[0])
 
     def of_subject(self, subject: str) -> list[SessionRecord]:
         """Return the open sessions of a user of the identity provider."""
-        return [each for each in self._known() if each.subject == subject and not each.is_ended]
+        return [record for record in self._known() if record.subject == subject and not record.is_ended]
 
     async def of_provider(self, subject: str, provider_session: str) -> list[SessionRecord]:
         """Return the open sessions that a logout token names, by the user, the session at the provider, or both."""
@@ -189,19 +189,19 @@ class SessionRecords:
         clocks = self.clock.compare()
         if clocks.reference:
             now_s = min(now_s, self.now_s() + min(clocks.offsets_s.values()))
-        if not (expired := [each for each in self._known() if each.ends_s < now_s]):
+        if not (expired := [record for record in self._known() if record.ends_s < now_s]):
             return
-        until_s = max(each.ends_s for each in expired)
+        until_s = max(record.ends_s for record in expired)
         await change_record(
             self._store, REMOVED_UNTIL, lambda known: str(max(until_s, float(known.value) if known else 0.0)).encode()
         )
-        for each in expired:
-            await change_record(self._store, _details_key(each.id), lambda _: None)
-            await change_record(self._store, _key(each.id), lambda _: None)
+        for record in expired:
+            await change_record(self._store, _details_key(record.id), lambda _: None)
+            await change_record(self._store, _key(record.id), lambda _: None)
 
     def find_postdated(self) -> list[SessionRecord]:
         """Return the open sessions whose login is in the future."""
-        return [each for each in self._known() if not each.is_ended and self.is_postdated(each.began_s)]
+        return [record for record in self._known() if not record.is_ended and self.is_postdated(record.began_s)]
 
     def is_postdated(self, began_s: float) -> bool:
         """Return whether the time of a login is in the future, so that its session would last too long."""
@@ -215,7 +215,7 @@ class SessionRecords:
         """Remove the details that have outlived their sessions."""
         keys = [entry.key for entry in await self._store.entries(DETAILS)]  # first, because they are written last
         records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
-        for key in set(keys) - {_details_key(each.id) for each in records if not each.is_ended}:
+        for key in set(keys) - {_details_key(record.id) for record in records if not record.is_ended}:
             await change_record(self._store, key, lambda _: None)
 
     def end_here(self, id_: str) -> None:

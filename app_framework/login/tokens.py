@@ -79,7 +79,7 @@ class ProviderToken:
         """Check the claims of an ID token (OpenID Connect Core, 2 and 3.1.3.7).
 
         Raises:
-            UnauthenticatedError: the token is not the answer to this login.
+            UnauthenticatedError: the token is not the response to this login.
         """
         self._validate(client_id, "sub", "iat", "exp", nonce={"essential": True, "value": nonce})
         if self._type in ("at+jwt", "logout+jwt") or self.claims["nonce"] != nonce:
@@ -118,7 +118,7 @@ class ProviderToken:
             raise UnauthenticatedError("a logout token that is too old")
 
     def check_user_info(self, client_id: str) -> None:
-        """Check the claims of a signed answer of the UserInfo endpoint (OpenID Connect Core, 5.3.2)."""
+        """Check the claims of a signed response of the UserInfo endpoint (OpenID Connect Core, 5.3.2)."""
         self._validate(client_id, "sub")
 
     def _is_id_token(self, client_id: str) -> bool:
@@ -157,10 +157,10 @@ def signing_keys(document: Mapping[str, Any]) -> KeySet:
         ValueError: there is none.
     """
     keys: list[jwk.Key] = []
-    for each in document["keys"]:
+    for entry in document["keys"]:
         with suppress(*_LIBRARY_ERRORS):
-            if each["kty"] != "oct" and each.get("use", "sig") == "sig":
-                keys.append(jwk.import_key(dict(each)))
+            if entry["kty"] != "oct" and entry.get("use", "sig") == "sig":
+                keys.append(jwk.import_key(dict(entry)))
     if not keys:
         raise ValueError("it has no public key for signatures")
     return KeySet(keys)
