@@ -79,10 +79,10 @@ def may_follow(first: str, other: str) -> bool:
     address, which means the client's own machine.
     """
     current = urlsplit(first)
-    next_one = urlsplit(other)
-    if current.scheme == "https" and next_one.scheme != "https":
+    target = urlsplit(other)
+    if current.scheme == "https" and target.scheme != "https":
         return False
-    return is_loopback(current.hostname) or not is_loopback(next_one.hostname)
+    return is_loopback(current.hostname) or not is_loopback(target.hostname)
 
 
 def is_same_node(one: str, other: str) -> bool:
@@ -95,7 +95,7 @@ def is_same_node(one: str, other: str) -> bool:
     second = urlsplit(other)
     hosts = {first.hostname, second.hostname}
     named_alike = len(hosts) == 1 or ("localhost" in hosts and hosts <= {"localhost", "127.0.0.1", "::1"})
-    return named_alike and len({(each.scheme, each.port, each.path.rstrip("/")) for each in (first, second)}) == 1
+    return named_alike and len({(parts.scheme, parts.port, parts.path.rstrip("/")) for parts in (first, second)}) == 1
 
 
 def _without_password(text: str) -> str:

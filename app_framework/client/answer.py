@@ -96,7 +96,7 @@ class Rows(JsonAnswer, Sequence[Row]):
     Decimals are `Decimal`, exact to the last digit; dates and times are text in ISO 8601.
 
     Args:
-        document: the JSON answer of a node.
+        document: the JSON response of a node.
 
     Attributes:
         cube: the name of the cube.
@@ -112,8 +112,8 @@ class Rows(JsonAnswer, Sequence[Row]):
     def __init__(self, document: Mapping[str, Any]) -> None:
         self.cube = str(document["cube"])
         self.columns = tuple(
-            _make_column(each["name"], each.get("role", "column"), each["type"], each.get("format"))
-            for each in document["columns"]
+            _make_column(column["name"], column.get("role", "column"), column["type"], column.get("format"))
+            for column in document["columns"]
         )
         exact = [column.type.startswith("decimal") for column in self.columns]
         named = _row_maker(tuple(column.name for column in self.columns))
@@ -130,7 +130,7 @@ class Rows(JsonAnswer, Sequence[Row]):
 
     @classmethod
     def of_json(cls, text: bytes) -> Self:
-        """Parse a JSON answer without losing digits of decimals."""
+        """Parse a JSON response without losing digits of decimals."""
         return cls(json.loads(text, parse_float=Decimal))
 
     @classmethod
@@ -158,7 +158,7 @@ class Rows(JsonAnswer, Sequence[Row]):
                 ``unavailable="partial"``, and for the rows of a drillthrough, it is an `AnswerWarning`. So it is
                 for entries that are left out, and for documents that do not fit the columns.
         """
-        has_conflicts = any(each.get("conflicts") and each["source"].startswith(DOCUMENTS) for each in self.missing)
+        has_conflicts = any(gap.get("conflicts") and gap["source"].startswith(DOCUMENTS) for gap in self.missing)
         is_warning = self.missing and not has_faults(self.missing) and not has_conflicts
         if self.note and not (self._accepts_marks or is_warning):
             detail = f'{self.note} To use such an answer, query with unavailable="partial".'
@@ -231,15 +231,15 @@ class Rows(JsonAnswer, Sequence[Row]):
 
     def _to_document(self) -> dict[str, object]:
         columns = [
-            {name: value for name, value in asdict(each).items() if value is not None or each.role == "measure"}
-            for each in self.columns
+            {name: value for name, value in asdict(column).items() if value is not None or column.role == "measure"}
+            for column in self.columns
         ]
         document = {"cube": self.cube, "columns": columns, "rows": self.rows, "versions": self.versions}
         return {**document, "partial": self.partial, **_drop_empty(missing=self.missing, notices=self._notices)}
 
     def _metadata(self) -> dict[str, str]:
-        marks = {"partial": "true", "missing": json.dumps(self.missing, default=str)} if self.partial else {}
-        return {"cube": self.cube, "versions": json.dumps(self.versions), **marks}
+        warnings = {"partial": "true", "missing": json.dumps(self.missing, default=str)} if self.partial else {}
+        return {"cube": self.cube, "versions": json.dumps(self.versions), **warnings}
 
     def _add_note(self, table: str) -> str:
         return f"{table}\n{self.note}" if self.note else table
@@ -403,17 +403,17 @@ class Answer(Rows):
         crossed = {row & ~across | column & across for row, column in product(known, known)}
         whole = copy(self)
         for bits in sorted(crossed - known):
-            kept = [at for at in range(len(self._levels)) if not bits >> at & 1]
+            grouped = [at for at in range(len(self._levels)) if not bits >> at & 1]
             try:
                 if self._source is None:
                     raise UserError("this answer is a copy, or does not come from `query`")
-                totals = self._source.query_totals(self, kept)
+                totals = self._source.query_totals(self, grouped)
             except (ServiceUnavailableError, UserError) as error:
                 warn(f"some totals of the pivot table are missing: {error}")
                 break
-            places = [kept.index(at) if at in kept else None for at in range(len(self._levels))]
+            places = [grouped.index(at) if at in grouped else None for at in range(len(self._levels))]
             whole.rows += tuple(
-                (*(None if at is None else row[at] for at in places), *row[len(kept) :]) for row in totals.rows
+                (*(None if at is None else row[at] for at in places), *row[len(grouped) :]) for row in totals.rows
             )
             whole.grouping += (bits,) * len(totals)
         return whole
@@ -488,7 +488,7 @@ def _drop_empty(**fields: object) -> dict[str, object]:
 def _read_text(value: Any, kind: str) -> object:
     """Return the date, time or UUID for its text in JSON."""
     if isinstance(value, list):
-        return [_read_text(each, kind.removesuffix("[]")) for each in value]
+        return [_read_text(item, kind.removesuffix("[]")) for item in value]
     return None if value is None else UUID(value) if kind == "uuid" else _time(value, kind)
 
 

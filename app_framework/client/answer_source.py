@@ -24,7 +24,7 @@ MEMBERS_NAMED = 3
 
 @dataclass(frozen=True, slots=True)
 class AnswerSource:
-    """The cube that has answered, and the query."""
+    """The cube that ran the query, and the query itself."""
 
     cube: AsyncCube
     query: Document
@@ -39,7 +39,7 @@ class AnswerSource:
 
         Raises:
             UserError: if the node refuses, for example because it no longer has this version.
-            ServiceUnavailableError: if it cannot answer now, or its data has changed.
+            ServiceUnavailableError: if it cannot respond now, or its data has changed.
         """
         query = {key: value for key, value in self.query.items() if key not in (*OF_DETAILS, "fresh")}
         query["levels"] = [self.query["levels"][at] for at in kept]
@@ -57,9 +57,12 @@ class AnswerSource:
         fields = {str(measure["name"]): measure for measure in cube["measures"]}
         for level in levels_of(cube):
             fields |= {level.name: level.document, str(level.document["full_name"]): level.document}
-        fields = {alias: each for each in fields.values() for alias in each.get("aliases", ())} | fields
+        fields = {alias: field for field in fields.values() for alias in field.get("aliases", ())} | fields
         filters = {**self.query.get("where", {}), **self.query.get("having", {})}
-        words = [f"{fields.get(name, {}).get('caption', name)}: {_describe(each)}" for name, each in filters.items()]
+        words = [
+            f"{fields.get(name, {}).get('caption', name)}: {_describe(condition)}"
+            for name, condition in filters.items()
+        ]
         words += [" or ".join(map(_describe, self.query["any"]))] if self.query.get("any") else []
         words += [f"Branch: {self.query['branch']}"] if self.query.get("branch") else []
         details = len(answer) - sum(map(bool, answer.grouping))
@@ -87,7 +90,7 @@ def _is_additive(field: Document, cube: Document) -> bool:
 def _describe(kept: object) -> str:
     """Return a filter in a few words."""
     if isinstance(kept, dict):
-        return ", ".join(f"{key} {_describe(each)}".removeprefix("relative ") for key, each in kept.items())
+        return ", ".join(f"{key} {_describe(operand)}".removeprefix("relative ") for key, operand in kept.items())
     if isinstance(kept, list):
         more = f" and {len(kept) - MEMBERS_NAMED} more" if len(kept) > MEMBERS_NAMED else ""
         return ", ".join(map(_describe, kept[:MEMBERS_NAMED])) + more

@@ -72,9 +72,9 @@ class AsyncCubes:
 
         Raises:
             ProblemError: if there are too many queries.
-            UnavailableProblemError: if the node is too busy to answer any of them.
+            UnavailableProblemError: if the node is too busy to run any of them.
         """
-        queries = [query_document(**each) for each in questions]
+        queries = [query_document(**query) for query in questions]
         return [
             self[query.pop("cube")]._attach(answer, query) if isinstance(answer, Answer) else answer
             for query, answer in zip(queries, await self._access.query_all(queries), strict=True)
@@ -182,8 +182,8 @@ class AsyncCube:
                 ``offset``, ``branch``, ``version``, ``min_version``, ``fresh``, ``timeout``, ``unavailable``.
 
         Raises:
-            ProblemError: if the query has mistakes. The attribute ``errors`` lists all of them.
-            UnavailableProblemError: if a required node does not answer.
+            ProblemError: if the query has errors. The attribute ``errors`` lists all of them.
+            UnavailableProblemError: if a required node does not respond.
         """
         await self._check_measures(query)
         return self._attach(await self._access.query(self.name, query), query)
@@ -214,7 +214,7 @@ class AsyncCube:
 
     @with_parameters_of(write_query)
     async def explain(self, query: Document) -> dict[str, Any]:
-        """Return how a query is answered: ``plan``, ``sql``, ``parameters``, ``nodes``, ``elapsed_ms``."""
+        """Return how a query is executed: ``plan``, ``sql``, ``parameters``, ``nodes``, ``elapsed_ms``."""
         await self._check_measures(query)
         found: dict[str, Any] = json.loads(await self.ask("explain", query))
         return found
@@ -292,7 +292,7 @@ class AsyncCube:
 
         Raises:
             ProblemError: if nothing was written, for example with the code ``NO_OWNER``.
-            UnavailableProblemError: if a node does not answer. With the code ``PARTLY_WRITTEN``, its ``facts`` list the
+            UnavailableProblemError: if a node is unreachable. With the code ``PARTLY_WRITTEN``, its ``facts`` list the
                 ``written``, ``failed`` and ``unknown`` nodes. After ``MAYBE_WRITTEN``, all nodes have it or none.
         """
         if hasattr(rows, "__arrow_c_stream__"):
@@ -324,7 +324,7 @@ class AsyncCube:
 
         Raises:
             ProblemError: with the code ``ALREADY_EXISTS`` if a node has the branch.
-            UnavailableProblemError: if a node does not answer. After ``PARTLY_WRITTEN``, delete the branch.
+            UnavailableProblemError: if a node does not respond. After ``PARTLY_WRITTEN``, delete the branch.
         """
         await self._access.change_branch(self.name, BranchChange("create", name, follow))
 
@@ -333,7 +333,7 @@ class AsyncCube:
         await self._access.change_branch(self.name, BranchChange("delete", name))
 
     async def ask(self, door: str, question: Mapping[str, Any], accept: str | None = None) -> bytes:
-        """Return the undecoded answer of one of the cube's endpoints to a query.
+        """Return the undecoded response of one of the cube's endpoints to a query.
 
         Args:
             door: the endpoint: ``query``, ``explain`` or ``drillthrough``.
@@ -343,11 +343,11 @@ class AsyncCube:
         return (await self._ask(door, question, accept))[0]
 
     async def _ask(self, endpoint: str, query: Mapping[str, Any], accept: str | None) -> tuple[bytes, str]:
-        """Return an undecoded answer, and why it is partial if its format cannot say so."""
+        """Return an undecoded result, and why it is partial if its format cannot say so."""
         return await self._access.export(self.name, endpoint, query, accept)
 
     async def _ask_arrow(self, endpoint: str, query: Document) -> pyarrow.Table:
-        """Return an answer as Arrow. Few people read its metadata, so marks that they did not request are a warning."""
+        """Return a result as Arrow. Few people read its metadata, so unrequested partial data causes a warning."""
         body, note = await self._ask(endpoint, query, ARROW)
         if note and query.get("unavailable") != "partial":
             warn(note)

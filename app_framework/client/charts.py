@@ -93,9 +93,9 @@ class _Chart:
         self._is_time = bool(time) and self._along == time and self._kind in ("line", "area", "bar", "stacked")
         self._others = [level for level in self._levels if level not in self._along]
         measures = [column for column in answer.columns if column.role != "level"]
-        self._measures = [each for each in measures if each.is_number and not each.type.endswith("[]")]
+        self._measures = [measure for measure in measures if measure.is_number and not measure.type.endswith("[]")]
         self._measures = self._measures[: {"heat": 1, "scatter": 2}.get(self._kind)]
-        if left := [self._caption(each) for each in measures if each not in self._measures]:
+        if left := [self._caption(measure) for measure in measures if measure not in self._measures]:
             self._notes.append(f"Not shown: {'; '.join(left)}.")
         self._points, self._series = self._read_series()
         self._names = [self._name(self._along, point) or "All" for point in self._points]
@@ -129,7 +129,7 @@ class _Chart:
         parts = {part[1].lower(): level for level, part in found if part and level.is_number}
         if dates := [level for level in levels if level.type.startswith(("date", "timestamp"))]:
             return [*(level for level in levels[: levels.index(dates[-1])] if level in parts.values()), dates[-1]]
-        self._parts = next((each for each in reversed(DATE_PARTS) if parts.keys() >= {*each}), ())
+        self._parts = next((part for part in reversed(DATE_PARTS) if parts.keys() >= {*part}), ())
         self._parts += ("day",) if "month" in self._parts and "day" in parts else ()
         return [parts[part] for part in self._parts]
 
@@ -165,10 +165,10 @@ class _Chart:
         if len(paths) > SERIES_MAX and self._kind != "heat" and self._measures:
             first = place[self._measures[0]]
             sizes = {path: sum(abs(row[first] or 0) for row in groups[path].values()) for path in paths}
-            kept = sorted(paths, key=lambda path: -sizes[path])[:SERIES_MAX]
+            largest = sorted(paths, key=lambda path: -sizes[path])[:SERIES_MAX]
             of = " \u203a ".join(map(self._caption, self._others))
             self._notes.append(f"Showing the {SERIES_MAX} largest of {len(paths):,} values of {of}.")
-            paths = [path for path in paths if path in kept]
+            paths = [path for path in paths if path in largest]
         series = [
             _ChartSeries(
                 self._name(self._others, path) or self._caption(measure),
@@ -180,7 +180,7 @@ class _Chart:
             for measure in self._measures
             for path in paths
         ]
-        return points, [each for each in series if any(value is not None for value in each.exact)]
+        return points, [candidate for candidate in series if any(value is not None for value in candidate.exact)]
 
     def _members(self, level: Column) -> list[Any]:
         known = self._model.list_members(level.name) if level.name in self._model.fields else self._answer[level.name]
@@ -203,15 +203,15 @@ class _Chart:
             return _unit_of(one.measure) == _unit_of(other.measure) and most <= SCALE_RATIO_MAX * least
 
         panels: list[list[_ChartSeries]] = []
-        for each in self._series:
-            panel = next((panel for panel in panels if all(is_alike(each, other) for other in panel)), None)
+        for series in self._series:
+            panel = next((panel for panel in panels if all(is_alike(series, other) for other in panel)), None)
             if panel is None:
                 panels.append(panel := [])
-            panel.append(each)
+            panel.append(series)
         return panels
 
     def _is_stacked(self, panel: Sequence[_ChartSeries]) -> bool:
-        has_losses = any(value is not None and value < 0 for each in panel for value in each.values)
+        has_losses = any(value is not None and value < 0 for series in panel for value in series.values)
         if not self._others or self._kind not in ("stacked", "area") or (self._kind == "area" and has_losses):
             return False
         adds_up = panel[0].measure.name in self._model.additive
@@ -223,10 +223,10 @@ class _Chart:
         panels = self._split_into_panels()
         is_horizontal = self._kind == "horizontal"
         is_shared = not self._others and any(len(panel) > 1 for panel in panels)
-        for at, each in enumerate(each for panel in panels for each in panel if is_shared):
-            each.color = _color_at(at)
+        for at, series in enumerate(series for panel in panels for series in panel if is_shared):
+            series.color = _color_at(at)
         point, value = "yx" if is_horizontal else "xy"
-        places = [self._date_of(each) for each in self._points] if self._is_time else _make_labels(self._names)
+        places = [self._date_of(members) for members in self._points] if self._is_time else _make_labels(self._names)
         gaps = _find_gaps([*map(str, places)], self._parts[-1] if self._parts else "") if self._is_time else []
         along = {"type": "date"} if self._is_time else _category_axis(places, is_reversed=is_horizontal)
         layout: Settings = {
@@ -243,7 +243,7 @@ class _Chart:
             number = str(at + 1) if at else ""
             is_stacked = self._is_stacked(panel)
             start = (at if is_horizontal else len(panels) - 1 - at) * (size + gap)
-            caption = ", ".join(dict.fromkeys(self._caption(each.measure) for each in panel))
+            caption = ", ".join(dict.fromkeys(self._caption(series.measure) for series in panel))
             axis = _value_axis(panel[0].measure, caption)
             domain = [start, min(1, start + size)]
             if self._kind == "histogram":
@@ -251,20 +251,27 @@ class _Chart:
                 layout[f"yaxis{number}"] = {"title": {"text": "Count"}, "anchor": f"x{number}", "domain": domain}
             else:
                 layout[f"{value}axis{number}"] = {**axis, "anchor": point, "domain": domain}
-            for index, each in enumerate(panel):
-                name = _escape(each.name)
+            for index, series in enumerate(panel):
+                name = _escape(series.name)
                 trace = {"name": name, "legendgroup": name, "showlegend": name not in in_legend}
-                trace |= {f"{value}axis": f"{value}{number}", "marker": {"color": each.color}}
+                trace |= {f"{value}axis": f"{value}{number}", "marker": {"color": series.color}}
                 in_legend.add(name)
                 if self._kind == "histogram":
-                    data.append({**trace, "type": "histogram", "x": each.values, "xaxis": f"x{number}"})
+                    data.append({**trace, "type": "histogram", "x": series.values, "xaxis": f"x{number}"})
                     continue
-                trace |= {point: places, value: each.values, "hovertext": self._hover_texts(each), "hoverinfo": "text"}
+                trace |= {
+                    point: places,
+                    value: series.values,
+                    "hovertext": self._hover_texts(series),
+                    "hoverinfo": "text",
+                }
                 if self._kind in ("line", "area"):
-                    data.append(_with_gaps(trace | self._line_style(each, is_stacked=is_stacked), gaps))
+                    data.append(_with_gaps(trace | self._line_style(series, is_stacked=is_stacked), gaps))
                     continue
-                if len(panel) == 1 and not each.path and any((one or 0) < 0 for one in each.values):
-                    trace["marker"] = {"color": [LOSS if (one or 0) < 0 else each.color for one in each.values]}
+                if len(panel) == 1 and not series.path and any((amount or 0) < 0 for amount in series.values):
+                    trace["marker"] = {
+                        "color": [LOSS if (amount or 0) < 0 else series.color for amount in series.values]
+                    }
                 bar = {"offsetgroup": "all" if is_stacked else str(index), "alignmentgroup": str(at)}
                 data.append({**trace, **bar, "type": "bar", "orientation": "h" if is_horizontal else "v"})
         return data, layout
@@ -278,7 +285,7 @@ class _Chart:
     def _draw_points(self) -> tuple[list[Settings], Settings]:
         if len(self._measures) < 2:
             raise ValueError("a scatter plot needs two measures, one for each axis")
-        across = {each.path: each for each in self._series if each.measure == self._measures[0]}
+        across = {series.path: series for series in self._series if series.measure == self._measures[0]}
         data = [
             {
                 "type": "scatter",
@@ -293,17 +300,17 @@ class _Chart:
             for up in self._series
             if up.measure == self._measures[1] and up.path in across
         ]
-        xaxis, yaxis = (_value_axis(each, self._caption(each)) for each in self._measures)
+        xaxis, yaxis = (_value_axis(measure, self._caption(measure)) for measure in self._measures)
         return data, {"xaxis": xaxis, "yaxis": yaxis}
 
     def _draw_heat(self) -> tuple[list[Settings], Settings]:
         """Zero has the palest colour. Losses are red and gains are blue."""
         series = self._series
-        most = max(each.largest for each in self._series) or 1
+        most = max(line.largest for line in self._series) or 1
         scale: Settings = {"colorscale": [[0, "#f3f7fd"], [1, GAIN]]}
-        if any((value or 0) < 0 for each in series for value in each.values):
+        if any((value or 0) < 0 for line in series for value in line.values):
             scale = {"colorscale": [[0, LOSS], [0.5, "#fafafa"], [1, GAIN]], "zmin": -most, "zmax": most}
-        x = _make_labels([each.name for each in series])
+        x = _make_labels([line.name for line in series])
         y = _make_labels(self._names)
         trace = {
             "type": "heatmap",
@@ -312,7 +319,7 @@ class _Chart:
             "hoverinfo": "text",
             "hoverongaps": False,
             **scale,
-            "z": [[*row] for row in zip(*(each.values for each in series), strict=True)],
+            "z": [[*row] for row in zip(*(line.values for line in series), strict=True)],
             "hovertext": [[*row] for row in zip(*map(self._hover_texts, series), strict=True)],
             "colorbar": {"tickformat": _value_axis(series[0].measure, "").get("tickformat")},
         }
@@ -324,11 +331,11 @@ def _find_gaps(places: Sequence[str], part: str) -> list[str]:
     if not all(re.fullmatch(r"[1-8]\d{3}-\d\d-\d\d", place) for place in places):
         return []
     dates = [*map(date.fromisoformat, places)]
-    shift = timedelta(all((each + timedelta(1)).day == 1 for each in dates))  # the ends of months
-    dates = [each + shift for each in dates]
-    fitting = (count for count in (12, 3, 1) if all(each.day == 1 and (each.month - 1) % count == 0 for each in dates))
+    shift = timedelta(all((day + timedelta(1)).day == 1 for day in dates))  # the ends of months
+    dates = [day + shift for day in dates]
+    fitting = (count for count in (12, 3, 1) if all(day.day == 1 and (day.month - 1) % count == 0 for day in dates))
     months = {"quarter": 3, "month": 1}.get(part) or next(fitting, 0)
-    days = 7 if len({each.weekday() for each in dates}) == 1 else 1
+    days = 7 if len({day.weekday() for day in dates}) == 1 else 1
 
     def step(day: date, by: int) -> date:
         year, month = divmod(day.year * 12 + day.month - 1 + by * months, 12)

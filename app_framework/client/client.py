@@ -63,7 +63,7 @@ def connect(
     """Connect to a node, and to the cluster behind it.
 
     Args:
-        url: the URL of any node, or ``host:port``; by default a node on this machine. If it does not answer, nodes that
+        url: the URL of any node, or ``host:port``; by default a node on this machine. If it is unreachable, nodes that
             were stored in an earlier run are tried.
         auth: user and password.
         token: a bearer token, instead of `auth`; or a function that returns a valid one. It is called for each request,
@@ -78,7 +78,7 @@ def connect(
     Raises:
         AddressError: if the URL is invalid.
         OSError: if the file of `ca` cannot be read; `ssl.SSLError` if it has no certificate.
-        UnreachableError: if no node answers.
+        UnreachableError: if no node responds.
         ProblemError: if the node refuses the request, for example with ``UNAUTHENTICATED``.
     """
     client = Client(url, auth=auth, token=token, timeout_s=timeout_s, failover=failover, cache=cache, ca=ca)
@@ -189,15 +189,15 @@ class Client:
             parameters: the values of ``$1``, ``$2`` and so on.
             lenient: whether ``sum``, ``count``, ``avg``, ``min`` and ``max`` return any measure as it is.
             time_zone: the time zone for moments; by default UTC.
-            partial: whether an answer that lacks rows is marked, and not refused.
+            partial: whether an answer that lacks rows gets a warning, instead of being refused.
 
         Raises:
             ProblemError: if the statement is wrong.
         """
-        question = {"sql": statement, "parameters": list(parameters), "lenient": lenient}
-        question |= {} if time_zone is None else {"time-zone": time_zone}
-        question |= {"partial": True} if partial else {}
-        return Rows.of_json(self.post("/sql", question, replaces=True))
+        query = {"sql": statement, "parameters": list(parameters), "lenient": lenient}
+        query |= {} if time_zone is None else {"time-zone": time_zone}
+        query |= {"partial": True} if partial else {}
+        return Rows.of_json(self.post("/sql", query, replaces=True))
 
     def get_federated_nodes(self) -> list[dict[str, Any]]:
         """Return the membership documents: ``_id``, ``url``, ``role``, ``status``, ``tag``, ``type``, ``epoch``."""
@@ -211,7 +211,7 @@ class Client:
         return view
 
     def get_json(self, path: str, *, here: bool = False, timeout_s: float | None = None, first: str = "") -> Any:
-        """Return the parsed answer to a GET request. `post` describes the parameters."""
+        """Return the parsed response to a GET request. `post` describes the parameters."""
         return _json(self._request("GET", path, None, replaces=True, here=here, timeout_s=timeout_s, first=first))
 
     def post_json(
@@ -224,7 +224,7 @@ class Client:
         headers: Mapping[str, str] | None = None,
         first: str = "",
     ) -> Any:
-        """Return the parsed answer to a POST request. `post` describes the parameters.
+        """Return the parsed response to a POST request. `post` describes the parameters.
 
         Args:
             path: the path on the node.
@@ -247,7 +247,7 @@ class Client:
         timeout_s: float | None = None,
         here: bool = False,
     ) -> bytes:
-        """Return the answer to a POST request.
+        """Return the response to a POST request.
 
         Args:
             path: the path on the node.
@@ -260,8 +260,8 @@ class Client:
 
         Raises:
             ProblemError: if the node refuses the request.
-            UnreachableError: if no node answers.
-            AnswerLostError: if the request was sent and no answer arrived.
+            UnreachableError: if no node responds.
+            AnswerLostError: if the request was sent and no response arrived.
         """
         headers = {"Accept": accept} if accept is not None else {}
         return self._request(
@@ -277,7 +277,7 @@ class Client:
         headers: Mapping[str, str] | None = None,
         replaces: bool = False,
     ) -> str:
-        """Return the answer to any request as text. `post` describes the errors.
+        """Return the response to any request as text. `post` describes the errors.
 
         Args:
             method: the HTTP method.
@@ -291,7 +291,7 @@ class Client:
 
     @contextmanager
     def stream(self, method: str, path: str, content: bytes | Iterable[bytes] = b"") -> Iterator[Iterator[bytes]]:
-        """Send a request of any length to the present node only, and return its answer while it arrives.
+        """Send a request of any length to the present node only, and return its response while it arrives.
 
         Args:
             method: the HTTP method.
@@ -300,7 +300,7 @@ class Client:
 
         Raises:
             ProblemError: if the node refuses the request.
-            UnreachableError: if the node does not answer.
+            UnreachableError: if the node does not respond.
             AnswerLostError: if the connection ends early.
         """
         body = content if isinstance(content, bytes) else in_thread(content)
@@ -320,7 +320,7 @@ class Client:
             parts.close()
 
     def avoids(self, url: str) -> bool:
-        """Return whether a node did not answer a moment ago, so that other nodes get requests before it."""
+        """Return whether a node did not respond a moment ago, so that other nodes get requests before it."""
         return self._failover.has_failed(url)
 
     def forget_topology(self) -> None:
@@ -371,7 +371,7 @@ class Client:
         return f"Node {first}{cluster}" + (f", with {', '.join(others)}" if others else "")
 
     def _query(self, path: str, query: object, accept: str | None, timeout_s: float) -> tuple[bytes, str]:
-        """Return the answer to a query, and which data it lacks if its format cannot say so."""
+        """Return the response to a query, and which data it lacks if its format cannot say so."""
         headers = {"Accept": accept} if accept is not None else {}
         # A query changes nothing, so another node may get it again.
         response = self._request("POST", path, _content(query), replaces=True, headers=headers, timeout_s=timeout_s)
@@ -400,7 +400,7 @@ class Client:
         return response
 
     def _send_in_thread(self, request: Request, timeout_s: float) -> httpx.Response:
-        """Send a request in this thread, and continue with other nodes in the event loop only if there is no answer.
+        """Send a request in this thread, and continue with other nodes in the event loop only if there is no response.
 
         A small query takes almost twice as long through the event loop.
         """
@@ -457,7 +457,7 @@ def _content(body: object) -> bytes:
 
 
 def _json(response: httpx.Response) -> Any:
-    """Return the parsed body of an answer.
+    """Return the parsed body of a response.
 
     Raises:
         ProblemError: if it is not JSON, which means that the sender is not a node.

@@ -32,7 +32,7 @@ class Cluster:
         """Add the running node at a URL to the cluster, and return its document.
 
         Raises:
-            ProblemError: if no node answers there, or it cannot become a member.
+            ProblemError: if no node responds there, or it cannot become a member.
             UnavailableProblemError: if the cluster has no majority or no leader now.
         """
         return self._change("register", {"url": url}, replaces=True)  # a node that is already a member stays as it is
@@ -43,7 +43,7 @@ class Cluster:
         Raises:
             ProblemError: if there is no such member.
             UnavailableProblemError: if the cluster has no majority or no leader now.
-            AnswerLostError: if the answer was lost; the member may have been removed.
+            AnswerLostError: if the response was lost; the member may have been removed.
         """
         return self._change("deregister", {"url": node})
 
@@ -53,13 +53,13 @@ class Cluster:
         Raises:
             ProblemError: if there is no such member.
             UnavailableProblemError: if the cluster has no majority or no leader now.
-            AnswerLostError: if the answer was lost; the member may have been stopped.
+            AnswerLostError: if the response was lost; the member may have been stopped.
         """
         return self._change("stop", {"node": node})
 
     def _change(self, what: str, body: Mapping[str, str], *, replaces: bool = False) -> dict[str, Any]:
-        answer = self._client.post_json(f"/api/cluster/{what}", body, replaces=replaces)
-        document: dict[str, Any] = answer["node"]
+        response = self._client.post_json(f"/api/cluster/{what}", body, replaces=replaces)
+        document: dict[str, Any] = response["node"]
         self._client.forget_topology()
         return document
 

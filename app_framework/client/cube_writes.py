@@ -84,7 +84,7 @@ class WrittenVersions:
         """Record a write."""
         with self._lock:
             now_s = time.monotonic()
-            known = {key: each for key, each in self._known.items() if each[1] > now_s}
+            known = {key: entry for key, entry in self._known.items() if entry[1] > now_s}
             for node, version in versions.items():
                 known[cube, branch, node] = max(
                     known.get((cube, branch, node), (0, 0.0)), (version, now_s + RETAINED_S)
@@ -95,12 +95,12 @@ class WrittenVersions:
         """Record that a branch was created or deleted. Earlier writes under its name are gone."""
         with self._lock:
             (self._following.add if change.follow else self._following.discard)((cube, change.name))
-            self._known = {key: each for key, each in self._known.items() if key[:2] != (cube, change.name)}
+            self._known = {key: entry for key, entry in self._known.items() if key[:2] != (cube, change.name)}
 
     def require(self, cube: str, query: Mapping[str, Any]) -> dict[str, Any]:
         """Return a query that sees the recorded writes, unless it names versions itself."""
         named = (query.get(field) for field in ("levels", "where", "coordinates"))
-        is_comparison = any(isinstance(each, Collection) and "@branch" in each for each in named)
+        is_comparison = any(isinstance(part, Collection) and "@branch" in part for part in named)
         read = str(query.get("branch", "master"))
         # Release 0.4 would wait in vain for a version of master in an ordinary branch.
         seen = {read, "master"} if (cube, read) in self._following else {read}

@@ -97,7 +97,7 @@ class Cubes(Mapping[str, "Cube"]):
         return or_reason(title, lambda: cubes_html(title, self._read()), escape)
 
     def _ipython_key_completions_(self) -> list[str]:
-        """Return the names that a shell completes in the brackets, or none if the node does not answer."""
+        """Return the names that a shell completes in the brackets, or none if the node does not respond."""
         try:
             return [str(cube["name"]) for cube in self._read()]
         except Exception:  # completion never fails
@@ -158,8 +158,8 @@ class Cube:
 
         Raises:
             MissingLibraryError: if websockets is not installed.
-            UnreachableError: if no node answers.
-            ProblemError: if the node refuses. Mistakes in the query are raised with the first answer.
+            UnreachableError: if no node responds.
+            ProblemError: if the node refuses. Errors in the query are raised with the first answer.
         """
         complete(self._twin._check_measures(query))
         return Following(self._access, f"/cubes/{quote(self.name, safe='')}", query)

@@ -19,7 +19,7 @@ NARROWEST = 60
 
 NODES_SHOWN = 5
 LISTED_MAX = 200
-"""The most measures or levels that a tree or a table shows. Lists of names have all of them."""
+"""The maximum number of measures or levels that a tree or a table shows. Lists of names have all of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +71,9 @@ class LevelTypes(dict[str, str]):
 
     def __init__(self, cube: str = "", levels: Sequence[LevelDescription] = ()) -> None:
         self._cube = cube
-        self._full_names = {each.name: str(each.document["full_name"]) for each in levels}
-        super().__init__({str(each.document["full_name"]): str(each.document["type"]) for each in levels})
-        for level in (each.document for each in levels):
+        self._full_names = {level.name: str(level.document["full_name"]) for level in levels}
+        super().__init__({str(level.document["full_name"]): str(level.document["type"]) for level in levels})
+        for level in (level.document for level in levels):
             for alias in level.get("aliases", ()):
                 self._full_names[alias] = level["full_name"].removesuffix(level["name"]) + alias
                 self[self._full_names[alias]] = level["type"]
@@ -130,17 +130,19 @@ def cube_text(cube: Document, width: int | None = None) -> str:
         text += [f"  {one_line(heading)}", *(f"    {line}" for line in islice(lines, min(len(parts), LISTED_MAX)))]
         if len(parts) > LISTED_MAX:
             text.append(f"    … {len(parts) - LISTED_MAX:,} more")
-    times = [each for each in levels_of(cube) if each.document.get("calendar") and each.document.get("visible", True)]
+    times = [
+        level for level in levels_of(cube) if level.document.get("calendar") and level.document.get("visible", True)
+    ]
     # That a part of a date is a level of time goes without saying.
-    if any(each.document["calendar"] in ("listed", "stored") for each in times):
-        text.append(f"  Levels of time: {one_line(', '.join(each.name for each in times[:LISTED_MAX]))}")
+    if any(time.document["calendar"] in ("listed", "stored") for time in times):
+        text.append(f"  Levels of time: {one_line(', '.join(time.name for time in times[:LISTED_MAX]))}")
     return "\n".join(text)
 
 
 def cubes_text(cubes: Sequence[Document], width: int | None = None) -> str:
     """Return a table of cubes with the numbers of their measures and levels."""
     rows = [
-        [each["name"], str(len(each["measures"])), str(len(levels_of(each))), description_of(each)] for each in cubes
+        [cube["name"], str(len(cube["measures"])), str(len(levels_of(cube))), description_of(cube)] for cube in cubes
     ]
     return text_table(["CUBE", "MEASURES", "LEVELS", "DESCRIPTION"], rows, {1, 2}, width=width)
 
@@ -153,24 +155,28 @@ def cube_html(cube: Document, *, is_open: bool = True) -> str:
 
 def cubes_html(title: str, cubes: Sequence[Document]) -> str:
     """Return several cubes as an HTML tree. All texts are escaped."""
-    return _branch(escape(title), [cube_html(each, is_open=False) for each in cubes])
+    return _branch(escape(title), [cube_html(cube, is_open=False) for cube in cubes])
 
 
 def cubes_in(catalogs: Document) -> list[Document]:
     """Return each cube of the catalogs once."""
-    return [*{cube["name"]: cube for each in catalogs.get("catalogs", ()) for cube in each.get("cubes", ())}.values()]
+    return [
+        *{cube["name"]: cube for catalog in catalogs.get("catalogs", ()) for cube in catalog.get("cubes", ())}.values()
+    ]
 
 
 def _groups(cube: Document) -> dict[str, list[tuple[str, str, str]]]:
     """Return the visible measures, and the visible levels of each dimension, as name, type and description."""
     measures = [
-        (each["name"], each["type"], description_of(each)) for each in cube["measures"] if each.get("visible", True)
+        (measure["name"], measure["type"], description_of(measure))
+        for measure in cube["measures"]
+        if measure.get("visible", True)
     ]
     groups = {"Measures": measures}
-    for each in levels_of(cube):
-        if each.document.get("visible", True):
-            part = each.name, str(each.document["type"]), description_of(each.document)
-            groups.setdefault(f"Dimension {each.dimension}", []).append(part)
+    for level in levels_of(cube):
+        if level.document.get("visible", True):
+            part = level.name, str(level.document["type"]), description_of(level.document)
+            groups.setdefault(f"Dimension {level.dimension}", []).append(part)
     return groups
 
 
@@ -193,7 +199,7 @@ def _title(cube: Document) -> str:
 def description_of(part: Document) -> str:
     """Return caption and description, as far as they say more than the name, and for cubes over nodes their rows."""
     texts = (part.get("caption"), part.get("description"), _rows_of(part))
-    return ". ".join(dict.fromkeys(str(each) for each in texts if each and each != part["name"]))
+    return ". ".join(dict.fromkeys(str(text) for text in texts if text and text != part["name"]))
 
 
 def _rows_of(part: Document) -> str:
@@ -202,8 +208,8 @@ def _rows_of(part: Document) -> str:
         return "Rows of this node only"
     if part.get("kind") != "query cube":
         return ""
-    cubes = [each for application in part.get("applications", ()) for each in application.get("data_cubes", ())]
-    nodes = [*dict.fromkeys(str(each["node"]) for each in cubes)]
+    cubes = [cube for application in part.get("applications", ()) for cube in application.get("data_cubes", ())]
+    nodes = [*dict.fromkeys(str(cube["node"]) for cube in cubes)]
     more = f" and {len(nodes) - NODES_SHOWN:,} more" if len(nodes) > NODES_SHOWN else ""
     return f"Rows of {', '.join(nodes[:NODES_SHOWN])}{more}" if nodes else "Rows of other nodes"
 

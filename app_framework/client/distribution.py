@@ -72,7 +72,7 @@ class CubeDistribution:
         self._client.post(f"{self._path}/stop", {}, replaces=True, here=True)
 
     def accept(self, node: str) -> None:
-        """Accept the present rows of a node of this query cube, which removes its marks ``lost`` and ``missed``."""
+        """Accept the present rows of a node of this query cube, which removes its warnings ``lost`` and ``missed``."""
         self._client.post(f"{self._path}/accept", {"node": node}, replaces=True, here=True)
 
     def mask(self, level: str, members: Sequence[Any]) -> MaskReport:

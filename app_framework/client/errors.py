@@ -20,10 +20,10 @@ class AddressError(UserError):
         super().__init__(address)
 
     def __str__(self) -> str:
-        cure = "write its URL or host and port: http://localhost:8080"
+        hint = "write its URL or host and port: http://localhost:8080"
         if "/" in self.address.partition("://")[2].rstrip("/"):
-            cure += ". End the path prefix of a proxy with a slash: https://example.org/shop/"
-        return f"{self.address!r} is not a valid node address; {cure}"
+            hint += ". End the path prefix of a proxy with a slash: https://example.org/shop/"
+        return f"{self.address!r} is not a valid node address; {hint}"
 
 
 class MissingLibraryError(UserError):
@@ -52,10 +52,10 @@ class ProblemError(UserError):
 
     Attributes:
         url: the URL of the request.
-        status: the status of the answer.
+        status: the status of the response.
         code: the kind of problem, such as ``NOT_FOUND`` or ``CONFLICT``.
         detail: what is wrong, in a sentence.
-        errors: the single mistakes, each with ``code``, ``field``, ``detail`` and ``near``.
+        errors: the individual errors, each with ``code``, ``field``, ``detail`` and ``near``.
         facts: further facts from the node: ``leader``, ``node``, ``epoch``, ``retryable``, ``members``.
     """
 
@@ -76,18 +76,18 @@ class ProblemError(UserError):
 
     @property
     def near(self) -> tuple[str, ...]:
-        """The suggestions of all mistakes for names that do not exist."""
-        return tuple(dict.fromkeys(str(name) for each in self.errors for name in each.get("near") or ()))
+        """The suggestions of all errors for names that do not exist."""
+        return tuple(dict.fromkeys(str(name) for error in self.errors for name in error.get("near") or ()))
 
     def __str__(self) -> str:
-        """Return the detail. If there are suggestions, each mistake has a line of its own.
+        """Return the detail. If there are suggestions, each error has a line of its own.
 
         If the node failed, the detail refers to the id of the request in the log of the node.
         """
         if not self.near:
             request = self.facts.get("request_id")
             return f"{self.detail} (request_id={request})" if request and self.code == "INTERNAL" else self.detail
-        return "\n".join(_describe_error(each) for each in self.errors)
+        return "\n".join(_describe_error(error) for error in self.errors)
 
     def _render_traceback_(self) -> list[str]:
         """Return the lines that a notebook shows in place of a traceback through this library."""
@@ -103,7 +103,7 @@ def _describe_error(error: Mapping[str, Any]) -> str:
 
 
 class UnavailableProblemError(ProblemError, ServiceUnavailableError):
-    """Raised when a node cannot answer now. The same request may succeed later.
+    """Raised when a node cannot respond now. The same request may succeed later.
 
     Attributes:
         retryable: whether a retry without changes can help.
@@ -115,7 +115,7 @@ class UnavailableProblemError(ProblemError, ServiceUnavailableError):
 
 
 class UnreachableError(ServiceUnavailableError):
-    """Raised when no node answered.
+    """Raised when no node responded.
 
     Attributes:
         tried: each address with the reason of the failure.
@@ -128,11 +128,11 @@ class UnreachableError(ServiceUnavailableError):
     def __str__(self) -> str:
         if len(self.tried) == 1:
             return f"no node answers at {self.tried[0][0]}: {self.tried[0][1]}"
-        return f"none of {len(self.tried)} nodes answers: {'; '.join(f'{url}: {why}' for url, why in self.tried)}"
+        return f"none of {len(self.tried)} nodes answers: {'; '.join(f'{url}: {reason}' for url, reason in self.tried)}"
 
 
 class AnswerLostError(ServiceUnavailableError):
-    """Raised when a request was sent and no answer arrived.
+    """Raised when a request was sent and no response arrived.
 
     The node may have executed the request, so it is not sent to another one.
 
@@ -157,6 +157,6 @@ FACTS = ("node", "members", "retryable", "epoch", "leader", "request_id", "missi
 
 
 def problem_error(url: str, status: int, document: Mapping[str, Any]) -> ProblemError:
-    """Return the error for an answer with a problem."""
+    """Return the error for a response with a problem."""
     kind = UnavailableProblemError if status in (429, 503, 504) else ProblemError
     return kind(url, status, document)

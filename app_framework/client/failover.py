@@ -1,7 +1,7 @@
 """Requests to the nodes of a cluster, which continue with another node when one fails.
 
-A node that is slow is not one that has failed. A request that takes long is watched: the client sends a short second
-one, and leaves the node only if that gets no answer either.
+A slow node has not failed. While a request takes long, the client probes the node with a short second request, and
+fails over only if that gets no response either.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ REFRESH_S = 2.0
 SILENCE_S_MAX = 5.0
 """The longest time between two checks while a request runs."""
 HOPS_MAX = 16
-"""The most nodes that get the same request."""
+"""The maximum number of nodes that get the same request."""
 NOT_A_NODE = "NOT_A_NODE"
 """The code of an error if something other than a node listens at the address."""
 
@@ -50,7 +50,7 @@ class Settings:
     timeout_s: float = 30.0  # the time limit for a request, including all attempts
     failover: bool = True  # whether nodes that are not in `urls` may get requests
     read_balance: ReadBalance = "preferred"  # how reads are distributed
-    retry_writes: bool = True  # whether a change of documents whose answer was lost is sent to another node
+    retry_writes: bool = True  # whether a change of documents whose response was lost is sent to another node
     verify: ssl.SSLContext | bool = True  # how certificates are checked, see `httpx.AsyncClient`
     transport: httpx.AsyncBaseTransport | None = None  # replaces the network in tests
 
@@ -86,13 +86,13 @@ class Attempt:
 
 
 class NodeFailedError(Exception):
-    """Raised when a node does not answer, or cannot answer now.
+    """Raised when a node does not respond, or cannot respond now.
 
     Attributes:
-        reason: why.
+        reason: the cause of the failure, as text for users.
         is_sent: whether the node may have executed the request.
         is_silent: whether the node may only be slow, so that it can be tried again with more time.
-        problem: the error that the node has returned; None if there was no answer.
+        problem: the error that the node has returned; None if there was no response.
     """
 
     def __init__(
@@ -111,7 +111,7 @@ class NodeFailedError(Exception):
 
 
 Failures: TypeAlias = dict[str, NodeFailedError]
-"""The nodes that have not answered a request, by their URL."""
+"""The nodes that have not responded to a request, by their URL."""
 
 
 class FailoverClient:
@@ -153,7 +153,7 @@ class FailoverClient:
         return self._choice.order()
 
     def has_failed(self, url: str) -> bool:
-        """Return whether a node did not answer, so that other nodes get requests before it."""
+        """Return whether a node did not respond, so that other nodes get requests before it."""
         return url in self._choice.failures
 
     # -- requests ------------------------------------------------------------------------------------------------------
@@ -169,16 +169,16 @@ class FailoverClient:
     async def send(
         self, request: Request, timeout_s: float | None = None, failures: Failures | None = None
     ) -> httpx.Response:
-        """Send a request to one node after the other, until one answers.
+        """Send a request to one node after the other, until one responds.
 
         Args:
             request: the request.
             timeout_s: the time limit, if it differs from the one in the settings.
-            failures: the nodes that have failed to answer this request before. Further ones are added.
+            failures: the nodes that have failed to respond to this request before. Further ones are added.
 
         Raises:
-            UnreachableError: no node answers.
-            AnswerLostError: the request was sent, its answer was lost, and it may not be repeated.
+            UnreachableError: no node responds.
+            AnswerLostError: the request was sent, its response was lost, and it may not be retried.
         """
         await self._know_topology()
 
@@ -189,10 +189,10 @@ class FailoverClient:
 
     @asynccontextmanager
     async def stream(self, request: Request, silence_s: float) -> AsyncIterator[httpx.Response]:
-        """Send a request, and yield its answer while it arrives, with pauses of at most `silence_s`.
+        """Send a request, and yield its response while it arrives, with pauses of at most `silence_s`.
 
         Raises:
-            UnreachableError: no node answers.
+            UnreachableError: no node responds.
             ProblemError: a node refuses the request.
             AnswerLostError: the connection ends early.
         """
@@ -250,13 +250,13 @@ class FailoverClient:
             else:
                 self._choice = self._choice.record_response(url)
                 return result
-        for each in failures.values():
-            if each.problem is not None and each.problem.code == "NO_QUORUM":
-                raise each.problem  # it explains more than the failures of the other nodes
+        for node_failure in failures.values():
+            if node_failure.problem is not None and node_failure.problem.code == "NO_QUORUM":
+                raise node_failure.problem  # it explains more than the failures of the other nodes
         raise self._unreachable(failures)
 
     def _note(self, request: Request, url: str, failure: NodeFailedError) -> None:
-        """Remember that a node has failed, and raise the error of a request that may not be repeated."""
+        """Remember that a node has failed, and raise the error of a request that may not be retried."""
         self._choice = self._choice.failed(url, now_s=loop_time_s())
         self._is_outdated = True
         if failure.is_sent and not request.is_retryable:
@@ -286,12 +286,14 @@ class FailoverClient:
         return failure.problem or AnswerLostError(url, failure.reason)
 
     def _unreachable(self, failures: Failures) -> Exception:
-        """Return the error for a request that no node answers. A problem says more than that."""
+        """Return the error for a request that failed on all nodes. An error that a node has returned is preferred."""
         problems = [failure.problem for failure in failures.values() if failure.problem is not None]
-        return problems[-1] if problems else UnreachableError([(url, each.reason) for url, each in failures.items()])
+        return (
+            problems[-1] if problems else UnreachableError([(url, failure.reason) for url, failure in failures.items()])
+        )
 
     def delivered(self, response: httpx.Response, attempt: Attempt) -> httpx.Response:
-        """Return an answer, and notice whether the topology has changed.
+        """Return a response, and notice whether the topology has changed.
 
         Raises:
             NodeFailedError: another node may give a better one.
@@ -307,7 +309,7 @@ class FailoverClient:
         return response
 
     async def _watched(self, request: Request, attempt: Attempt) -> httpx.Response:
-        """Send a request, and leave the node if it does not answer short requests either."""
+        """Send a request, and give up on the node if it does not respond to probes either."""
         if attempt.silence_s is None:
             return await self._send(request, attempt)
         sending = asyncio.create_task(self._send(request, attempt))
@@ -332,14 +334,14 @@ class FailoverClient:
     async def _opened(
         self, request: Request, attempt: Attempt, silence_s: float | None = None
     ) -> AsyncIterator[httpx.Response]:
-        """Send a request to one node, and yield its answer before the body has arrived.
+        """Send a request to one node, and yield its response before the body has arrived.
 
         Raises:
-            NodeFailedError: there is no answer.
+            NodeFailedError: there is no response.
         """
         timeout_s = max(attempt.left_s, 0.001)
         connect_s = min(timeout_s, self.connect_s_max, attempt.silence_s or self.connect_s_max)
-        opening = self._http.build_request(
+        http_request = self._http.build_request(
             request.method,
             attempt.url + self._path(request.path),
             content=request.body,
@@ -348,7 +350,7 @@ class FailoverClient:
         )
         try:
             async with asyncio.timeout(None if silence_s else timeout_s):
-                response = await self._http.send(opening, stream=True)
+                response = await self._http.send(http_request, stream=True)
         except (httpx.HTTPError, TimeoutError) as error:
             raise failure_of(error, timeout_s, is_silent=attempt.silence_s is not None) from None
         try:
@@ -385,7 +387,7 @@ class FailoverClient:
             self._tasks.start(self._check(url), "check of a node")
 
     async def read_topology(self, timeout_s: float | None = None) -> httpx.Response:
-        """Read the topology from any node, and return its answer."""
+        """Read the topology from any node, and return its response."""
         request = Request("GET", self.topology_path, is_retryable=True)
 
         async def read(attempt: Attempt) -> httpx.Response:
@@ -396,7 +398,7 @@ class FailoverClient:
         return await self.try_nodes(request, read, timeout_s)
 
     def _topology_in(self, response: httpx.Response, url: str) -> NodeTopology:
-        """Return the topology in the answer of a node.
+        """Return the topology in the response of a node.
 
         Raises:
             NodeFailedError: there is none, and another node may have it.
@@ -415,7 +417,7 @@ class FailoverClient:
         topology = NodeTopology.of_cluster(document)
         if url in self.settings.urls or topology.has(url):
             return topology
-        # Keep a URL at which a node answers, because its own one may lead nowhere from here.
+        # Keep a URL at which a node responds, because its own one may lead nowhere from here.
         return replace(topology, members=(url, *topology.members))
 
     async def _refresh(self) -> None:
@@ -434,7 +436,7 @@ class FailoverClient:
             self._choice = self._choice.measured(url, seconds, now_s=now_s)
 
     async def _probe(self, url: str, timeout_s: float) -> float | None:
-        """Read the topology from a node, and return the time that this took; None if it does not answer in time."""
+        """Read the topology from a node, and return the time that this took; None if it does not respond in time."""
         started_s = loop_time_s()
         try:
             async with asyncio.timeout(timeout_s):
@@ -442,12 +444,12 @@ class FailoverClient:
             self.learn(self._topology_in(response, url))
         except (TimeoutError, NodeFailedError):
             return None
-        except ProblemError:  # the node lives, and the request that follows gets the same problem
+        except ProblemError:  # the node is alive, and the request that follows gets the same problem
             pass
         return loop_time_s() - started_s
 
     def learn(self, topology: NodeTopology) -> None:
-        """Take over a topology, unless a newer one is known."""
+        """Adopt a topology, unless a newer one is known."""
         self._read_at_s = loop_time_s()
         if self.known is not None and not self._replaces(topology, self.known):
             return
@@ -466,7 +468,7 @@ class FailoverClient:
         return nodes, len(nodes)
 
     def _may_use(self, url: str) -> bool:
-        return any(may_follow(each, url) for each in self.settings.urls)
+        return any(may_follow(configured, url) for configured in self.settings.urls)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -478,7 +480,7 @@ class FailoverClient:
 
 
 def failure_of(error: httpx.HTTPError | TimeoutError, timeout_s: float, *, is_silent: bool) -> NodeFailedError:
-    """Return the failure of a node that has not answered within a time.
+    """Return the failure of a node that has not responded within a time.
 
     Args:
         error: the reason.
@@ -493,7 +495,7 @@ def failure_of(error: httpx.HTTPError | TimeoutError, timeout_s: float, *, is_si
 
 
 def reason_of(error: httpx.HTTPError) -> str:
-    """Return why there is no answer, for people."""
+    """Return why there is no response, as text for users."""
     text = str(error)
     if isinstance(error, httpx.TimeoutException):
         return "it does not answer in time"
@@ -508,7 +510,7 @@ def reason_of(error: httpx.HTTPError) -> str:
 
 
 def problem_of(response: httpx.Response) -> Mapping[str, Any]:
-    """Return the problem in an answer. Other answers, such as the page of a proxy, are described by their status."""
+    """Return the problem in a response. Other responses, such as the page of a proxy, are described by their status."""
     try:
         document = parse(response.content)
     except ValueError:
@@ -519,7 +521,7 @@ def problem_of(response: httpx.Response) -> Mapping[str, Any]:
 
 
 def error_of(response: httpx.Response) -> ProblemError:
-    """Return the error that an answer describes."""
+    """Return the error that a response describes."""
     return problem_error(str(response.url), response.status_code, problem_of(response))
 
 
@@ -527,6 +529,6 @@ def distinct(urls: tuple[str, ...]) -> tuple[str, ...]:
     """Return the URLs of different nodes, the first one for each."""
     found: list[str] = []
     for url in urls:
-        if not any(is_same_node(url, each) for each in found):
+        if not any(is_same_node(url, known) for known in found):
             found.append(url)
     return tuple(found)

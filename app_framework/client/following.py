@@ -47,7 +47,7 @@ class AsyncFollowing:
             timeout_s: the time limit; None to wait without one.
 
         Raises:
-            ProblemError: if the node cannot answer the query and a retry would not help.
+            ProblemError: if the node cannot run the query and a retry would not help.
         """
         return None if self._is_closed else await self._access.run_in_loop(self._wait(timeout_s))
 
@@ -121,7 +121,7 @@ class AsyncFollowing:
 class Following:
     """A continuous query: iterate over its answers, or read `answer` after `next`.
 
-    If the connection is lost, the same or another node of the cluster is tried until one answers, and the answer is
+    If the connection is lost, the same or another node of the cluster is tried until one responds, and the answer is
     read again. One thread may read answers, any thread may close the query.
 
     Args:

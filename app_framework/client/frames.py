@@ -155,8 +155,10 @@ def pivot(frame: pandas.DataFrame, levels: Sequence[str], count: int) -> pandas.
         count: the number of first rows that decide the rows and columns. Later ones only fill their cells.
     """
     library = _library("pandas", "pandas frames")
-    kept = [name for name in frame.index.names if name not in levels]
-    places = {key: place for place, key in enumerate(zip(_members(frame, kept), _members(frame, levels), strict=True))}
+    remaining = [name for name in frame.index.names if name not in levels]
+    places = {
+        key: place for place, key in enumerate(zip(_members(frame, remaining), _members(frame, levels), strict=True))
+    }
     first = [key for key, place in places.items() if place < count]
     rows = order_keys(first)
     columns = order_keys((column, row) for row, column in first)
@@ -169,8 +171,8 @@ def pivot(frame: pandas.DataFrame, levels: Sequence[str], count: int) -> pandas.
             found[column if len(frame.columns) == 1 else (measure, *column)] = cells.array
     wide: pandas.DataFrame = library.DataFrame(dict(enumerate(found.values())))
     wide.columns = _axis(library, [*found], [*levels] if len(frame.columns) == 1 else [None, *levels])
-    if kept:
-        wide.index = _axis(library, rows, kept)
+    if remaining:
+        wide.index = _axis(library, rows, remaining)
     return wide
 
 
@@ -179,7 +181,9 @@ def _members(frame: pandas.DataFrame, levels: Sequence[str]) -> list[Key]:
     if not levels:
         return [()] * len(frame)
     columns = [frame.index.get_level_values(name) for name in levels]
-    lists = [[None if gone else member for member, gone in zip(each, each.isna(), strict=True)] for each in columns]
+    lists = [
+        [None if gone else member for member, gone in zip(column, column.isna(), strict=True)] for column in columns
+    ]
     return [*zip(*lists, strict=True)]
 
 

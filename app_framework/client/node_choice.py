@@ -1,9 +1,9 @@
-"""The choice of the node for a request, as a pure function of earlier answers and of the time.
+"""The choice of the node for a request, as a pure function of earlier responses and of the time.
 
 This module decides which node gets a request first, which one is next, and what is safe to send again.
 
 A node that fails moves behind the others. It is probed after a second, then after two, four and so on, and returns to
-its place when it answers. Requests of users never wait for a probe.
+its place when it responds. Requests of users never wait for a probe.
 
 >>> nodes = NodeChoice(("http://a", "http://b"), members=2)
 >>> nodes.failed("http://a", now_s=10.0).order()
@@ -35,7 +35,7 @@ A node without a majority may be cut off from one. TIMEOUT is missing, because t
 
 
 def is_for_another_node(status: int, code: object) -> bool:
-    """Return whether another node may answer a request to which a node gave this status and code.
+    """Return whether another node may serve a request to which a node gave this status and code.
 
     >>> is_for_another_node(503, "NOT_LEADER"), is_for_another_node(504, "TIMEOUT"), is_for_another_node(404, None)
     (True, False, False)
@@ -44,16 +44,16 @@ def is_for_another_node(status: int, code: object) -> bool:
 
 
 def may_be_done(status: int, code: object) -> bool:
-    """Return whether a node that gave such an answer may have executed the request, or let another one do it.
+    """Return whether a node that gave such a response may have executed the request, or let another one do it.
 
-    Only an idempotent request may be sent to another node then. The page of a proxy has no code, and does not tell.
+    Only an idempotent request may be sent to another node then. The page of a proxy has no code, and does not say.
     """
     return status != 421 and code in (None, MAYBE_WRITTEN)
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """The failures of a node since its last answer."""
+    """The failures of a node since its last response."""
 
     count: int  # their number
     probe_at_s: float  # the time of the next probe
@@ -77,7 +77,7 @@ class NodeChoice:
     # The number of members after the preferred one that are probed once. A node loads its routes with the first
     # request, which would take most of the time that a failover may take.
     standbys: int = 0
-    failures: Mapping[str, Failure] = field(default_factory=dict)  # the nodes that do not answer
+    failures: Mapping[str, Failure] = field(default_factory=dict)  # the nodes that do not respond
     speeds: Mapping[str, Speed] = field(default_factory=dict)  # the measured speeds
     reads: int = 0  # the number of reads so far
 
@@ -107,25 +107,27 @@ class NodeChoice:
         return replace(self, reads=self.reads + 1)
 
     def failed(self, url: str, *, now_s: float) -> NodeChoice:
-        """Return the state after a node has not answered a request."""
+        """Return the state after a node has not responded to a request."""
         if url in self.failures:
             return self
         return replace(self, failures={**self.failures, url: Failure(1, now_s + PROBE_AFTER_S)})
 
     def probe_failed(self, url: str, *, now_s: float) -> NodeChoice:
-        """Return the state after a node has not answered a probe. The next probe comes later."""
+        """Return the state after a node has not responded to a probe. The next probe comes later."""
         count = self.failures[url].count + 1 if url in self.failures else 1
         wait_s = backoff_delay(PROBE_AFTER_S, PROBE_AFTER_MAX_S, retries=count - 1)
         return replace(self, failures={**self.failures, url: Failure(count, now_s + wait_s)})
 
     def record_response(self, url: str) -> NodeChoice:
-        """Return the state after a node has answered."""
+        """Return the state after a node has responded."""
         if url not in self.failures:
             return self
-        return replace(self, failures={each: known for each, known in self.failures.items() if each != url})
+        return replace(
+            self, failures={failed_url: known for failed_url, known in self.failures.items() if failed_url != url}
+        )
 
     def measured(self, url: str, seconds: float, *, now_s: float) -> NodeChoice:
-        """Return the state after a probe was answered in some time."""
+        """Return the state after a node has responded to a probe, with the time that this took."""
         return replace(self.record_response(url), speeds={**self.speeds, url: Speed(seconds, now_s)})
 
     def due(self, *, now_s: float) -> tuple[str, ...]:

@@ -108,9 +108,9 @@ def json_value(value: object) -> Any:
     if value is None or isinstance(value, str | bool | int):
         return value
     if isinstance(value, Mapping):
-        return {str(key): json_value(each) for key, each in value.items()}
+        return {str(key): json_value(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [json_value(each) for each in value]
+        return [json_value(item) for item in value]
     if isinstance(value, float | Decimal | date):
         return _plain(value) if value == value else None  # NaN and NaT differ from themselves
     if isinstance(value, time | UUID):
@@ -164,7 +164,7 @@ def _foreign(value: Any) -> Any:
         _refuse(value, "take one of its columns")
     if isinstance(value, Iterable) and not isinstance(value, bytes | bytearray) and dimensions in (None, 1):
         members = map(json_value, value)
-        return [*{(type(each), str(each)): each for each in members}.values()]
+        return [*{(type(member), str(member)): member for member in members}.values()]
     return _refuse(value)
 
 
@@ -178,6 +178,6 @@ def read_order(order: Order) -> list[dict[str, Any]]:
     """Return an order in the long form of a query."""
     given = [order] if isinstance(order, str | Mapping) else order
     return [
-        {"by": each.removeprefix("-"), "descending": each.startswith("-")} if isinstance(each, str) else dict(each)
-        for each in given
+        {"by": term.removeprefix("-"), "descending": term.startswith("-")} if isinstance(term, str) else dict(term)
+        for term in given
     ]

@@ -55,30 +55,30 @@ class ProgramLogin:
 
         Raises:
             ProblemError: nobody has to log in there, or it is not a node.
-            UnreachableError: the node does not answer.
+            UnreachableError: the node does not respond.
         """
-        answer = _send("GET", self.url, {}, {}, tls)
-        if answer.status_code != HTTPStatus.UNAUTHORIZED:  # which a program gets instead of the page
+        response = _send("GET", self.url, {}, {}, tls)
+        if response.status_code != HTTPStatus.UNAUTHORIZED:  # which a program gets instead of the page
             detail = f"there is no login at {self.node}: it has no users, or it is not the address of a node"
-            raise problem_error(self.node, answer.status_code, {"code": "NOT_FOUND", "detail": detail})
+            raise problem_error(self.node, response.status_code, {"code": "NOT_FOUND", "detail": detail})
 
     def finish(self, code: str, *, tls: ssl.SSLContext | None = None) -> Mapping[str, Any]:
         """Exchange a code for a token, save the token, and return it with the ``name`` and the end of the login.
 
         Raises:
             ProblemError: the code is wrong or too old.
-            UnreachableError: the node does not answer.
+            UnreachableError: the node does not respond.
         """
-        answer = _post(f"{self.node}/login/token", {"code": code.strip(), "secret": self.secret}, {}, tls)
-        login: Mapping[str, Any] = answer.json()
-        others = {url: each for url, each in _read().items() if not is_same_node(url, self.node)}
+        response = _post(f"{self.node}/login/token", {"code": code.strip(), "secret": self.secret}, {}, tls)
+        login: Mapping[str, Any] = response.json()
+        others = {url: saved for url, saved in _read().items() if not is_same_node(url, self.node)}
         write_private(_file(), {**others, self.node: login})
         return login
 
 
 def saved_token(node: str) -> str | None:
     """Return the token of the saved login at a node, None if there is none or it has ended."""
-    found = next((each for url, each in _read().items() if is_same_node(url, node)), None)
+    found = next((login for url, login in _read().items() if is_same_node(url, node)), None)
     return str(found["token"]) if found is not None and found["ends"] > time.time() else None
 
 
@@ -86,21 +86,21 @@ def end_login(node: str, *, tls: ssl.SSLContext | None = None) -> bool:
     """Forget the saved login at a node, and end it on all nodes. Return whether there was one.
 
     Raises:
-        UnreachableError: the node does not answer, so the login ends only on this machine.
+        UnreachableError: the node does not respond, so the login ends only on this machine.
     """
     token = saved_token(node)
     logins = _read()
-    write_private(_file(), {url: each for url, each in logins.items() if not is_same_node(url, node)})
+    write_private(_file(), {url: login for url, login in logins.items() if not is_same_node(url, node)})
     if token is not None:
         _post(f"{node}/logout", {}, {"Authorization": f"Bearer {token}"}, tls)
     return token is not None
 
 
 def _post(url: str, form: Mapping[str, str], headers: Mapping[str, str], tls: ssl.SSLContext | None) -> httpx.Response:
-    answer = _send("POST", url, form, headers, tls)
-    if answer.is_error:
-        raise error_of(answer)
-    return answer
+    response = _send("POST", url, form, headers, tls)
+    if response.is_error:
+        raise error_of(response)
+    return response
 
 
 def _send(
@@ -123,5 +123,7 @@ def _read() -> dict[str, dict[str, Any]]:
     with suppress(OSError, ValueError):
         found = json.loads(_file().read_text(encoding="utf-8"))
         if isinstance(found, dict):
-            return {url: each for url, each in found.items() if isinstance(each, dict) and {"token", "ends"} <= {*each}}
+            return {
+                url: login for url, login in found.items() if isinstance(login, dict) and {"token", "ends"} <= {*login}
+            }
     return {}

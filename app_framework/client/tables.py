@@ -89,7 +89,7 @@ class AsyncTables:
 class AsyncKeyedTable:
     """One keyed table for coroutines. A refusal is a `ProblemError` with a code.
 
-    Each change has an idempotency key, so it is sent again when its answer is lost, and still done once.
+    Each change has an idempotency key, so it is sent again when its response is lost, and still done once.
     """
 
     def __init__(self, access: TableAccess, name: str) -> None:
@@ -204,7 +204,7 @@ class AsyncKeyedTable:
             everywhere: whether to ask all nodes, and not only the connected one.
 
         Raises:
-            UnavailableProblemError: if a node with some of the keys does not answer.
+            UnavailableProblemError: if a node with some of the keys does not respond.
         """
         most = KEYS_BY_DEFAULT + 1 if limit is None else limit
         wanted = {"prefix": prefix, "tag": tag, "limit": most, "scope": "cluster" if everywhere else "local"}
@@ -250,7 +250,7 @@ class AsyncKeyedTable:
         return await self._access.purge(self.name, timeout_s)
 
     async def send(self, /, stream: str, **fields: Any) -> dict[str, Any]:
-        """Send a tuple to ``UpdateStream``, ``ReadStream`` or ``DeleteStream``, and return the answer."""
+        """Send a tuple to ``UpdateStream``, ``ReadStream`` or ``DeleteStream``, and return the response."""
         return await self._access.send(self.name, stream, _exact_json(fields))
 
     async def execute(
@@ -263,7 +263,7 @@ class AsyncKeyedTable:
             idempotency_key: identifies the request, if you send it again yourself. By default it gets a new one.
         """
         request_id = idempotency_key or secrets.token_hex(12)
-        sent = [_encode_bytes(each) if isinstance(each, Mapping) else each for each in operations]
+        sent = [_encode_bytes(operation) if isinstance(operation, Mapping) else operation for operation in operations]
         body = _exact_json({"operations": sent})
         end_s = time.monotonic() + self._access.timeout_s
         first = str(sent[0].get("key")) if sent and isinstance(sent[0], Mapping) else ""
@@ -272,12 +272,13 @@ class AsyncKeyedTable:
             try:
                 found = await self._access.execute(self.name, body, request_id, first)
                 return [
-                    each | {name: each[name] and _decoded(each[name]) for name in ("entry", "before")} for each in found
+                    result | {name: result[name] and _decoded(result[name]) for name in ("entry", "before")}
+                    for result in found
                 ]
             except ProblemError as error:
                 if unclear is not None and error.status == 503:
                     raise unclear from error  # the earlier attempt may still count
-                # The owner did not answer in time, and another one is chosen now.
+                # The owner did not respond in time, and another one is chosen now.
                 if error.code != "TIMEOUT" or time.monotonic() > end_s:
                     raise
                 unclear = error
@@ -360,9 +361,9 @@ def _exact_json(body: object) -> bytes:
 def _prepared(value: object) -> object:
     """Return a value whose parts all have a form in JSON."""
     if isinstance(value, Mapping):
-        return {name if isinstance(name, str) else json.dumps(name): _prepared(each) for name, each in value.items()}
+        return {name if isinstance(name, str) else json.dumps(name): _prepared(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_prepared(each) for each in value]
+        return [_prepared(item) for item in value]
     if value is None or isinstance(value, str | bool | int | float | Decimal):
         return value
     inner = value.value if isinstance(value, Enum) else to_mapping(value)

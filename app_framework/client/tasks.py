@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from app_framework.client.sender import Sender
 
 Refusals = list[dict[str, Any]]
-"""Documents with the answers of the receiver that has refused them."""
+"""Documents with the responses of the receiver that has refused them."""
 
 
 class Tasks:
@@ -104,7 +104,7 @@ class TasksOfDatabase:
         self._send("DELETE", name)
 
     def undelivered(self, name: str) -> Refusals:
-        """Return the documents that the receiver of a webhook has refused, with its answers."""
+        """Return the documents that the receiver of a webhook has refused, with its responses."""
         found: Refusals = self._send("GET", name, last="/undelivered")
         return found
 

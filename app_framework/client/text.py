@@ -102,12 +102,12 @@ def float_texts(numbers: Sequence[float | None]) -> list[str]:
     >>> float_texts([0.5, 0.00001234567])
     ['0.5', '1.23457e-05']
     """
-    rounded = [each and round(each, max(2, 5 - math.floor(math.log10(abs(each))))) for each in numbers]
-    texts = [cell_text(each) for each in rounded]
+    rounded = [number and round(number, max(2, 5 - math.floor(math.log10(abs(number))))) for number in numbers]
+    texts = [cell_text(number) for number in rounded]
     if any("e" in text for text in texts):
         return texts
     decimals = max((len(text.partition(".")[2]) for text in texts), default=0)
-    return [text if each is None else f"{each:.{decimals}f}" for each, text in zip(numbers, texts, strict=True)]
+    return [text if number is None else f"{number:.{decimals}f}" for number, text in zip(numbers, texts, strict=True)]
 
 
 def one_line(text: str) -> str:
@@ -127,7 +127,10 @@ def display_width(text: str) -> int:
     """
     if text.isascii():
         return len(text)
-    return sum(0 if unicodedata.combining(each) else 1 + (unicodedata.east_asian_width(each) in "WF") for each in text)
+    return sum(
+        0 if unicodedata.combining(character) else 1 + (unicodedata.east_asian_width(character) in "WF")
+        for character in text
+    )
 
 
 def terminal_width() -> int | None:
@@ -170,7 +173,9 @@ def _narrowed(widths: Sequence[int], right: Collection[int], width: int) -> list
     """Return the widths after shortening the widest texts, as far as necessary and sensible."""
     found = [*widths]
     for longest in range(max(found, default=0), TEXT_WIDTH_MIN - 1, -1):
-        found = [each if place in right else min(each, longest) for place, each in enumerate(widths)]
+        found = [
+            column_width if place in right else min(column_width, longest) for place, column_width in enumerate(widths)
+        ]
         if _total(found) <= width:
             break
     return found
@@ -190,7 +195,7 @@ def _blocks(widths: Sequence[int], right: Collection[int], width: int | None) ->
         keys -= 1
     block = [*range(keys)]
     for place in range(keys, len(widths)):
-        if len(block) > keys and sum(widths[each] + len(GAP) for each in block) + widths[place] > width:
+        if len(block) > keys and sum(widths[column] + len(GAP) for column in block) + widths[place] > width:
             yield block
             block = [*range(keys)]
         block.append(place)
@@ -200,7 +205,7 @@ def _blocks(widths: Sequence[int], right: Collection[int], width: int | None) ->
 def _cut(cell: str, width: int | None = CELL_CHARS_MAX) -> str:
     if width is None or (len(cell) <= width and display_width(cell) <= width):
         return cell
-    kept = cell[: width - 1]
-    while display_width(kept) >= width:
-        kept = kept[:-1]
-    return f"{kept}…"
+    shortened = cell[: width - 1]
+    while display_width(shortened) >= width:
+        shortened = shortened[:-1]
+    return f"{shortened}…"

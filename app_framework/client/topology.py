@@ -33,7 +33,7 @@ class NodeTopology:
     name: str  # the name of the cluster or database; empty for a node without a cluster
     revision: int  # a number that grows with every change; the epoch of a cluster
     members: tuple[str, ...]  # the URLs of the nodes that serve clients, the leader or the preferred node first
-    others: tuple[str, ...] = ()  # the URLs of nodes that are inactive or catch up. They are used if no member answers.
+    others: tuple[str, ...] = ()  # the URLs of nodes that are inactive or catch up; used if no member responds
     aliases: tuple[str, ...] = ()  # further URLs with which clients found these nodes, for example with a host name
     id: str = ""  # the id of a database. One that is created again under the same name has another id.
 
@@ -72,7 +72,7 @@ class NodeTopology:
 
     def has(self, url: str) -> bool:
         """Return whether a URL is that of one of the nodes."""
-        return url in self.aliases or any(is_same_node(url, each) for each in self.urls)
+        return url in self.aliases or any(is_same_node(url, known) for known in self.urls)
 
     def also_at(self, *urls: str) -> NodeTopology:
         """Return the topology with these URLs as further aliases, unless it already has them."""

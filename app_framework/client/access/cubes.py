@@ -29,11 +29,11 @@ class CubeAccess(Access):
 
     @abstractmethod
     async def query(self, cube: str, query: Document, /) -> Answer:
-        """Answer a query."""
+        """Run a query."""
 
     @abstractmethod
     async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
-        """Answer queries that each name their ``cube``."""
+        """Run queries that each name their ``cube``."""
 
     @abstractmethod
     async def drillthrough(self, cube: str, cell: Document, /) -> CellRows:
@@ -41,11 +41,11 @@ class CubeAccess(Access):
 
     @abstractmethod
     async def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
-        """Return an encoded answer, and why it is partial if its format cannot say so."""
+        """Return an encoded result, and why it is partial if its format cannot say so."""
 
     @abstractmethod
     async def list_members(self, cube: str, wanted: Document, /) -> Document:
-        """Return the ``members`` of a level, and their marks."""
+        """Return the ``members`` of a level, and their warnings."""
 
     @abstractmethod
     async def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from app_framework.client.sender import Sender
 
 TRAVEL_S = 5.0
-"""Seconds to wait for an answer beyond the time limit of the node."""
+"""Seconds to wait for a response beyond the time limit of the node."""
 
 DISPLAY_S = 3.0
 """Seconds to wait for the description of a cube that a shell or notebook shows."""
@@ -59,11 +59,13 @@ class HttpCubeAccess(CubeAccess):
     def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
         """Send several queries in one request."""
         limit_s = max(map(self._find_time_limit_s, queries), default=None)
-        sent = [self._written.require(str(each.get("cube")), each) for each in queries]
+        sent = [self._written.require(str(query.get("cube")), query) for query in queries]
         body = self._client.post("/cubes/query", sent, replaces=True, timeout_s=limit_s)
         return [
-            problem_error(f"{self.place}/cubes/query", int(each["status"]), each) if "code" in each else Answer(each)
-            for each in json.loads(body, parse_float=Decimal)
+            problem_error(f"{self.place}/cubes/query", int(result["status"]), result)
+            if "code" in result
+            else Answer(result)
+            for result in json.loads(body, parse_float=Decimal)
         ]
 
     @over_http
@@ -73,7 +75,7 @@ class HttpCubeAccess(CubeAccess):
 
     @over_http
     def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
-        """Request an answer in a media type."""
+        """Request a result in a media type."""
         return self._post(cube, endpoint, query, accept)
 
     @over_http
@@ -88,19 +90,21 @@ class HttpCubeAccess(CubeAccess):
     @over_http
     def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:
         """Send a write, and remember its versions for the next queries."""
-        wanted = urlencode({"branch": write.branch} | ({} if write.node is None else {"node": write.node}))
-        path = f"{_path_of(cube)}/tables/{quote(write.table, safe='')}/{'rows' if write.format else 'delete'}?{wanted}"
+        parameters = urlencode({"branch": write.branch} | ({} if write.node is None else {"node": write.node}))
+        path = (
+            f"{_path_of(cube)}/tables/{quote(write.table, safe='')}/{'rows' if write.format else 'delete'}?{parameters}"
+        )
         body = write.encode() if write.format else b'{"where":%b}' % write.encode()
         headers = {"Idempotency-Key": _write_key(write)} | ({"Content-Type": ARROW} if write.format == "arrow" else {})
         try:
-            done = self._client.post_json(path, body, headers=headers)
+            response = self._client.post_json(path, body, headers=headers)
         except (AnswerLostError, UnavailableProblemError) as error:
             if not self._may_retry(cube, write, error):
                 raise
-            done = self._client.post_json(path, body, headers=headers, replaces=True)
-        if "version" not in done:  # a cube on one node always sees its own commits
-            self._written.note(cube, write.branch, done["versions"])
-        return CubeCommit(write.table, done["rows"], done["versions"])
+            response = self._client.post_json(path, body, headers=headers, replaces=True)
+        if "version" not in response:  # a cube on one node always sees its own commits
+            self._written.note(cube, write.branch, response["versions"])
+        return CubeCommit(write.table, response["rows"], response["versions"])
 
     @over_http
     def change_branch(self, cube: str, change: BranchChange, /) -> None:
@@ -125,7 +129,7 @@ class HttpCubeAccess(CubeAccess):
         return f"{self.place}/studio{_path_of(cube)}"
 
     def _may_retry(self, cube: str, write: CubeWrite, error: AnswerLostError | ProblemError) -> bool:
-        """Return whether a write without an outcome can be sent again. Only a table with a log counts it once."""
+        """Return whether a write with an unknown outcome can be retried. Only a table with a log deduplicates it."""
         if isinstance(error, ProblemError) and not error.code.startswith("HTTP_"):  # those are pages of proxies
             return error.code == MAYBE_WRITTEN
         try:
@@ -139,7 +143,7 @@ class HttpCubeAccess(CubeAccess):
         return self._client._query(f"{_path_of(cube)}/{endpoint}", query, accept, self._find_time_limit_s(query))
 
     def _find_time_limit_s(self, query: Document) -> float:
-        """Return the seconds to wait for an answer: those of the client, or more if the query has more time."""
+        """Return the seconds to wait for a response: those of the client, or more if the query has more time."""
         seconds = seconds_of(query.get("timeout"))
         return max(self._client.timeout_s, seconds + TRAVEL_S) if seconds else self._client.timeout_s
 

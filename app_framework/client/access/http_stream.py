@@ -1,4 +1,4 @@
-"""The answers of a continuous query, read from the WebSocket of any node that answers."""
+"""The answers of a continuous query, read from the WebSocket of any node that responds."""
 
 from __future__ import annotations
 
@@ -58,11 +58,11 @@ class AnswerStream:
                         yield answer
 
     async def _received(self) -> AsyncGenerator[str, None]:
-        """Send the query to the first node that answers, and yield its messages after an empty one.
+        """Send the query to the first node that responds, and yield its messages after an empty one.
 
         Raises:
-            UnreachableError: if no node answers.
-            ProblemError: if a node refuses the query, or if no node can answer now.
+            UnreachableError: if no node responds.
+            ProblemError: if a node refuses the query, or if no node can respond now.
             AnswerLostError: if the connection is lost.
         """
         try:
@@ -97,9 +97,9 @@ class AnswerStream:
             )
         except InvalidStatus as error:
             found = error.response
-            answer = httpx.Response(found.status_code, content=bytes(found.body), request=httpx.Request("GET", url))
-            problem = error_of(answer)
-            # This node may be starting or behind a proxy, and another one, or the same one later, may answer.
+            response = httpx.Response(found.status_code, content=bytes(found.body), request=httpx.Request("GET", url))
+            problem = error_of(response)
+            # This node may be starting or behind a proxy, and another one, or the same one later, may respond.
             if isinstance(problem, ServiceUnavailableError):
                 raise NodeFailedError.by(problem) from None
             if problem.status >= 500:
@@ -112,7 +112,7 @@ class AnswerStream:
 
 
 def changed(document: Mapping[str, Any], message: Mapping[str, Any]) -> dict[str, Any]:
-    """Return an answer after a change: rows are removed by their old positions and inserted at their new ones.
+    """Return a result after a change: rows are removed by their old positions and inserted at their new ones.
 
     >>> before = {"rows": [["cup", 1], ["tea", 2]], "grouping": [0, 0]}
     >>> news = {"versions": {"till": 8}, "removed": [1], "at": [1, 2], "rows": [["pot", 1], ["tea", 3]],
@@ -120,15 +120,15 @@ def changed(document: Mapping[str, Any], message: Mapping[str, Any]) -> dict[str
     >>> changed(before, news)["rows"]
     [['cup', 1], ['pot', 1], ['tea', 3]]
     """
-    answer = {"versions": message["versions"]}
+    result = {"versions": message["versions"]}
     gone = set(message["removed"])
     rows = _patched(document["rows"], gone, message["at"], message["rows"])
     grouping = _patched(document["grouping"], gone, message["at"], message["grouping"])
-    return {**answer, "rows": rows, "grouping": grouping, "elapsed_ms": message.get("elapsed_ms", 0.0)}
+    return {**result, "rows": rows, "grouping": grouping, "elapsed_ms": message.get("elapsed_ms", 0.0)}
 
 
 def _patched(before: Sequence[Any], gone: set[int], at: Sequence[int], put: Sequence[Any]) -> list[Any]:
-    kept = iter([each for place, each in enumerate(before) if place not in gone])
+    unchanged = iter([row for place, row in enumerate(before) if place not in gone])
     new = dict(zip(at, put, strict=True))
     size = len(before) - len(gone) + len(new)
-    return [new[place] if place in new else next(kept) for place in range(size)]
+    return [new[place] if place in new else next(unchanged) for place in range(size)]

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 OWNERS_AGE_S = 30.0
 """The time after which the owners of partitions are read again."""
 MOVED_AGE_S = 1.0
-"""The same while an owner does not answer, because its partitions get another one."""
+"""The same while an owner does not respond, because its partitions get another one."""
 
 
 class HttpTableAccess(TableAccess):
@@ -100,8 +100,8 @@ class HttpTableAccess(TableAccess):
     @over_http
     def purge(self, table: str, timeout_s: float, /) -> int:
         """Remove all entries, and return their number."""
-        answer = self._client.post(f"{_path_of(table)}/purge", {}, replaces=True, timeout_s=timeout_s)
-        return int(parse(answer)["removed"])
+        response = self._client.post(f"{_path_of(table)}/purge", {}, replaces=True, timeout_s=timeout_s)
+        return int(parse(response)["removed"])
 
     @over_http
     def send(self, table: str, stream: str, body: bytes, /) -> dict[str, Any]:
@@ -134,7 +134,9 @@ class _Owners:
         self._owners_read_s = time.monotonic()
         try:
             urls = {node["_id"]: node["url"].rstrip("/") for node in self._client.get_federated_nodes()}
-            self._owners = [urls.get(each["owner"], "") for each in self._client.get_json(self._path)["partitions"]]
+            self._owners = [
+                urls.get(partition["owner"], "") for partition in self._client.get_json(self._path)["partitions"]
+            ]
         except ProblemError:
             self._owners = ()  # the table does not exist yet, or the node is alone
 

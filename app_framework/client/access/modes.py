@@ -43,7 +43,7 @@ class Access(ABC):
     @property
     @abstractmethod
     def place(self) -> str:
-        """The node that answers, for displays and errors."""
+        """The node that responds, for displays and errors."""
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:

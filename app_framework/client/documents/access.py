@@ -77,7 +77,7 @@ class DatabaseAccess(Protocol):
         """
 
     async def query(self, query: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the answer to a query as `POST /databases/{db}/query` does."""
+        """Return the response to a query as `POST /databases/{db}/query` does."""
 
     def changes(self, *, after: str, collection: str) -> AsyncIterator[DocumentChange]:
         """Yield the changes after a position, as they happen."""
@@ -85,7 +85,7 @@ class DatabaseAccess(Protocol):
     async def subscription(
         self, name: str, operation: str, request: Mapping[str, Any] | None, *, timeout_s: float | None = None
     ) -> Mapping[str, Any]:
-        """Return the answer of a route of subscriptions.
+        """Return the response of a route of subscriptions.
 
         Args:
             name: the name of the subscription; empty to create one.

@@ -117,10 +117,10 @@ class DocumentConflictError(UserError):
         super().__init__(id_, self.versions, reason, change_vector)
 
     def __str__(self) -> str:
-        why = f" ({self.reason})" if self.reason else ""
+        suffix = f" ({self.reason})" if self.reason else ""
         return (
             f"document {self.id!r} was changed on several nodes at the same time and has {len(self.versions)} versions"
-            f"{why}; write the right content with PUT to resolve the conflict"
+            f"{suffix}; write the right content with PUT to resolve the conflict"
         )
 
 
@@ -189,7 +189,7 @@ class SessionError(UserError):
 
 
 class AllNodesDownError(UnreachableError):
-    """Raised when no node of a database answers.
+    """Raised when no node of a database responds.
 
     Attributes:
         database: the name of the database.

@@ -42,7 +42,7 @@ IDLE_S = 30.0
 class HttpAccess(FailoverClient):
     """Reads and writes a database through its nodes. See `DatabaseAccess` for what the methods do.
 
-    Any complete node answers any request, so a silent one is left sooner than that of a cluster.
+    Any complete node serves any request, so a silent one is left sooner than that of a cluster.
 
     Args:
         settings: the nodes, the database and the credentials.
@@ -70,7 +70,7 @@ class HttpAccess(FailoverClient):
     async def write(self, writes: Sequence[DocumentWrite], *, replicas: Replicas, wait_s: float) -> list[str]:
         """Write changes in one transaction. See `DatabaseAccess`.
 
-        If the answer of a node is lost, the same changes are sent to another one. If that one refuses them because it
+        If the response of a node is lost, the same changes are sent to another one. If that one refuses them because it
         has them already, they are written.
         """
         body = f"[{','.join(map(_entry, writes))}]".encode()
@@ -85,7 +85,7 @@ class HttpAccess(FailoverClient):
             if vectors is not None:
                 return vectors
         _check(response)
-        return [str(each["@change-vector"]) for each in json.loads(response.content)]
+        return [str(stored["@change-vector"]) for stored in json.loads(response.content)]
 
     async def _checked(self, request: Request, timeout_s: float | None = None) -> httpx.Response:
         response = await self.send(request, timeout_s)
@@ -93,7 +93,7 @@ class HttpAccess(FailoverClient):
         return response
 
     async def query(self, query: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the answer to a query."""
+        """Return the response to a query."""
         response = await self._checked(_read("POST", "/query", write(query).encode()))
         found: Mapping[str, Any] = parse(response.content)
         return found
@@ -131,7 +131,7 @@ class HttpAccess(FailoverClient):
     async def subscription(
         self, name: str, operation: str, request: Mapping[str, Any] | None, *, timeout_s: float | None = None
     ) -> Mapping[str, Any]:
-        """Return the answer of a route of subscriptions. All of them can be sent twice."""
+        """Return the response of a route of subscriptions. All of them can be sent twice."""
         path = "/".join(["/subscriptions", *(quote(part, safe="") for part in (name, operation) if part)])
         body = None if request is None else write(request).encode()
         method = "GET" if request is None else "POST"
@@ -157,7 +157,7 @@ class HttpAccess(FailoverClient):
         return response
 
     def delivered(self, response: httpx.Response, attempt: Attempt) -> httpx.Response:
-        """Return an answer, unless another node may give a better one."""
+        """Return a response, unless another node may give a better one."""
         if response.status_code == 429 and attempt.silence_s is not None:
             raise NodeFailedError(str(problem_of(response)["detail"]), is_silent=True)
         try:
@@ -185,7 +185,9 @@ class HttpAccess(FailoverClient):
 
     def _unreachable(self, failures: Failures) -> Exception:
         missing = (
-            each.problem for each in failures.values() if each.problem is not None and each.problem.status == 404
+            failure.problem
+            for failure in failures.values()
+            if failure.problem is not None and failure.problem.status == 404
         )
         tried = [(url, failure.reason) for url, failure in failures.items()]
         return next(missing, AllNodesDownError(self.settings.database, tried))
@@ -214,11 +216,11 @@ def _read(method: str, path: str, body: bytes | None = None, **more: Any) -> Req
     return Request(method, path, body, is_retryable=True, is_read=True, **more)
 
 
-def _entry(each: DocumentWrite) -> str:
+def _entry(change: DocumentWrite) -> str:
     """Return a change as an entry of a batch."""
-    action = "delete" if each.text is None else "patch" if each.is_patch else "document"
-    expected = "" if each.expected is None else f',"changeVector":{write(each.expected)}'
-    return f'{{"id":{write(each.id)},"{action}":{each.text or "true"}{expected}}}'
+    action = "delete" if change.text is None else "patch" if change.is_patch else "document"
+    expected = "" if change.expected is None else f',"changeVector":{write(change.expected)}'
+    return f'{{"id":{write(change.id)},"{action}":{change.text or "true"}{expected}}}'
 
 
 def _change(document: Mapping[str, Any], position: str) -> DocumentChange:
@@ -233,6 +235,6 @@ def _change(document: Mapping[str, Any], position: str) -> DocumentChange:
 
 
 def _check(response: httpx.Response) -> None:
-    """Raise the error that an answer describes."""
+    """Raise the error that a response describes."""
     if not response.is_success:
         raise error_of(str(response.url), problem_of(response), response.status_code)

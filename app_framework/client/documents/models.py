@@ -66,7 +66,7 @@ def object_of(document: Mapping[str, Any], kind: type[T] | None, id_: str) -> T 
         found: T = _adapter(wanted).validate_python(fields)
     except ValidationError as error:
         reasons = "; ".join(
-            f"{'.'.join(map(str, each['loc'])) or kind.__name__}: {each['msg']}" for each in error.errors()
+            f"{'.'.join(map(str, detail['loc'])) or kind.__name__}: {detail['msg']}" for detail in error.errors()
         )
         raise DocumentTypeError(f"document {id_!r} does not fit {kind.__name__}: {reasons}") from None
     return found
@@ -120,14 +120,14 @@ def merged(stored: Any, before: Any, now: Any) -> Any:
     if is_same(before, now):
         return stored
     if isinstance(stored, Mapping) and isinstance(before, Mapping) and isinstance(now, Mapping):
-        kept = {
+        preserved = {
             name: merged(value, before[name], now[name]) if name in before else value
             for name, value in stored.items()
             if name in now or name not in before
         }
-        new = {name: value for name, value in now.items() if name not in kept}
+        new = {name: value for name, value in now.items() if name not in preserved}
         # A default of the class, for a field that the document does not have, is not a change.
-        return kept | {
+        return preserved | {
             name: value for name, value in new.items() if name not in before or not is_same(value, before[name])
         }
     if isinstance(stored, list) and isinstance(before, list) and isinstance(now, list) and len(stored) == len(before):
@@ -201,11 +201,11 @@ def _value(value: object) -> Any:
     if isinstance(value, Enum):
         return _value(value.value)
     if isinstance(value, Mapping):
-        return {_name(name): _value(each) for name, each in value.items()}
+        return {_name(name): _value(item) for name, item in value.items()}
     if isinstance(value, set | frozenset):
         return sorted(map(_value, value), key=str)
     if isinstance(value, Sequence) and not isinstance(value, bytes | bytearray | memoryview):
-        return [_value(each) for each in value]
+        return [_value(item) for item in value]
     if isinstance(value, date | datetime | time):
         return value.isoformat()
     if isinstance(value, UUID):
@@ -213,5 +213,5 @@ def _value(value: object) -> Any:
     if isinstance(value, timedelta):
         return value.total_seconds()
     if is_model(type(value)):
-        return {name: _value(each) for name, each in _fields(value).items()}
+        return {name: _value(item) for name, item in _fields(value).items()}
     raise DocumentTypeError(f"{value!r} cannot be stored in a document; it is not JSON serializable")

@@ -26,14 +26,14 @@ def error_of(place: str, problem: Mapping[str, Any], status: int = 0) -> UserErr
 
     Args:
         place: the URL or the name of the node.
-        problem: the body of the answer.
+        problem: the body of the response.
         status: its HTTP status.
     """
     code = problem.get("code")
     document = problem.get("document") or {}
     replicas = problem.get("replicas")
     if code == DocumentConflictError.code and "versions" in problem:
-        versions = [ConflictingVersion.of(each) for each in problem["versions"] if not each.get("ancestor")]
+        versions = [ConflictingVersion.of(version) for version in problem["versions"] if not version.get("ancestor")]
         reason = str(problem.get("reason") or "")
         vector = str(problem.get("changeVector") or "")
         return DocumentConflictError(str(problem["id"]), versions, reason, vector)
@@ -54,15 +54,15 @@ async def already_written(access: DatabaseAccess, writes: Sequence[DocumentWrite
     no conflict with others.
     """
     vectors = []
-    for each in writes:
-        document = dict(await access.load(each.id) or {})
+    for write in writes:
+        document = dict(await access.load(write.id) or {})
         metadata = document.pop(METADATA, {})
-        if each.text is None:
+        if write.text is None:
             is_written = not metadata
         else:
-            wanted = parse(each.text)
+            wanted = parse(write.text)
             wanted.pop(METADATA, None)
-            is_written = bool(metadata) and document == (_patched(document, wanted) if each.is_patch else wanted)
+            is_written = bool(metadata) and document == (_patched(document, wanted) if write.is_patch else wanted)
         if not is_written:
             return None
         vectors.append(str(metadata.get("@change-vector", "")))

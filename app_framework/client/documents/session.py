@@ -208,12 +208,12 @@ class AsyncSession(_SessionState):
             options: see `QueryOptions`.
         """
         query = _query(source, **options)
-        answer = await self._connect().query(query)
+        response = await self._connect().query(query)
         if query.get("fields"):
-            return QueryResult(list(map(ProjectedDocument, answer["results"])), answer)
+            return QueryResult(list(map(ProjectedDocument, response["results"])), response)
         kind = None if isinstance(source, str) else source
-        found = [self._unit.track(each, kind) for each in answer["results"]]
-        return QueryResult([each for each in found if each is not None], answer)
+        found = [self._unit.track(document, kind) for document in response["results"]]
+        return QueryResult([entity for entity in found if entity is not None], response)
 
     async def save_changes(self, *, wait_for_replicas: Replicas | None = None, wait_s: float = WAIT_S) -> int:
         """Write everything that has changed in one transaction. Returns the number of written documents.
@@ -231,7 +231,7 @@ class AsyncSession(_SessionState):
             return 0
         replicas = self._wait_for_replicas if wait_for_replicas is None else wait_for_replicas
         try:
-            writes = [each.write for each in changes]
+            writes = [change.write for change in changes]
             vectors = await self._connect().write(writes, replicas=replicas, wait_s=wait_s)
         except ReplicationTimeoutError as error:
             if len(error.vectors) == len(changes):

@@ -61,10 +61,10 @@ class DocumentStore:
         auth: user and password.
         token: a bearer token, instead of `auth`.
         read_balance: ``preferred`` reads from the node that gets the writes, ``round-robin`` from each complete one in
-            turn, and ``fastest`` from the one that answers first.
+            turn, and ``fastest`` from the one that responds first.
         wait_for_replicas: the number of further nodes that must have a change before `save_changes` returns, or
             ``majority``.
-        retry_writes: whether a change whose answer was lost is sent to another node. Otherwise, `AnswerLostError` is
+        retry_writes: whether a change whose response was lost is sent to another node. Otherwise, `AnswerLostError` is
             raised, and the change may be stored.
         timeout_s: the time limit for a request, including all attempts.
         cache_folder: the folder for known nodes; by default one in the user's cache folder.
@@ -97,7 +97,7 @@ class DocumentStore:
             raise SessionError("urls is empty; give the URL of any node, such as http://localhost:8080")
         if auth is not None and token is not None:
             raise SessionError("pass either auth or token, not both")
-        own_auth = next(((each.user, each.password or "") for each in given if each.user is not None), None)
+        own_auth = next(((address.user, address.password or "") for address in given if address.user is not None), None)
         cache = TopologyCache(Path(cache_folder)) if cache_folder is not None else TopologyCache.of_user("databases")
 
         def connect(name: str) -> DatabaseAccess:
@@ -105,7 +105,7 @@ class DocumentStore:
             from app_framework.client.failover import Settings
 
             settings = Settings(
-                tuple(dict.fromkeys(each.url for each in given)),
+                tuple(dict.fromkeys(address.url for address in given)),
                 cache,
                 name,
                 authorization_of(auth or (own_auth if token is None else None), token),

@@ -90,7 +90,7 @@ class Subscription(Generic[T]):
         waits_since_s = loop.time()
 
         async def responses() -> AsyncGenerator[Mapping[str, Any], None]:
-            """Yield the answers to requests for batches, until there is no document for `idle_s`."""
+            """Yield the responses to requests for batches, until there is no document for `idle_s`."""
             nonlocal acknowledge
             if self._query is not None and not self._is_begun:
                 await self._create(access, self._query)
@@ -99,7 +99,7 @@ class Subscription(Generic[T]):
                 wait = f"{min(WAIT_S, left_s):.3f}s"
                 request = {"worker": self.worker, "size": self._size, "wait": wait, "acknowledge": acknowledge}
                 try:
-                    answer = await access.subscription(self.name, "batch", request)
+                    response = await access.subscription(self.name, "batch", request)
                 except UserError as error:
                     if getattr(error, "code", "") != CONCURRENCY or not acknowledge:
                         raise
@@ -108,23 +108,23 @@ class Subscription(Generic[T]):
                     continue
                 self._is_begun = True
                 acknowledge = ""
-                yield answer
-                if not answer["documents"] and left_s == 0:
+                yield response
+                if not response["documents"] and left_s == 0:
                     return
 
-        # That the cluster cannot decide now is an answer, too.
-        patience = ServiceUnavailableError if self._is_begun else UnavailableProblemError
-        batches = continued(f"subscription {self.name!r}", responses, patience)
+        # That the cluster cannot decide now is a response, too.
+        retried_error = ServiceUnavailableError if self._is_begun else UnavailableProblemError
+        batches = continued(f"subscription {self.name!r}", responses, retried_error)
         try:
-            async for answer in batches:
-                if not answer["documents"]:
+            async for response in batches:
+                if not response["documents"]:
                     continue
-                keeping = asyncio.create_task(self._keep(access, float(answer["silence"])))
+                keeping = asyncio.create_task(self._keep(access, float(response["silence"])))
                 try:
-                    yield [self._object(each) for each in answer["documents"]]
+                    yield [self._object(document) for document in response["documents"]]
                 finally:
                     keeping.cancel()
-                acknowledge = str(answer["batch"])
+                acknowledge = str(response["batch"])
                 waits_since_s = loop.time()
         finally:
             await batches.aclose()

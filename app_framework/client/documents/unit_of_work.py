@@ -187,18 +187,22 @@ class UnitOfWork:
         return [*self._changed_documents(), *self._other_changes()]
 
     def _changed_documents(self) -> Iterator[Pending]:
-        for each in self._tracked.values():
-            now = document_of(each.entity)
-            if each.stored is not None and is_same([now, each.metadata], [each.before, each.metadata_before]):
+        for tracked in self._tracked.values():
+            now = document_of(tracked.entity)
+            if tracked.stored is not None and is_same(
+                [now, tracked.metadata], [tracked.before, tracked.metadata_before]
+            ):
                 continue
-            fields = dict(now if each.stored is None else merged(each.stored, each.before, now))
+            fields = dict(now if tracked.stored is None else merged(tracked.stored, tracked.before, now))
             fields.pop(METADATA, None)
-            own = {name: value for name, value in each.metadata.items() if name not in (ID, VECTOR, LAST_MODIFIED)}
+            own = {name: value for name, value in tracked.metadata.items() if name not in (ID, VECTOR, LAST_MODIFIED)}
             try:
                 text = write({**fields, METADATA: own} if own else fields)
             except (TypeError, ValueError) as error:
-                raise DocumentTypeError(f"document {each.id!r} cannot be stored: {error}") from None
-            yield Pending(DocumentWrite(each.id, text, self._expected(each.vector, each.expected)), each, fields, now)
+                raise DocumentTypeError(f"document {tracked.id!r} cannot be stored: {error}") from None
+            yield Pending(
+                DocumentWrite(tracked.id, text, self._expected(tracked.vector, tracked.expected)), tracked, fields, now
+            )
 
     def _expected(self, vector: str, demanded: str | None) -> str | None:
         """Return the change vector with which a document is written."""
@@ -228,8 +232,15 @@ class UnitOfWork:
 
     def clear(self) -> None:
         """Forget all documents and changes."""
-        for each in (self._tracked, self._by_object, self._deleted, self._guards, self._conflicted, self._patches):
-            each.clear()
+        for collection in (
+            self._tracked,
+            self._by_object,
+            self._deleted,
+            self._guards,
+            self._conflicted,
+            self._patches,
+        ):
+            collection.clear()
 
 
 def _set_id(entity: object, id_: str) -> None:
