@@ -204,14 +204,14 @@ class DistributionTestHelper(NetworkFaults):
             concealed_hierarchies: hierarchies that query nodes must not see.
             concealed_measures: measures that query nodes must not see.
             concealed_branches: branches that query nodes must not see.
-            priority: the priority with overlapping data; the lowest number answers first.
+            priority: the priority with overlapping data; the lowest number is asked first.
             cluster: the name of the cluster. Only cubes of the same cluster see each other.
             start: whether to start the node now. Otherwise `restart` starts it.
             check: whether to raise an error if a query node refuses it; see also `DataNode.refusal`.
             local_tables: joined tables whose keys mean something else on each node, so that they are not compared.
 
         Raises:
-            ModelError: if the model has mistakes.
+            ModelError: if the model has errors.
             JoinRefusedError: if a query node refuses the node.
         """
         from app_framework.distribution.definition import DataCubeDefinition
@@ -271,9 +271,9 @@ class DistributionTestHelper(NetworkFaults):
             cluster: the name of the cluster. Only cubes of the same cluster see each other.
             start: whether to start the node now. Otherwise `restart` starts it.
             check: whether to raise an error if it refuses a data node; see also `DataNode.refusal`.
-            required_nodes: the nodes of each application that must have joined before the first answer.
+            required_nodes: the nodes of each application that must have joined before the first result.
             dimensions: dimensions with levels from measures.
-            on_incomplete: whether an answer that lacks rows, or reads tables that differ, is marked or refused.
+            on_incomplete: whether a result that lacks rows, or reads tables that differ, gets a warning or is refused.
 
         Raises:
             JoinRefusedError: if the node refuses a data node.
@@ -305,8 +305,8 @@ class DistributionTestHelper(NetworkFaults):
         self._processes[name].kill()
         self._held.discard(name)
         self._join_faults(name)  # the links to nodes that are still held
-        for each in self._cubes.find_all(name):
-            each.lose()
+        for cube_node in self._cubes.find_all(name):
+            cube_node.lose()
         self.run_ready()
 
     def restart(self, node: NamedNode | str | None, *, check: bool = True) -> None:
@@ -388,7 +388,7 @@ class DistributionTestHelper(NetworkFaults):
         Args:
             for_: the virtual time with faults.
             every: a function that is called about once a second, or several that are called at the same time. A call
-                ends without failing the test if its node is down or does not answer.
+                ends without failing the test if its node is down or does not respond.
             faults: the kinds of faults: ``kill``, ``split``, ``cut``, ``hold``, ``delay``, ``stop``, ``restore``
                 and ``clock``.
 
@@ -633,7 +633,7 @@ class DistributionTestHelper(NetworkFaults):
 
     def _check_new_name(self, name: object, content: object) -> None:
         """Refuse a name for a data node or query node, or an application in place of its name or its content."""
-        if any(isinstance(each, Application) for each in (name, content)):
+        if any(isinstance(argument, Application) for argument in (name, content)):
             raise TypeError(f"data nodes and query nodes are made of rows or YAML, not of an application. {_WAYS}")
         if self._cluster is not None and name in self._cluster.nodes:
             raise ValueError(f"the cluster has a node {name!r} already; give this one another name")
@@ -673,7 +673,7 @@ class DistributionTestHelper(NetworkFaults):
     if not TYPE_CHECKING:  # type checkers would accept every name
 
         def __getattr__(self, name: str) -> NoReturn:
-            near = near_matches(name, [each for each in dir(type(self)) if not each.startswith("_")])
+            near = near_matches(name, [attribute for attribute in dir(type(self)) if not attribute.startswith("_")])
             hints = [did_you_mean(near), _WAYS if any(word in name for word in ("node", "app", "cluster")) else ""]
             raise AttributeError(". ".join(filter(None, [f"the test helper has no member {name!r}", *hints])))
 

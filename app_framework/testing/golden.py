@@ -19,7 +19,7 @@ Normalise = Callable[[str], str]
 """Removes text that changes from run to run, such as a port, a duration or a temporary folder."""
 
 DIFF_LINES_MAX = 200
-"""The most lines of a difference in the message. The file contains the complete text."""
+"""The maximum number of lines of a difference in the message. The file contains the complete text."""
 
 
 @dataclass(eq=False)

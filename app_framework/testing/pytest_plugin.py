@@ -81,7 +81,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     marks = list(metafunc.definition.iter_markers("distribution"))
     for mark in marks:
         if unknown := [
-            *(each for each in mark.args if each not in ("nats", "memory")),
+            *(argument for argument in mark.args if argument not in ("nats", "memory")),
             *mark.kwargs.keys() - {"seeds"},
         ]:
             pytest.fail(f'the marker `distribution` takes "nats" or seeds=N, not {unknown[0]!r}', pytrace=False)
@@ -94,7 +94,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         pytest.fail(f"the number of seeds must be at least 1, not {count!r}", pytrace=False)
     chosen = metafunc.config.getoption("--distribution-seed")
     seeds = range(count) if chosen is None else [chosen]
-    metafunc.parametrize("_distribution_seed", seeds, indirect=True, ids=[f"seed{each}" for each in seeds])
+    metafunc.parametrize("_distribution_seed", seeds, indirect=True, ids=[f"seed{seed}" for seed in seeds])
 
 
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
@@ -137,8 +137,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 def pytest_assertrepr_compare(op: str, left: object, right: object) -> list[str] | None:
-    """Show the differences between two answers."""
-    # If the test compares answers, this module is already imported.
+    """Show the differences between two results."""
+    # If the test compares results, this module is already imported.
     results = sys.modules.get("app_framework.testing.cubes.results")
     return None if results is None else cast("list[str] | None", results.explain_comparison(op, left, right))
 

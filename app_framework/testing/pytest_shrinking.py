@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 
 _SHRUNK = pytest.StashKey[set[str]]()
-"""The test functions of which one failure was shrunk. Other seeds mostly show the same mistake."""
+"""The test functions of which one failure was shrunk. Other seeds mostly show the same bug."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class _TestRun:
 
     @property
     def failure(self) -> pytest.TestReport | None:
-        return next((each for each in self.reports if each.when == "call" and each.failed), None)
+        return next((report for report in self.reports if report.when == "call" and report.failed), None)
 
     @property
     def crash(self) -> Any:
@@ -44,9 +44,9 @@ class _TestRun:
 
     def fails_like(self, other: _TestRun) -> bool:
         """Return whether both runs have failed in the same line."""
-        ours = self.crash
+        crash = self.crash
         theirs = other.crash
-        return ours is not None and theirs is not None and (ours.path, ours.lineno) == (theirs.path, theirs.lineno)
+        return crash is not None and theirs is not None and (crash.path, crash.lineno) == (theirs.path, theirs.lineno)
 
 
 def run_and_shrink(

@@ -83,8 +83,8 @@ class DistributedCase:
         """Compare the query node with one cube over all rows, before and after the remaining rows are inserted.
 
         Raises:
-            ResultMismatchError: if their answers differ.
-            AssertionError, QueryError: if only one of them answers.
+            ResultMismatchError: if their results differ.
+            AssertionError, QueryError: if only one of them returns a result.
         """
         world = self.open(distribution)
         half = len(self.questions) // 2 if any(self.later) else 0
@@ -108,10 +108,10 @@ class DistributedCase:
 
 
 def check_same(world: Asking, oracle: Asking, question: CubeQuery) -> None:
-    """Send the same query to both cubes. They must give the same answer or refuse for the same reasons.
+    """Send the same query to both cubes. They must return the same result or refuse for the same reasons.
 
     Raises:
-        ResultMismatchError: if their answers differ.
+        ResultMismatchError: if their results differ.
         QueryError: if only one of them refuses.
     """
     try:
@@ -254,8 +254,8 @@ def _filters(
         "price": st.fixed_dictionaries({"from": st.integers(-5000, 5000)}),
     }
     paths = st.lists(st.tuples(maybe(st.sampled_from(["AT", "CH"])), cities).map(list), max_size=2)
-    kept = {name: strategy for name, strategy in found.items() if name in model.levels}
-    return {**kept, "City": st.fixed_dictionaries({"path": paths})} if "City" in model.dimensions else kept
+    applicable = {name: strategy for name, strategy in found.items() if name in model.levels}
+    return {**applicable, "City": st.fixed_dictionaries({"path": paths})} if "City" in model.dimensions else applicable
 
 
 def _reasons(error: QueryError) -> set[tuple[str, str]]:

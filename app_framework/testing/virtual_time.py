@@ -191,10 +191,10 @@ class SimulationLoop(VirtualLoop):
         task: asyncio.Task[T] = self._make_task(coroutine, context, options)
         owner = OWNER.get() if context is None else context.get(OWNER, "")
         if owner:
-            mine = self._tasks_of.setdefault(owner, [])
-            if len(mine) >= FORGET_EVERY:
-                mine[:] = [each for each in mine if not each.done()]
-            mine.append(task)
+            owner_tasks = self._tasks_of.setdefault(owner, [])
+            if len(owner_tasks) >= FORGET_EVERY:
+                owner_tasks[:] = [other for other in owner_tasks if not other.done()]
+            owner_tasks.append(task)
         return task
 
     def _make_task(

@@ -81,7 +81,7 @@ class BearerAuth(httpx.Auth):
 
 
 class _LoopTransport(httpx.BaseTransport):
-    """Sends each request on the application's event loop, and waits for the whole answer."""
+    """Sends each request on the application's event loop, and waits for the whole response."""
 
     def __init__(self, context: ApplicationContext, management: bool) -> None:
         self._loop = context[WebApp].loop
@@ -93,10 +93,10 @@ class _LoopTransport(httpx.BaseTransport):
 
     async def _send(self, request: httpx.Request) -> httpx.Response:
         sent = httpx.Request(request.method, request.url, headers=request.headers, content=request.read())
-        answer = await self._transport.handle_async_request(sent)
+        response = await self._transport.handle_async_request(sent)
         # As it was sent: the client decodes a compressed body by itself.
-        body = httpx.ByteStream(b"".join([part async for part in answer.aiter_raw()]))
-        return httpx.Response(answer.status_code, headers=answer.headers, stream=body)
+        body = httpx.ByteStream(b"".join([part async for part in response.aiter_raw()]))
+        return httpx.Response(response.status_code, headers=response.headers, stream=body)
 
 
 def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 POLL_S = 0.01
-"""The first pause between two looks. It grows with the wait."""
+"""The first interval between two polls. It grows with the wait."""
 
 
 class MessageTester:
@@ -42,9 +42,9 @@ class MessageTester:
         self.published: list[Any] = []
         self._contexts = (context, *others)
         self._failures: list[Exception] = []
-        for each in self._contexts:
-            each[Messages]._observers.append(self.published.append)
-            for listeners in each.all(Listeners):
+        for node_context in self._contexts:
+            node_context[Messages]._observers.append(self.published.append)
+            for listeners in node_context.all(Listeners):
                 listeners.observers.append(self._failures.append)
 
     def advance(self, by: float | timedelta) -> None:
@@ -55,15 +55,15 @@ class MessageTester:
         """Do the same in an async test."""
         seconds = read_seconds("by", by)
         outboxes = {  # the nodes of an application share theirs
-            (each.application_name, events.outbox.sessions.database.settings.url): (each, events)
-            for each in self._contexts
-            if (events := _find_durable_events(each))
+            (context.application_name, events.outbox.sessions.database.settings.url): (context, events)
+            for context in self._contexts
+            if (events := _find_durable_events(context))
         }
         for context, found in outboxes.values():
             await _run_in(context, found.advance(seconds))
 
     def wait_until_delivered(self, *, timeout_s: float = 30.0, allow_failures: bool = False) -> None:
-        """Wait until listeners have handled all messages, also those that they publish. Retries skip their pauses.
+        """Wait until listeners have handled all messages, also those that they publish. Retries skip their backoff.
 
         Args:
             timeout_s: the time limit.
@@ -79,7 +79,7 @@ class MessageTester:
         began_s = time.monotonic()
         before = None
         while True:
-            waiting = [text for each in self._contexts for text in await _run_in(each, _list_waiting(each))]
+            waiting = [text for context in self._contexts for text in await _run_in(context, _list_waiting(context))]
             # A message may move to an application that was just found idle, so two rounds have to agree.
             if not waiting and before == len(self.published):
                 break
@@ -94,7 +94,7 @@ class MessageTester:
             return
         if failures:
             raise AssertionError(f"a listener has failed: {failures[0]!r}") from failures[0]
-        if dead := [text for each in self._contexts for text in await _run_in(each, _list_dead(each))]:
+        if dead := [text for context in self._contexts for text in await _run_in(context, _list_dead(context))]:
             raise AssertionError(f"there are dead letters: {'; '.join(dict.fromkeys(dead))}")
 
 
@@ -111,7 +111,11 @@ async def _list_waiting(context: ApplicationContext) -> list[str]:
         return [f"the messenger of {context.node_name} is not connected"]
     await messenger.flush()
     await asyncio.sleep(0)
-    waiting = [f"a listener of {subject} is running" for each in context.all(Listeners) for subject in each.list_busy()]
+    waiting = [
+        f"a listener of {subject} is running"
+        for listeners in context.all(Listeners)
+        for subject in listeners.list_busy()
+    ]
     if waiting or (events := _find_durable_events(context)) is None:
         return waiting
     if unread := await events.inbox.count_unread():
@@ -129,7 +133,7 @@ async def _list_waiting(context: ApplicationContext) -> list[str]:
 async def _list_dead(context: ApplicationContext) -> list[str]:
     events = _find_durable_events(context)
     letters = await events.outbox.list_dead_letters() if events else []
-    return [f"{each['type']} for {each['target']} ({each['error']})" for each in letters]
+    return [f"{letter['type']} for {letter['target']} ({letter['error']})" for letter in letters]
 
 
 def _find_durable_events(context: ApplicationContext) -> DurableEvents | None:

@@ -46,7 +46,7 @@ class ProjectFiles:
 
         Args:
             context: the application, whose configuration is loaded here.
-            options: its inputs, which tell what the test has set.
+            options: its inputs, which show what the test has set.
             own: a folder whose files belong to the test.
 
         Raises:
@@ -55,7 +55,7 @@ class ProjectFiles:
         with suppress(Exception):  # the start raises it again
             context._load_configuration()
         environment = context.environment
-        inputs = (options.properties, options.environ, [each.partition("=")[2] for each in options.arguments])
+        inputs = (options.properties, options.environ, [argument.partition("=")[2] for argument in options.arguments])
         given = tuple(_list_texts(inputs))
         properties = {}
         for path, setting in _list_project_settings(environment).items():
@@ -67,9 +67,9 @@ class ProjectFiles:
 
     def _redirect_value(self, value: object, path: KeyPath, naming: _Naming) -> object:
         if isinstance(value, Mapping):
-            return {key: self._redirect_value(each, (*path, key), naming) for key, each in value.items()}
+            return {key: self._redirect_value(item, (*path, key), naming) for key, item in value.items()}
         if isinstance(value, list):
-            return [self._redirect_value(each, (*path, at), naming) for at, each in enumerate(value)]
+            return [self._redirect_value(item, (*path, at), naming) for at, item in enumerate(value)]
         if not isinstance(value, str) or not value or ":memory:" in value or "mode=memory" in value:
             return value
         if address := _ADDRESS.fullmatch(value):
@@ -138,12 +138,12 @@ class _Naming:
         """Return whether the test has chosen a file or its folder. Choosing a part of its name is not enough."""
         if file.resolve().is_relative_to(self.own):
             return True
-        inserted = [each for each in self.given if each in text and each not in str(self.setting.written)]
+        inserted = [given for given in self.given if given in text and given not in str(self.setting.written)]
         return any(
-            each == text
-            or (Path(each).is_absolute() and Path(each).name and file.is_relative_to(each))
-            or (Path(each).suffix and Path(each).name == file.name)
-            for each in inserted
+            given == text
+            or (Path(given).is_absolute() and Path(given).name and file.is_relative_to(given))
+            or (Path(given).suffix and Path(given).name == file.name)
+            for given in inserted
         )
 
 
@@ -178,7 +178,9 @@ def _list_project_settings(environment: Environment) -> dict[KeyPath, Setting]:
         if setting.origin.path is not None or setting.source.startswith("default"):
             path = segments(key)
             lists = (path[:at] for at, step in enumerate(path) if step.isdigit())
-            found.setdefault(next((each for each in lists if isinstance(environment.get(each), list)), path), setting)
+            found.setdefault(
+                next((prefix for prefix in lists if isinstance(environment.get(prefix), list)), path), setting
+            )
     return found
 
 
@@ -196,7 +198,7 @@ def _is_database(file: Path, *, is_path: bool) -> bool:
 def _list_texts(value: object) -> Iterator[str]:
     if isinstance(value, Mapping | list | tuple):
         elements = value.values() if isinstance(value, Mapping) else value
-        for each in elements:
-            yield from _list_texts(each)
+        for element in elements:
+            yield from _list_texts(element)
     elif isinstance(value, str | Path):
         yield str(value)

@@ -137,12 +137,12 @@ class ContextRunner:
         Raises:
             ValueError: when an id is not installed.
         """
-        installed = [each.id for each in discover_starters().auto_configurations]
-        for each in ids:
-            if each not in installed:
-                hint = did_you_mean(near_matches(each, installed)) or f"There are: {', '.join(sorted(installed))}"
-                raise ValueError(f"no auto-configuration {each!r} is installed. {hint}")
-        return self.installed().exclude(*(each for each in installed if each not in ids))
+        installed = [configuration.id for configuration in discover_starters().auto_configurations]
+        for id_ in ids:
+            if id_ not in installed:
+                hint = did_you_mean(near_matches(id_, installed)) or f"There are: {', '.join(sorted(installed))}"
+                raise ValueError(f"no auto-configuration {id_!r} is installed. {hint}")
+        return self.installed().exclude(*(id_ for id_ in installed if id_ not in ids))
 
     def exclude(self, *ids: str) -> ContextRunner:
         """Exclude auto-configurations."""
@@ -192,7 +192,7 @@ class ContextRunner:
         Raises:
             Exception: any error of the start.
         """
-        found = next((each for each in _CACHED if each.is_for(self._launch)), None)
+        found = next((entry for entry in _CACHED if entry.is_for(self._launch)), None)
         if found is not None:
             _CACHED.remove(found)
         elif len(_CACHED) >= CACHED_MAX:
@@ -202,9 +202,9 @@ class ContextRunner:
 
     def discard(self) -> None:
         """Stop the cached application, because a test has changed its state. The next test starts a new one."""
-        for each in [each for each in _CACHED if each.is_for(self._launch)]:
-            _CACHED.remove(each)
-            each.stop()
+        for entry in [entry for entry in _CACHED if entry.is_for(self._launch)]:
+            _CACHED.remove(entry)
+            entry.stop()
 
     def fails(self) -> FailureReport:
         """Start the application, which must fail, and return the analysis of its failure.

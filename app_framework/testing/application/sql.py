@@ -60,7 +60,7 @@ class PostgresServer:
         self._run(create, "-D", "data", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync")
 
     def start(self) -> None:
-        """Start the server, and wait until it answers."""
+        """Start the server, and wait until it responds."""
         options = f"-c listen_addresses= -c unix_socket_directories='{self._folder}' -c fsync=off"
         self._run(self._program, "-D", "data", "-w", "-l", "log", "-o", options, "start")
 
@@ -183,13 +183,15 @@ class _RolledBack(ContextDecorator):
             )
         self._databases = context.all(SqlDatabase)
         self._watches = ExitStack()
-        feeds = [feed for each in self._find_all("app_framework.sql.copying.tables:SqlTables") for feed in each.feeds]
+        feeds = [
+            feed for tables in self._find_all("app_framework.sql.copying.tables:SqlTables") for feed in tables.feeds
+        ]
         try:
-            for each in self._databases:
-                own = [feed for feed in feeds if feed.source_name["database"] == each.settings.section]
-                views = await each.run(lambda connection: inspect(connection).get_view_names()) if own else []
-                await each.begin_test(blocking=self._blocking)
-                self._watches.enter_context(closing(UncommittedWrites(each, own, views)))
+            for database in self._databases:
+                own = [feed for feed in feeds if feed.source_name["database"] == database.settings.section]
+                views = await database.run(lambda connection: inspect(connection).get_view_names()) if own else []
+                await database.begin_test(blocking=self._blocking)
+                self._watches.enter_context(closing(UncommittedWrites(database, own, views)))
             # An authenticator that ran again beside a slow request would roll back to its own savepoint.
             for app in self._find_all("app_framework.web.app:WebApp"):
                 app.open_requests.rechecks_logins = False
@@ -202,12 +204,12 @@ class _RolledBack(ContextDecorator):
         """Return the existing components of a class whose starter may not be installed."""
         store = self._context.store
         return [
-            store.get(each.name)
-            for each in core_of(self._context).assembly.definitions.providing(kind)
-            if store.has(each.name)
+            store.get(definition.name)
+            for definition in core_of(self._context).assembly.definitions.providing(kind)
+            if store.has(definition.name)
         ]
 
     async def _end(self) -> None:
         self._watches.close()
-        for each in self._databases:
-            await each.end_test()
+        for database in self._databases:
+            await database.end_test()

@@ -36,7 +36,7 @@ class UncommittedWrites:
     def __init__(self, database: SqlDatabase, feeds: Iterable[SqlTableFeed], views: Collection[str]) -> None:
         shared = database._bound_to
         self._shared = shared.sync_connection if isinstance(shared, AsyncConnection) else shared
-        self._feeds = [(each, _list_words(each.source_name["sql"])) for each in feeds]
+        self._feeds = [(feed, _list_words(feed.source_name["sql"])) for feed in feeds]
         self._views = {name.lower() for name in views}
         self._written: set[str] = set()
         self._has_warned = False
@@ -46,7 +46,7 @@ class UncommittedWrites:
             event.listen(engine, "before_cursor_execute", self._inspect)
 
     def close(self) -> None:
-        """Stop watching, and let the cubes answer again."""
+        """Stop watching, and let the cubes serve queries again."""
         for engine in self._engines:
             event.remove(engine, "before_cursor_execute", self._inspect)
         for feed, _ in self._feeds:

@@ -54,7 +54,7 @@ APART_S = 30.0
 NOTICED_S = 4.0
 """The time in which a node notices that the majority has another history."""
 COMPARED_S = 20.0
-"""The time in which nodes that meet again compare their decisions and files."""
+"""The time in which nodes that meet again compare their cluster metadata and files."""
 ROUND_TRIPS_S = 0.012
 """About the time that a replicated write takes. An aimed fault that does not strike at once does so within it."""
 
@@ -125,15 +125,15 @@ class Chaos:
 
     def run(self, seconds: float, clients: Sequence[Callable[[], object]]) -> None:
         """Cause faults and call the clients for some time. End with all nodes running and connected."""
-        for each in clients:
-            if not callable(each) or inspect.iscoroutinefunction(each):
-                raise TypeError(f"`every` needs functions without `async`, not {each!r}")
+        for client in clients:
+            if not callable(client) or inspect.iscoroutinefunction(client):
+                raise TypeError(f"`every` needs functions without `async`, not {client!r}")
         loop = self._loop
         machine = self._cluster.machine
         end_s = loop.time() + seconds
-        faults = [each for each in self._draw_faults(end_s) if self._chosen is None or each.number in self._chosen]
-        timers = [loop.call_at(each.from_s, self._arm, each, end_s) for each in faults]
-        for fault in (each for each in faults if each.kind == "restore"):
+        faults = [fault for fault in self._draw_faults(end_s) if self._chosen is None or fault.number in self._chosen]
+        timers = [loop.call_at(fault.from_s, self._arm, fault, end_s) for fault in faults]
+        for fault in (fault for fault in faults if fault.kind == "restore"):
             for node in self._cluster.nodes:
                 age_s = self._chance(fault, node).uniform(*SNAPSHOT_AGE_S)
                 timers.append(loop.call_at(fault.from_s - age_s, self._take_snapshot, fault, node))
@@ -144,7 +144,7 @@ class Chaos:
         loop.on_step = self._watch_task
         machine.threads.on_wait = self._watch_thread
         try:
-            work = [partial(self._call_regularly, each, times_s) for each in clients]
+            work = [partial(self._call_regularly, client, times_s) for client in clients]
             if len(work) == 1:
                 work[0]()  # in the thread of the test, where a debugger expects it
             elif work:
@@ -166,7 +166,7 @@ class Chaos:
     def _draw_faults(self, end_s: float) -> Iterator[_Fault]:
         draw = self._random
         names = list(self._cluster.nodes)
-        kinds = [each for each in self._kinds if each not in OF_NETWORK or len(names) > 1]
+        kinds = [candidate for candidate in self._kinds if candidate not in OF_NETWORK or len(names) > 1]
         time_s = self._loop.time() + draw.uniform(0.1, 0.5) * min(BETWEEN_S[1], end_s - self._loop.time())
         while kinds and time_s < end_s:
             self._cluster.fault_count += 1
@@ -358,7 +358,7 @@ class Chaos:
             return f"split off {node}{' silently' * fault.is_silent}"
         if fault.kind == "cut":
             chance = self._chance(fault, "link")
-            ends = chance.sample([node, chance.choice([each for each in self._cluster.nodes if each != node])], 2)
+            ends = chance.sample([node, chance.choice([other for other in self._cluster.nodes if other != node])], 2)
             self._network.cut(*ends, one_way=(one_way := chance.random() < 0.5))
             return f"cut {ends[0]} and {ends[1]}{', one way' * one_way}"
         if fault.kind == "hold":
@@ -377,12 +377,12 @@ class Chaos:
 
     def _end_nodes(self, fault: _Fault, node: str, *, loses_sent: bool) -> tuple[str, _Ending]:
         """Kill or stop nodes, and return the description of the fault with its further steps."""
-        running = {name: each for name, each in self._cluster.processes.items() if each.alive}
+        running = {name: process for name, process in self._cluster.processes.items() if process.alive}
         others = [name for name in running if name != node]
         restored = [node] * (fault.kind == "restore")
         way = self._chance(fault, "way").choice(["kill", "stop", "split"]) if restored else fault.kind
         if way == "stop":
-            ending = _Ending([each.stop() for each in running.values()], restored, [*running])
+            ending = _Ending([process.stop() for process in running.values()], restored, [*running])
             return f"stop all nodes{f' and restore {node}' * len(restored)}", ending
         if way == "split" and others:
             self._network.split([node], silent=fault.is_silent)

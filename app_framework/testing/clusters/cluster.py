@@ -51,10 +51,10 @@ class ApplicationCluster(ABC):
 
     def unsettled(self) -> list[str]:
         """Return a sentence for everything that a cluster without faults has yet to do; none for one with faults."""
-        if not all(each.alive for each in self.processes.values()) or not self.is_connected():
+        if not all(process.alive for process in self.processes.values()) or not self.is_connected():
             return []
         statuses = {name: self.status_of(name) for name in self.nodes}
-        return [] if any(each and each.has_diverged for each in statuses.values()) else list(unsettled(statuses))
+        return [] if any(status and status.has_diverged for status in statuses.values()) else list(unsettled(statuses))
 
     def distrusts_links(self) -> bool:
         """Return whether the leader waits to see if a repaired link lasts, before partitions move back."""
@@ -65,7 +65,7 @@ class ApplicationCluster(ABC):
         from app_framework.testing.clusters.node_rows import unite_node_rows
 
         return unite_node_rows(
-            [self.read_node(each, branch) for each in self.nodes if self.processes[each].alive], name
+            [self.read_node(node, branch) for node in self.nodes if self.processes[node].alive], name
         )
 
     def caveats(self) -> list[str]:

@@ -76,7 +76,7 @@ class ApplicationNode:
         cube: str = "",
         **more: Unpack[More],
     ) -> CubeResult:
-        """Return the answer to a query, which is sent with `client` and so with its login.
+        """Return the result of a query, which is sent with `client` and so with its login.
 
         Args:
             measures: the measures.

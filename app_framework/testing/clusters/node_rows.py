@@ -56,7 +56,7 @@ def read_node_rows(context: ApplicationContext, branch: str) -> NodeRows:
             if cube is None or cube.outside is not None or (data is not None and data.state != "joined"):
                 continue
             declared = cube.model.definition
-            dimensions = tuple(each for each in declared.dimensions if each.name != PART)
+            dimensions = tuple(dimension for dimension in declared.dimensions if dimension.name != PART)
             definition = replace(declared, dimensions=dimensions, aggregates=AggregatesDefinition())
             masks = data.masks if data else {}
             if cubes:  # all cubes of a node have the same database
@@ -65,8 +65,14 @@ def read_node_rows(context: ApplicationContext, branch: str) -> NodeRows:
                 rows = read_cube_rows(definition, cube.database, masks, branch)
             parts = _list_stored_parts(cube.database.tables[definition.base])
             cubes.append(NodeCube(rows, data.application if data else "", parts))
-    query_cubes = [each for each in distribution.query_cubes.values() if each.data_overlap] if distribution else []
-    return NodeRows(cubes, {name: tuple(levels) for each in query_cubes for name, levels in each.applications.items()})
+    query_cubes = (
+        [query_cube for query_cube in distribution.query_cubes.values() if query_cube.data_overlap]
+        if distribution
+        else []
+    )
+    return NodeRows(
+        cubes, {name: tuple(levels) for query_cube in query_cubes for name, levels in query_cube.applications.items()}
+    )
 
 
 def unite_node_rows(nodes: Sequence[NodeRows], name: str) -> CubeRows:

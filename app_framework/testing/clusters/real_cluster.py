@@ -118,17 +118,17 @@ class RealCluster(ApplicationCluster):
     def read_node(self, name: str, branch: str) -> NodeRows:
         if self.processes[name].paused:
             raise NotOnRealNodesError("an oracle while a node is held, because its rows cannot be read")
-        (answer := self._folder / name / "rows.pickle").unlink(missing_ok=True)
+        (rows_file := self._folder / name / "rows.pickle").unlink(missing_ok=True)
         replace_file(self._folder / name / "rows.request", branch.encode(), is_durable=False)
-        wait_until(answer.exists)
-        rows: NodeRows | str = pickle.loads(answer.read_bytes())  # noqa: S301 (written by the test's own process)
+        wait_until(rows_file.exists)
+        rows: NodeRows | str = pickle.loads(rows_file.read_bytes())  # noqa: S301 (written by the test's own process)
         if isinstance(rows, str):
             raise NotOnRealNodesError(f"an oracle of this model, which node {name!r} cannot send: {rows}")
         return rows
 
     @override
     def is_connected(self) -> bool:
-        return not any(each.paused for each in self.processes.values())
+        return not any(process.paused for process in self.processes.values())
 
     @override
     def context_of(self, name: str) -> NoReturn:
@@ -143,7 +143,7 @@ class RealCluster(ApplicationCluster):
     @override
     def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
         with ThreadPoolExecutor(len(functions)) as threads:
-            return [each.result() for each in [threads.submit(function) for function in functions]]
+            return [future.result() for future in [threads.submit(function) for function in functions]]
 
     @override
     def note(self, text: str) -> None:
@@ -186,7 +186,7 @@ class RealCluster(ApplicationCluster):
         """Return the data folder of a node that is down. A NATS server can outlive it for a moment, and change it."""
         data = self._folder / name / "data"
         servers = [
-            Path(folder, each) for folder, _, files in os.walk(data) for each in files if each.endswith(".ports")
+            Path(folder, file) for folder, _, files in os.walk(data) for file in files if file.endswith(".ports")
         ]
         wait_until(lambda: not any(map(_is_server_running, servers)))
         return data

@@ -1,4 +1,4 @@
-"""The program of a real node in a test: it runs the application, and tells the test its status and rows in files."""
+"""The program of a real node in a test: it runs the application, and reports its status and rows in files."""
 
 from __future__ import annotations
 
@@ -66,16 +66,16 @@ async def _serve(context: ApplicationContext, status_file: Path, ready_file: Pat
 
 
 def _send_rows(context: ApplicationContext, request: Path) -> None:
-    """Answer the request of an oracle, which names a branch."""
+    """Handle the request of an oracle, which names a branch."""
     branch = request.read_text(encoding="utf-8")
     request.unlink()
     try:
         from app_framework.testing.clusters.node_rows import read_node_rows
 
-        answer = pickle.dumps(read_node_rows(context, branch))
+        payload = pickle.dumps(read_node_rows(context, branch))
     except Exception as error:  # the test shows the text
-        answer = pickle.dumps(repr(error))
-    replace_file(request.with_suffix(".pickle"), answer, is_durable=False)
+        payload = pickle.dumps(repr(error))
+    replace_file(request.with_suffix(".pickle"), payload, is_durable=False)
 
 
 if __name__ == "__main__":

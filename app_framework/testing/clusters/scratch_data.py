@@ -137,7 +137,7 @@ def _registry_of(kind: str, storage: Any) -> Any:
 
 
 async def _delete_all(kind: str, storage: Any, ids: list[str]) -> None:
-    """Delete the present one, and the kept files of former ones, which the health of the node would name."""
+    """Delete the present one, and the retained files of former ones, which the health of the node would name."""
     registry = _registry_of(kind, storage)
     for id_ in ids:
         await clear_revocation(registry.store, id_)
@@ -154,7 +154,7 @@ def _read_keys(disk: Path) -> Iterator[str]:
     for pattern, statement in _KEYS.items():
         for path in disk.glob(pattern):
             with tempfile.TemporaryDirectory() as folder:
-                for each in (path, *path.parent.glob(f"{path.name}-wal")):
-                    shutil.copy(each, folder)
+                for file in (path, *path.parent.glob(f"{path.name}-wal")):
+                    shutil.copy(file, folder)
                 with closing(sqlite3.connect(Path(folder, path.name))) as connection:
                     yield from (key for (key,) in connection.execute(statement).fetchall())

@@ -65,10 +65,10 @@ class ClusterSettings:
         own = nodes if isinstance(nodes, Mapping) else {}
         self._properties = {name: {**properties, **own.get(name, {})} for name in self.names}
         for key in _RESERVED:
-            if any(key in each for each in self._properties.values()):
+            if any(key in node_properties for node_properties in self._properties.values()):
                 raise ValueError(f"the test's cluster sets {key} itself; remove it from the properties")
-        self._ids = {each.id for each in discover_starters().auto_configurations}
-        if missing := [each for each in ("cluster", "web") if each not in self._ids or each in app.exclude]:
+        self._ids = {configuration.id for configuration in discover_starters().auto_configurations}
+        if missing := [id_ for id_ in ("cluster", "web") if id_ not in self._ids or id_ in app.exclude]:
             raise UserError(
                 f"the nodes of a cluster need the starter {missing[0]}, which is excluded or not installed. "
                 f"Install it with: {install_command(f'app-framework-starter-{missing[0]}')}"
@@ -93,22 +93,24 @@ class ClusterSettings:
         """
         configured = self._configured[name]
         redirected = self._redirect_files(name, folder, files)
-        voters = [each for each in self.names if self._configured[each].get("cluster.node.type", "voter") == "voter"]
+        voters = [node for node in self.names if self._configured[node].get("cluster.node.type", "voter") == "voter"]
         properties: dict[str, object] = {
             **self._properties[name],
             **redirected,
             "app.data-dir": str(folder),
             "cluster.enabled": True,
             "cluster.node.name": name,
-            "cluster.peers": [peers[each] for each in voters if len(voters) > 1 or each != name],
+            "cluster.peers": [peers[voter] for voter in voters if len(voters) > 1 or voter != name],
             "cluster.bootstrap-expect": len(voters),
             "server.enabled": True,
             "server.address": "127.0.0.1",
         }
         # Certificates name the hosts of production.
-        properties |= {f"{each}.enabled": False for each in ("server.ssl", "cluster.ssl") if configured.contains(each)}
+        properties |= {
+            f"{section}.enabled": False for section in ("server.ssl", "cluster.ssl") if configured.contains(section)
+        }
         addresses = ("cluster.address", "cluster.advertise", "management.server.address")
-        properties |= {each: None for each in addresses if configured.contains(each)}
+        properties |= {address: None for address in addresses if configured.contains(address)}
         path = str(redirected.get("database.path") or configured.get("database.path", ":memory:"))
         if path != ":memory:":  # each machine has its own disk
             properties["database.path"] = str(folder / Path(path).name)
@@ -134,7 +136,7 @@ class ClusterSettings:
         options = self.options_of(name, {**self._properties[name], "cluster.node.name": name, "app.data-dir": folder})
         is_first = name not in self._started
         self._started.add(name)
-        if not options.sources and not any(each.root.origin.path for each in self._read(name).sources):
+        if not options.sources and not any(source.root.origin.path for source in self._read(name).sources):
             return {}  # nothing but the test configures it
         redirected = files.redirect(ApplicationContext(options), options, folder)
         if is_first and "database.path" in redirected and (copy := Path(str(redirected["database.path"]))).exists():
@@ -167,6 +169,6 @@ def _names_of(nodes: int | Sequence[str] | Mapping[str, object]) -> tuple[str, .
     for name in names:
         if not isinstance(name, str) or not _NAME.match(name):
             raise ValueError(f"{name!r} cannot be the name of a node; use letters, digits and hyphens, as for a host")
-        if sum(str(each).lower() == name.lower() for each in names) > 1:
+        if sum(str(other).lower() == name.lower() for other in names) > 1:
             raise ValueError(f"two nodes have the name {name!r}")
     return names

@@ -50,4 +50,4 @@ def _candidates(best: tuple[int, ...], faults: Sequence[int]) -> Iterator[tuple[
         starts = range(0, len(best), size)
         yield from (best[start : start + size] for start in starts)
         yield from (best[:start] + best[start + size :] for start in starts)
-    yield from ((each,) for each in faults)
+    yield from ((fault,) for fault in faults)

@@ -83,10 +83,10 @@ class SimulatedCluster(ApplicationCluster):
             logging.root.addHandler(self.timeline)
             exits.callback(logging.root.removeHandler, self.timeline)
             self.machine = machine = SimulatedMachine(exits, loop, seed, self.code, self._note_outside)
-            machine.connections.watch_drivers(exits, has_sql=any(settings.has(each, "sql") for each in settings.names))
+            machine.connections.watch_drivers(exits, has_sql=any(settings.has(node, "sql") for node in settings.names))
             self.processes = {name: SimulatedProcess(self, name) for name in settings.names}
-            self.urls = {name: each.url for name, each in self.processes.items()}
-            hosts = {each.host: each for each in self.processes.values()}
+            self.urls = {name: process.url for name, process in self.processes.items()}
+            hosts = {process.host: process for process in self.processes.values()}
             transport = _Transport(SimulatedHttp(exits, machine, network, self.timeline, hosts))
             self.nodes = {
                 name: ApplicationNode(self, name, url, exits.enter_context(_client_of(url, transport)))
@@ -104,8 +104,8 @@ class SimulatedCluster(ApplicationCluster):
     @override
     def start(self, names: Sequence[str]) -> None:
         async def wait_for_starts() -> None:
-            for each in asyncio.as_completed([self.processes[name].start() for name in names]):
-                if (failure := await each) is not None:
+            for start in asyncio.as_completed([self.processes[name].start() for name in names]):
+                if (failure := await start) is not None:
                     raise failure
 
         with self.machine.awaiting_outside():
@@ -121,9 +121,9 @@ class SimulatedCluster(ApplicationCluster):
     def snapshot(self, name: str) -> DiskSnapshot:
         self._snapshots += 1
         self.processes[name].copy_disk(copy := self.folder / f"snapshot.{self._snapshots}")
-        voters = {uid: each for uid, each in self.hub.quorums.items() if name in each.servers.values()}
+        voters = {uid: quorum for uid, quorum in self.hub.quorums.items() if name in quorum.servers.values()}
         return DiskSnapshot(
-            name, copy, {uid: each.restored.get(name, each.store.rows()) for uid, each in voters.items()}
+            name, copy, {uid: quorum.restored.get(name, quorum.store.rows()) for uid, quorum in voters.items()}
         )
 
     @override
@@ -213,7 +213,7 @@ class SimulatedCluster(ApplicationCluster):
     def report(self) -> str:
         if self._final_report:
             return self._final_report
-        nodes = ", ".join(f"{name} is {'up' if each.alive else 'down'}" for name, each in self.processes.items())
+        nodes = ", ".join(f"{name} is {'up' if process.alive else 'down'}" for name, process in self.processes.items())
         return "\n".join([self.timeline.text(), f"{nodes}; history {self.timeline.digest}", *self.caveats()])
 
     @override

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 CLIENT_LATENCY_S = 0.001
-"""The time between the test and any node. A client that retries without a pause needs a clock that advances."""
+"""The time between the test and any node. A client that retries without backoff needs a clock that advances."""
 RESEND_S = 0.2
 """The time after which TCP sends a lost packet again."""
 PARTS_MAX = 16
@@ -138,8 +138,8 @@ class _ResponseStream(httpx.SyncByteStream, httpx.AsyncByteStream):
             except TimeoutError:
                 raise httpx.ReadTimeout("timed out") from None
             self._arrived = self._connection.take_parts()
-            for each in self._arrived:
-                self._http._timeline.record(f"{self._ends} {each.get('status')}", each.get("body", b""))
+            for message in self._arrived:
+                self._http._timeline.record(f"{self._ends} {message.get('status')}", message.get("body", b""))
         return self._arrived.popleft()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
@@ -175,7 +175,7 @@ class SimulatedConnection:
         self._has_begun = self._is_broken = False
 
     async def serve(self, app: Callable[..., Any]) -> None:
-        """Let an application answer the request."""
+        """Let an application handle the request."""
         url = self._request.url
         scope = {
             "type": "http",

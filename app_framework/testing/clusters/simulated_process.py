@@ -47,7 +47,7 @@ class Life:
     context: ApplicationContext = field(init=False)  # the application
     server: _SocketlessServer | None = None  # its web server, while that listens
     is_ready: bool = False  # whether its start is complete
-    on_kill: dict[object, Callable[[], object]] = field(default_factory=dict)  # tells those who wait for it
+    on_kill: dict[object, Callable[[], object]] = field(default_factory=dict)  # notifies its waiters
 
     @property
     def variables(self) -> Context:
@@ -124,11 +124,11 @@ class SimulatedProcess:
         life.backend.kill()
         if not life.started.done():
             life.started.set_result(None)
-        for tell in tuple(life.on_kill.values()):
-            tell()
+        for callback in tuple(life.on_kill.values()):
+            callback()
 
     def accept(self, request: httpx.Request, body: bytes) -> SimulatedConnection:
-        """Begin to answer a request.
+        """Begin to handle a request.
 
         Raises:
             httpx.ConnectError: if the node does not listen.

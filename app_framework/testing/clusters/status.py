@@ -30,12 +30,16 @@ def read_status(context: ApplicationContext) -> NodeStatus:
     data_cubes = []
     query_cubes = []
     if (distribution := find_component(context, "distribution")) is not None:
-        joined = [(name, each) for name, each in distribution.data_cubes.items() if each.state != "stopped"]
-        data_cubes = [(name, each.cluster, each.application) for name, each in joined]
-        for name, each in distribution.query_cubes.items():
-            known = [f"{data.node}/{data.cube}" for data in each.nodes if data.state in ("active", "refused")]
-            query_cubes += [(name, each.cluster, [*each.applications], known)] if each.state == "started" else []
-    members = [each.id for each in node.view().nodes if each.status == "ACTIVE"]
+        joined = [
+            (name, data_cube) for name, data_cube in distribution.data_cubes.items() if data_cube.state != "stopped"
+        ]
+        data_cubes = [(name, data_cube.cluster, data_cube.application) for name, data_cube in joined]
+        for name, query_cube in distribution.query_cubes.items():
+            known = [f"{data.node}/{data.cube}" for data in query_cube.nodes if data.state in ("active", "refused")]
+            query_cubes += (
+                [(name, query_cube.cluster, [*query_cube.applications], known)] if query_cube.state == "started" else []
+            )
+    members = [member.id for member in node.view().nodes if member.status == "ACTIVE"]
     waiting = [
         *_membership_work(context, node),
         *_table_work(context),
@@ -78,7 +82,7 @@ def _membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator
     elif view.broken_links or "tables" in context.availability.readiness.reasons:
         yield "has not noticed that the network is repaired"
     else:
-        possible = sum(each.wants != "watcher" for each in session.registry.members)
+        possible = sum(member.wants != "watcher" for member in session.registry.members)
         tolerates = (min(possible, context.environment.bind(ClusterProperties).voters_max) - 1) // 2
         if view.tolerates < tolerates:
             yield "waits for further nodes to vote"
@@ -92,7 +96,7 @@ def _table_work(context: ApplicationContext) -> Iterator[str]:
     for name, record in tables.records.items():
         if not record.partitions:
             continue
-        is_placed = all(each.owner[0] == each.nodes[0] for each in record.partitions)
+        is_placed = all(partition.owner[0] == partition.nodes[0] for partition in record.partitions)
         if record.moving or not is_placed or record.placed(nodes) != record or not tables._owned.is_serving(record):
             yield f"waits for the copies of table {name!r}"
 
@@ -122,5 +126,5 @@ def _document_work(context: ApplicationContext) -> Iterator[str]:
     declared = context.environment.bind(DocumentsProperties).databases
     yield from (f"waits for database {name!r}" for name in declared if name not in databases.records)
     for name, record in databases.records.items():
-        if not all(each.exists and each.state == "member" for each in record.members):
+        if not all(member.exists and member.state == "member" for member in record.members):
             yield f"waits for the copies of database {name!r}"

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from app_framework.testing.virtual_time import OWNER
 
 WARNINGS_MAX = 200
-"""The number of warnings and failed requests that are kept. The oldest ones go first."""
+"""The number of warnings and failed requests that are retained. The oldest ones go first."""
 EVENTS_MAX = 1_000
 TEXT_MAX = 300
 _TIME = struct.Struct("<d")

@@ -1,4 +1,4 @@
-"""One cube in a test: its rows, its model and its answers.
+"""One cube in a test: its rows, its model and its results.
 
 Start reading at `cube_tester.py`.
 """

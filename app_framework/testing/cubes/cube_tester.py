@@ -47,7 +47,7 @@ class CubeTester(Asking):
     Args:
         definition: the definition of the cube.
         database: the database with its rows.
-        node: the name of the node in answers.
+        node: the name of the node in results.
         owned: whether to close the database with the tester.
 
     Attributes:
@@ -94,10 +94,10 @@ class CubeTester(Asking):
             columns: types by table and column, if they cannot be derived from the values.
             keys: the key columns by table.
             references: the references, written as in a model.
-            node: the name of the node in answers.
+            node: the name of the node in results.
 
         Raises:
-            ModelError: if the model has mistakes; the error lists all of them.
+            ModelError: if the model has errors; the exception lists all of them.
         """
         database = database_of(rows, columns=columns, keys=keys, references=references)
         try:
@@ -115,10 +115,10 @@ class CubeTester(Asking):
         Args:
             source: the folder of the file, or its text.
             cube: the name of the cube; optional if there is only one.
-            node: the name of the node in answers.
+            node: the name of the node in results.
 
         Raises:
-            ConfigurationError, ModelError: if the file has mistakes; the error lists all of them.
+            ConfigurationError, ModelError: if the file has errors; the exception lists all of them.
             UnknownCubeError: if there is no cube with this name.
         """
         from app_framework.testing.cubes.yaml_models import read_yaml
@@ -143,13 +143,13 @@ class CubeTester(Asking):
             measures: the measures, written as in a model.
 
         Raises:
-            ModelError: if the measures have mistakes; the error lists all of them.
+            ModelError: if the measures have errors; the exception lists all of them.
         """
         name = self.definition.name
         base = self.definition.base
         more = CubeDefinition.derive(name, base, measures=measures)
-        kept = tuple(measure for measure in self.definition.measures if measure.name not in measures)
-        definition = replace(self.definition, measures=(*kept, *more.measures))
+        unchanged = tuple(measure for measure in self.definition.measures if measure.name not in measures)
+        definition = replace(self.definition, measures=(*unchanged, *more.measures))
         return CubeTester(definition, self.database, node=self._node, owned=False)
 
     @property

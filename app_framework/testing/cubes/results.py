@@ -1,4 +1,4 @@
-"""Answers of cubes in tests, with methods to read and compare them.
+"""Results of cubes in tests, with methods to read and compare them.
 
 >>> columns = [CellColumn("city", "level", "string"), CellColumn("sold", "measure", "int64")]
 >>> result = CubeResult(CellSet("shop", columns, rows=[("Graz", 3), ("Wien", 4)]))
@@ -30,10 +30,10 @@ DIFFERENCES_SHOWN_MAX = 20
 
 @dataclass(eq=False)
 class ResultMismatchError(AssertionError):
-    """Raised when an answer is not as expected."""
+    """Raised when a result is not as expected."""
 
     expectation: str  # the expectation as a sentence
-    result: CubeResult  # the answer
+    result: CubeResult  # the result
 
     def __str__(self) -> str:
         return f"{self.expectation}\n\n{self.result!r}"
@@ -54,16 +54,16 @@ class CellTable(dict[object, object]):
 
 
 class CubeResult:
-    """The answer to a query of a test.
+    """The result of a query of a test.
 
-    Two answers are equal if columns, rows and grouping are equal. Floats are compared to nine digits. An answer can
+    Two results are equal if columns, rows and grouping are equal. Floats are compared to nine digits. A result can
     also be compared with a list of rows.
 
     Args:
-        cells: the cells of the answer.
+        cells: the cells of the result.
 
     Attributes:
-        cells: the cells of the answer.
+        cells: the cells of the result.
     """
 
     def __init__(self, cells: CellSet) -> None:
@@ -101,20 +101,20 @@ class CubeResult:
 
     @property
     def partial(self) -> bool:
-        """True if data is missing because its node did not answer."""
+        """True if data is missing because its node did not respond."""
         return self.cells.partial
 
     @property
     def missing(self) -> tuple[Mapping[str, object], ...]:
-        """The nodes and members that are missing in a partial answer."""
+        """The nodes and members that are missing in a partial result."""
         return self.cells.missing
 
     @property
     def value(self) -> object:
-        """The only number of an answer with one row and one measure.
+        """The only number of a result with one row and one measure.
 
         Raises:
-            ResultMismatchError: if the answer has more or no numbers.
+            ResultMismatchError: if the result has more or no numbers.
         """
         if len(self.cells) != 1 or len(self.measures) != 1:
             raise ResultMismatchError("Only an answer with one row and one measure has a `value`.", self)
@@ -191,12 +191,12 @@ class CubeResult:
         """Return the grand total.
 
         Raises:
-            ResultMismatchError: if the answer has no grand total; query with ``totals="grand"``.
+            ResultMismatchError: if the result has no grand total; query with ``totals="grand"``.
         """
         return self.cell({}, measure=measure)
 
     def difference(self, expected: CubeResult | CellSet | Sequence[Sequence[object]]) -> list[str]:
-        """Return the differences to the expected answer, one on each line. The list is empty if there are none."""
+        """Return the differences to the expected result, one on each line. The list is empty if there are none."""
         if isinstance(expected, CellSet):
             expected = CubeResult(expected)
         if isinstance(expected, CubeResult):
@@ -204,7 +204,7 @@ class CubeResult:
         return [*_plain_differences(self.rows, expected)]
 
     def assert_equals(self, expected: CubeResult | CellSet | Sequence[Sequence[object]]) -> None:
-        """Compare with another answer, or with rows in their order.
+        """Compare with another result, or with rows in their order.
 
         Raises:
             ResultMismatchError: if they differ; the message lists up to about twenty differences.
@@ -234,9 +234,9 @@ class CubeResult:
         return (1 << len(self.levels)) - 1
 
     def _table(self, bits: int) -> CellTable:
-        kept = [at for at in range(len(self.levels)) if not bits >> at & 1]
+        grouped_at = [at for at in range(len(self.levels)) if not bits >> at & 1]
         return CellTable(
-            (_plain([row[at] for at in kept]), _plain(row[len(self.levels) :]))
+            (_plain([row[at] for at in grouped_at]), _plain(row[len(self.levels) :]))
             for row, grouped in zip(self.rows, self.grouping, strict=True)
             if grouped == bits
         )
@@ -280,7 +280,7 @@ def clipped(lines: Sequence[str]) -> list[str]:
 
 
 def explain_comparison(operator: str, left: object, right: object) -> list[str] | None:
-    """Return the differences between two answers for a failed assertion, or None to use pytest's own message."""
+    """Return the differences between two results for a failed assertion, or None to use pytest's own message."""
     if operator != "==":
         return None
     if not isinstance(left, CubeResult) and isinstance(right, CubeResult):
@@ -312,12 +312,12 @@ def _is_member(value: object, wanted: object) -> bool:
 
 def _column_differences(found: CubeResult, expected: CubeResult) -> Iterator[str]:
     if [column.name for column in found.columns] != [column.name for column in expected.columns]:
-        names = [", ".join(column.name for column in each.columns) for each in (found, expected)]
+        names = [", ".join(column.name for column in result.columns) for result in (found, expected)]
         yield f"columns: {names[0]} | {names[1]}"
         return
-    for mine, theirs in zip(found.columns, expected.columns, strict=True):
-        if mine != theirs:
-            yield f"column {mine.name}: {_about(mine)} | {_about(theirs)}"
+    for column, expected_column in zip(found.columns, expected.columns, strict=True):
+        if column != expected_column:
+            yield f"column {column.name}: {_about(column)} | {_about(expected_column)}"
 
 
 def _about(column: CellColumn) -> str:
@@ -325,21 +325,21 @@ def _about(column: CellColumn) -> str:
 
 
 def _row_differences(found: CubeResult, expected: CubeResult) -> Iterator[str]:
-    """Compare row by row if both answers have the same rows. Otherwise return the rows that only one of them has."""
-    mine = _placed(found)
-    theirs = _placed(expected)
-    places = [place for place, _ in mine]
-    others = [place for place, _ in theirs]
+    """Compare row by row if both results have the same rows. Otherwise return the rows that only one of them has."""
+    found_rows = _placed(found)
+    expected_rows = _placed(expected)
+    places = [place for place, _ in found_rows]
+    others = [place for place, _ in expected_rows]
     if places == others:
-        for (place, row), (_, other) in zip(mine, theirs, strict=True):
+        for (place, row), (_, other) in zip(found_rows, expected_rows, strict=True):
             yield from _cell_differences(_where(found, place), found.measures, row, other)
         return
-    seen = dict(mine)
-    known = dict(theirs)
+    seen = dict(found_rows)
+    known = dict(expected_rows)
     yield from (
-        f"only found: {_where(found, place)} {_row_text(found, row)}" for place, row in mine if place not in known
+        f"only found: {_where(found, place)} {_row_text(found, row)}" for place, row in found_rows if place not in known
     )
-    for place, row in theirs:
+    for place, row in expected_rows:
         if place in seen:
             yield from _cell_differences(_where(found, place), found.measures, seen[place], row)
         else:
@@ -434,15 +434,17 @@ def build_query(
     fields["order"] = _expand_order(fields.get("order", ()))
     fields["all_members"] = names(fields.get("all_members", ()))
     filters = {
-        name: json_value(each) if isinstance(each, range | set | frozenset) or hasattr(each, "__array__") else each
-        for name, each in (where or {}).items()
+        name: json_value(condition)
+        if isinstance(condition, range | set | frozenset) or hasattr(condition, "__array__")
+        else condition
+        for name, condition in (where or {}).items()
     }
     return CubeQuery(names(measures), names(levels), filters, **fields)
 
 
 def _expand_order(order: Any) -> list[Order | Mapping[str, object]]:
     terms = [order] if isinstance(order, str | Mapping) else order
-    return [read_order(each)[0] if isinstance(each, str) else each for each in terms]
+    return [read_order(term)[0] if isinstance(term, str) else term for term in terms]
 
 
 @dataclass(frozen=True, slots=True)
@@ -477,7 +479,7 @@ class Asking(ABC):
     @property
     @abstractmethod
     def cube(self) -> Queryable:
-        """The cube that answers."""
+        """The cube that is queried."""
 
     @abstractmethod
     def _wait(self, work: Coroutine[Any, Any, T]) -> T:
@@ -490,11 +492,11 @@ class Asking(ABC):
         where: Mapping[str, object] | None = None,
         **more: Unpack[More],
     ) -> CubeResult:
-        """Return the answer to a query with the arguments of `Cube.query` or of `CubeQuery`."""
+        """Return the result of a query with the arguments of `Cube.query` or of `CubeQuery`."""
         return self.ask(build_query(measures, levels, where, more))
 
     def ask(self, query: CubeQuery) -> CubeResult:
-        """Return the answer to a query."""
+        """Return the result of a query."""
         return CubeResult(self._wait(self._answer(query)))
 
     def error(
@@ -507,7 +509,7 @@ class Asking(ABC):
         """Return the error with which a query is refused.
 
         Raises:
-            ResultMismatchError: if the query is answered.
+            ResultMismatchError: if the query succeeds.
         """
         try:
             answer = self.query(measures, levels, where, **more)
@@ -522,7 +524,7 @@ class Asking(ABC):
         where: Mapping[str, object] | None = None,
         **more: Unpack[More],
     ) -> dict[str, object]:
-        """Return how a query is answered: plan, SQL, nodes, bytes."""
+        """Return how a query is executed: plan, SQL, nodes, bytes."""
         return self._explain(build_query(measures, levels, where, more))
 
     def drillthrough(

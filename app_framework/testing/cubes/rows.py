@@ -49,7 +49,8 @@ def row_list(rows: Rows) -> list[Mapping[str, object]]:
         if not isinstance(rows, Mapping) and (read := getattr(rows, method, None)) is not None:
             return cast("list[Mapping[str, object]]", read(*arguments))
     return [
-        {name: each.value if isinstance(each, Enum) else each for name, each in row.items()} for row in list_rows(rows)
+        {name: value.value if isinstance(value, Enum) else value for name, value in row.items()}
+        for row in list_rows(rows)
     ]
 
 

@@ -21,16 +21,16 @@ if TYPE_CHECKING:
 
 @dataclass(eq=False)
 class WrongAnswerError(AssertionError):
-    """Raised when an answer differs from the rows of its cube."""
+    """Raised when a result differs from the rows of its cube."""
 
-    report: Report  # the smallest question that differs, with both answers and both statements
+    report: Report  # the smallest query that differs, with both results and both statements
 
     def __str__(self) -> str:
         return str(self.report)
 
 
 class _TestedCube:
-    """A query cube of a test, whose network runs only while the test waits for an answer."""
+    """A query cube of a test, whose network runs only while the test waits for a result."""
 
     def __init__(self, node: Asking) -> None:
         self._node = node
@@ -59,17 +59,17 @@ def waiting(tested: Asking) -> Queryable:
 def verify(
     cube: Queryable | Asking, *, seed: int = 1, seconds: float = 60.0, questions_max: int | None = None
 ) -> Report:
-    """Compare random answers of a cube with naive statements over its rows. Warn if none could be compared.
+    """Compare random results of a cube with naive statements over its rows. Warn if none could be compared.
 
     Args:
-        cube: the cube, or a tester or node that has one. It answers from a copy of some of its rows. A query cube is
+        cube: the cube, or a tester or node that has one. It is queried on a copy of some of its rows. A query cube is
             compared with the rows of all nodes. Nothing is changed.
-        seed: decides the questions. The same seed asks the same ones.
+        seed: determines the queries. The same seed generates the same ones.
         seconds: the time for it.
-        questions_max: the most questions; None for as many as the time allows.
+        questions_max: the most queries; None for as many as the time allows.
 
     Raises:
-        WrongAnswerError: an answer differs.
+        WrongAnswerError: a result differs.
     """
     report = verified(
         waiting(cube) if isinstance(cube, Asking) else cube, seed=seed, seconds=seconds, questions_max=questions_max

@@ -43,11 +43,11 @@ def read_yaml(
         properties: settings that override the file.
 
     Raises:
-        ConfigurationError, ModelError: if the file has mistakes; the error lists all of them.
+        ConfigurationError, ModelError: if the file has errors; the exception lists all of them.
     """
     # The file may also contain sections of other installed starters, such as `server`. They are ignored here.
     owners: dict[type, None] = dict.fromkeys([DatabaseAutoConfiguration, OlapAutoConfiguration])
-    owners |= dict.fromkeys(each.target for each in discover_starters().auto_configurations)
+    owners |= dict.fromkeys(configuration.target for configuration in discover_starters().auto_configurations)
     runner = ContextRunner(owners, sections).properties(properties or {})
     if not isinstance(source, Path):
         runner = runner.yaml(source).directory(Path.cwd()).properties({"app.config.location": _NO_FILE})

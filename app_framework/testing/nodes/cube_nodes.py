@@ -137,16 +137,16 @@ class CubeNodes:
         """Yield a sentence for each fact that a query node does not know yet and can still learn."""
         for query in self.queries.values():
             if query.alive and query.state == "started":
-                known = {(each.node, each.cube): each for each in query.known}
+                known = {(data_cube.node, data_cube.cube): data_cube for data_cube in query.known}
                 for node in self.data.values():
                     if _belongs_to(query, node) and self._are_connected(query.name, node.name):
                         yield from _list_unknown_facts(query, node, known.get((node.name, node.cube_name)))
 
     def find_refusal(self, node: DataNode) -> str | None:
         """Return why a query node refuses a data node, or None."""
-        known = (each for query in self.queries.values() if query.alive for each in query.known)
-        own = (each for each in known if (each.node, each.cube) == (node.name, node.cube_name))
-        return next((each.refused for each in own if each.refused), None)
+        known = (data_cube for query in self.queries.values() if query.alive for data_cube in query.known)
+        own = (data_cube for data_cube in known if (data_cube.node, data_cube.cube) == (node.name, node.cube_name))
+        return next((data_cube.refused for data_cube in own if data_cube.refused), None)
 
     def check_admitted(self, nodes: Sequence[DataNode]) -> None:
         """Raise `JoinRefusedError` if a query node refuses one of some data nodes."""
@@ -166,7 +166,9 @@ class CubeNodes:
             for node in running
             if node.application == application
         ]
-        return unite_rows(shares, {level for each in settings for level in each.applications.get(application, ())})
+        return unite_rows(
+            shares, {level for setting in settings for level in setting.applications.get(application, ())}
+        )
 
     def note_query(self, node: QueryNode) -> None:
         """Record the start of a query."""

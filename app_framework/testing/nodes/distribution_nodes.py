@@ -116,7 +116,7 @@ class DataNodeSetting:
     application: str  # the application that the cube belongs to
     cluster: str  # the name of the cluster
     concealed: Concealment = field(default_factory=Concealment)  # the parts of the model that query cubes must not see
-    priority: int | None = None  # the priority with overlapping data; the lowest number answers first
+    priority: int | None = None  # the priority with overlapping data; the lowest number is asked first
     model: Mapping[str, object] = field(default_factory=dict)  # the cube as it is written in YAML
     local_tables: Sequence[str] = ()  # the joined tables that are not compared between nodes
     limits: DistributionLimits | None = None  # None for those of the test
@@ -327,7 +327,7 @@ class QueryNode(DistributedNode[QueryCube]):
     ) -> RunningQuestion:
         """Start a query, and run everything that can run now. The clock does not advance.
 
-        Messages that are held or delayed on the network can keep the query from being answered.
+        Messages that are held or delayed on the network can keep the query from completing.
         """
         return self._begin(build_query(measures, levels, where, more))
 
@@ -338,7 +338,7 @@ class QueryNode(DistributedNode[QueryCube]):
         return RunningQuestion(self._helper, task)
 
     def ask(self, query: CubeQuery) -> CubeResult:
-        """Return the answer to a query."""
+        """Return the result of a query."""
         self._note_query()
         return super().ask(query)
 
@@ -381,15 +381,15 @@ class RunningQuestion:
 
     @property
     def done(self) -> bool:
-        """True if the query is answered or refused."""
+        """True if the query has succeeded or was refused."""
         return self._task.done()
 
     def result(self) -> CubeResult:
-        """Wait for the answer and return it, or raise the error of the query."""
+        """Wait for the result and return it, or raise the error of the query."""
         return CubeResult(self._helper.wait(self._task))
 
     def error(self) -> BaseException | None:
-        """Wait for the end of the query, and return its error, or None if it is answered."""
+        """Wait for the end of the query, and return its error, or None if it succeeds."""
         try:
             self._helper.wait(self._task)
         except Exception as error:  # every error of the product is a valid result of this method
@@ -469,7 +469,7 @@ class Plan:
 
     @property
     def sql(self) -> str:
-        """The statement that merges the partial answers."""
+        """The statement that merges the partial results."""
         return str(self.document.get("sql", ""))
 
     def members(self, node: str) -> Mapping[str, tuple[object, ...]]:

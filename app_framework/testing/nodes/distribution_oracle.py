@@ -1,4 +1,4 @@
-"""One cube over the rows of several nodes. Distributed cubes must give the same answers."""
+"""One cube over the rows of several nodes. Distributed cubes must give the same results."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def read_cube_rows(
         from app_framework.olap.builder.cube_builder import derive_cube
 
         definition = derive_cube(definition, database.tables[definition.base], database.references)
-    tables = [_declare_table(each) for each in database.tables.values()]
+    tables = [_declare_table(table) for table in database.tables.values()]
     rows = {name: list(rows_of(database, name, branch)) for name in database.tables}
     return CubeRows(definition, tables, tuple(database.references), rows, dict(masks))
 
@@ -113,7 +113,7 @@ def unite_rows(shares: Sequence[CubeRows], overlapping: Collection[str] = ()) ->
 
 
 def _declare_table(table: TableSchema) -> Table:
-    return Table(table.name, columns={name: each.type.sql for name, each in table.columns.items() if name != PART})
+    return Table(table.name, columns={name: column.type.sql for name, column in table.columns.items() if name != PART})
 
 
 def _remove_part(row: Row) -> Row:
@@ -139,9 +139,9 @@ def _select_facts(share: CubeRows, overlapping: Collection[str], counted: set[ob
 def _find_column(cube: CubeDefinition, level: str) -> str:
     """Return the column of the base table that a distributing level reads."""
     wanted = level.rsplit(".", 1)[-1]
-    for each in cube.levels:
-        if each.name == wanted:
-            return each.text.strip('"')
+    for candidate in cube.levels:
+        if candidate.name == wanted:
+            return candidate.text.strip('"')
     raise KeyError(level)
 
 
@@ -150,7 +150,7 @@ def rows_of(database: Database, table: str, branch: str) -> Iterator[Row]:
     columns = database.tables[table].columns.values()
     zoned = {column.name for column in columns if column.type.family == "zoned"}
     # DuckDB needs another package to return times with time zone. Microseconds since 1970 need none.
-    read_as = [f"epoch_us({quote(each.name)})" if each.name in zoned else quote(each.name) for each in columns]
+    read_as = [f"epoch_us({quote(column.name)})" if column.name in zoned else quote(column.name) for column in columns]
     where = branch if branch in database.branches else MASTER
 
     def read(cursor: Cursor) -> list[tuple[object, ...]]:
@@ -161,7 +161,7 @@ def rows_of(database: Database, table: str, branch: str) -> Iterator[Row]:
         return database.read(cursor, select, branch=where)
 
     for row in database.submit_job(read).result():
-        named = zip((each.name for each in columns), row, strict=True)
+        named = zip((column.name for column in columns), row, strict=True)
         yield {name: _moment(value) if name in zoned else value for name, value in named}
 
 

@@ -1,4 +1,4 @@
-"""Requests of a test to a node over HTTP, whose answers get the types that they had on the node."""
+"""Requests of a test to a node over HTTP, whose responses get the types that they had on the node."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from app_framework.olap.cellset import CellColumn, CellSet
 
 
 def request_json(client: httpx.Client, method: str, path: str, body: object = None) -> Any:
-    """Send a request, and return the JSON answer. Errors are raised as by the Python client."""
+    """Send a request, and return the JSON response. Errors are raised as by the Python client."""
     content = None if body is None else json.dumps(body, default=_write_text)
-    answer = client.request(method, path, content=content, headers={"Content-Type": "application/json"})
-    document = json.loads(answer.text, parse_float=Decimal)
-    if answer.is_error:
-        raise problem_error(str(answer.url), answer.status_code, document)
+    response = client.request(method, path, content=content, headers={"Content-Type": "application/json"})
+    document = json.loads(response.text, parse_float=Decimal)
+    if response.is_error:
+        raise problem_error(str(response.url), response.status_code, document)
     return document
 
 
@@ -29,10 +29,10 @@ def _write_text(value: object) -> str:
 
 
 def cell_set(document: Mapping[str, Any]) -> CellSet:
-    """Return the JSON of an answer as the `CellSet` that the node had."""
+    """Return the JSON of a response as the `CellSet` that the node had."""
     columns = [
-        CellColumn(str(each["name"]), each["role"], str(each["type"]), each.get("format"))
-        for each in document["columns"]
+        CellColumn(str(column["name"]), column["role"], str(column["type"]), column.get("format"))
+        for column in document["columns"]
     ]
     readers = [_reader(column.type) for column in columns]
     return CellSet(

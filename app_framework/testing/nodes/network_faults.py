@@ -52,8 +52,8 @@ class NetworkFaults(ABC):
         self._note_fault(f"hold {self._ends(node, other)}{', one way' if one_way else ''}")
         if other is None:
             self._held.add(name)
-        for each in self._others(name, other):
-            self.network.hold(name, each, one_way=one_way)
+        for peer in self._others(name, other):
+            self.network.hold(name, peer, one_way=one_way)
 
     def release(self, node: NamedNode | str, other: NamedNode | str | None = None) -> None:
         """Deliver the held messages in their order."""
@@ -61,8 +61,8 @@ class NetworkFaults(ABC):
         self._note_fault(f"release {self._ends(node, other)}")
         if other is None:
             self._held.discard(name)
-        for each in self._others(name, other):
-            self.network.release(name, each)
+        for peer in self._others(name, other):
+            self.network.release(name, peer)
 
     def delay(
         self, node: NamedNode | str, seconds: float | tuple[float, float], other: NamedNode | str | None = None
@@ -92,7 +92,7 @@ class NetworkFaults(ABC):
             silent: whether nodes do not notice the split, so that a query to another group waits until its time limit.
         """
         names = [[self._known(node) for node in group] for group in groups]
-        rest = [each for each in self._names() if not any(each in group for group in names)]
+        rest = [node for node in self._names() if not any(node in group for group in names)]
         sides = " | ".join(", ".join(group) for group in (*names, rest) if group)
         self._note_fault(f"split {sides}{', silently' if silent else ''}")
         self.network.split(*names, silent=silent)
@@ -139,7 +139,7 @@ class NetworkFaults(ABC):
         return self._known(node) if other is None else f"{self._known(node)} and {self._known(other)}"
 
     def _others(self, name: str, other: NamedNode | str | None) -> tuple[str, ...]:
-        return tuple(each for each in self._names() if each != name) if other is None else (self._known(other),)
+        return tuple(node for node in self._names() if node != name) if other is None else (self._known(other),)
 
     def _rule(self, node: NamedNode | str, other: NamedNode | str | None, faults: _Faults) -> None:
         ends = (self._known(node), ANY_NODE if other is None else self._known(other))

@@ -28,7 +28,7 @@ class NodeFile:
         query_cubes: its query cubes by name.
 
     Raises:
-        ConfigurationError, ModelError: if the file has mistakes; the error lists all of them.
+        ConfigurationError, ModelError: if the file has errors; the exception lists all of them.
         ValueError: if it places tables.
     """
 
@@ -46,8 +46,8 @@ class NodeFile:
         data_cubes, query_cubes = properties.definitions()
         if problems := problems_of(data_cubes, query_cubes, [cube.name for cube in self.model.cubes]):
             raise ModelError(problems)
-        self.query_cubes = {each.name: each for each in query_cubes}
-        self._data_cubes = {each.cube: each for each in data_cubes}
+        self.query_cubes = {cube.name: cube for cube in query_cubes}
+        self._data_cubes = {cube.cube: cube for cube in data_cubes}
         self._limits = properties.limits.limits
 
     def choose_data_cube(self, given: DataCubeDefinition) -> tuple[CubeDefinition, DataCubeDefinition]:

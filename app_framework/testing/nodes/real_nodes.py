@@ -1,4 +1,4 @@
-"""Data nodes and query nodes in real processes, which communicate over NATS and answer the test over HTTP."""
+"""Data nodes and query nodes in real processes, which communicate over NATS and serve the test over HTTP."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from app_framework.testing.virtual_time import SimulationLoop
 
 FOUNDER = "founder"
-"""The node that creates the cluster and is its only voter. Decisions remain possible when any other node dies."""
+"""The node that creates the cluster and is its only voter. The quorum survives the death of any other node."""
 
 
 class RealCubeNodes(CubeNodes):
@@ -79,7 +79,7 @@ class RealCubeNodes(CubeNodes):
             **({} if setting.priority is None else {"priority": setting.priority}),
         }
         definition = setting.definition
-        references = [str(each) for each in database.references]
+        references = [str(reference) for reference in database.references]
         process.configure(
             database={"path": "data.duckdb", "tables": tables, "references": references},
             schemas={"Schema": {"base": definition.base, "cubes": {definition.name: setting.model}}},
@@ -93,8 +93,11 @@ class RealCubeNodes(CubeNodes):
     ) -> RealQueryNode:
         process = self._configured(name)
         applications = {
-            each: {"distributing-levels": list(levels), "required-nodes": list(setting.required_nodes.get(each, ()))}
-            for each, levels in setting.applications.items()
+            application: {
+                "distributing-levels": list(levels),
+                "required-nodes": list(setting.required_nodes.get(application, ())),
+            }
+            for application, levels in setting.applications.items()
         }
         cube = {
             "applications": applications,
@@ -175,7 +178,7 @@ class RealNode:
         """Do nothing, because the cubes end with their process."""
 
     def ask(self, query: CubeQuery) -> CubeResult:
-        """Return the answer to a query."""
+        """Return the result of a query."""
         return CubeResult(cell_set(self.call("query", query.to_dict())))
 
     def _explain(self, query: CubeQuery) -> dict[str, object]:
@@ -183,11 +186,11 @@ class RealNode:
         return found
 
     def _drill_through(self, request: Drillthrough) -> RowsResult:
-        answer = self.call("drillthrough", request.to_dict())
-        names = tuple(str(column["name"]) for column in answer["columns"])
-        rows = [tuple(row) for row in answer["rows"]]
-        missing = tuple(answer.get("missing", ()))
-        return RowsResult(names, rows, answer["count"], answer["versions"], missing)
+        response = self.call("drillthrough", request.to_dict())
+        names = tuple(str(column["name"]) for column in response["columns"])
+        rows = [tuple(row) for row in response["rows"]]
+        missing = tuple(response.get("missing", ()))
+        return RowsResult(names, rows, response["count"], response["versions"], missing)
 
     def members(
         self, level: str, *, prefix: str | None = None, limit: int = 100, branch: str = MASTER
@@ -271,8 +274,8 @@ class RealDataNode(RealNode, DataNode):
     def roll_over(self, level: str, *, mask: Sequence[object] = (), unmask: Sequence[object] = ()) -> MaskReport:
         """Mask some members and unmask others in one step."""
         found = self.call("distribution/roll-over", {"level": level, "mask": list(mask), "unmask": list(unmask)})
-        kept = [member for member in (*self._masks.get(level, ()), *mask) if member not in unmask]
-        self._masks[level] = tuple(kept)
+        masked = [member for member in (*self._masks.get(level, ()), *mask) if member not in unmask]
+        self._masks[level] = tuple(masked)
         return MaskReport(
             found["version"], tuple(found["acknowledged"]), found["failures"], (*found.get("differing", ()),)
         )
@@ -309,7 +312,7 @@ class RealQueryNode(RealNode, QueryNode):
     @property
     def known(self) -> Sequence[KnownDataCube]:
         """The state of each data cube, as this node knows it."""
-        return [KnownDataCube(**each) for each in self._read_state()["data_cubes"]]
+        return [KnownDataCube(**data_cube) for data_cube in self._read_state()["data_cubes"]]
 
     @property
     def asked(self) -> NoReturn:
@@ -334,7 +337,7 @@ class RealQueryNode(RealNode, QueryNode):
         raise NotOnRealNodesError("writing through a query node")
 
     def _begin(self, query: CubeQuery) -> RunningQuestion:
-        """Start a query in a thread. It has been sent, or is already answered, when this method returns."""
+        """Start a query in a thread. It has been sent, or has already completed, when this method returns."""
         return AskedInThread(self, query)
 
     def __repr__(self) -> str:
@@ -353,11 +356,11 @@ class AskedInThread(RunningQuestion):
 
     @property
     def done(self) -> bool:
-        """True if the query is answered or refused."""
+        """True if the query has succeeded or was refused."""
         return not self._thread.is_alive()
 
     def result(self) -> CubeResult:
-        """Wait for the answer and return it."""
+        """Wait for the result and return it."""
         self._thread.join()
         if self._failed is not None:
             raise self._failed

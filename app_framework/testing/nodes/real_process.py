@@ -145,7 +145,7 @@ class RealProcess:
             self._paused = False
 
     def call(self, method: str, path: str, body: object = None) -> Any:
-        """Send an HTTP request, and return the JSON answer. Errors are raised as by the client."""
+        """Send an HTTP request, and return the JSON response. Errors are raised as by the client."""
         assert self._http is not None
         return request_json(self._http, method, path, body)
 

@@ -87,9 +87,9 @@ class ApplicationCode:
 
     def _places(self, frames: Iterable[FrameType]) -> tuple[Place, ...]:
         return tuple(
-            Place(Path(each.f_code.co_filename).name, each.f_lineno, each.f_code.co_name)
-            for each in frames
-            if self.has_file(each.f_code.co_filename)
+            Place(Path(frame.f_code.co_filename).name, frame.f_lineno, frame.f_code.co_name)
+            for frame in frames
+            if self.has_file(frame.f_code.co_filename)
         )
 
 
@@ -102,6 +102,6 @@ def parts_of(sources: Iterable[object]) -> Iterator[object]:
             continue
         seen[id(part)] = part
         yield part
-        if any(each.__module__.startswith(("starlette.", "fastapi.")) for each in type(part).__mro__):
+        if any(base.__module__.startswith(("starlette.", "fastapi.")) for base in type(part).__mro__):
             for inner in (getattr(part, name, None) for name in _PARTS):
                 waiting += inner if isinstance(inner, list) else [inner]

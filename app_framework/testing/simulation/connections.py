@@ -49,11 +49,11 @@ class RealConnections:
 
     def disconnect(self, owner: str) -> None:
         """End the connections of a process. Their descriptors stay open, so that no other file gets their numbers."""
-        for connection in [each for each, user in self._owners.items() if user == owner]:
+        for connection in [opened for opened, user in self._owners.items() if user == owner]:
             # Each driver has its own error for a connection that is closed.
             with suppress(Exception), socket.socket(fileno=os.dup(connection.fileno())) as line:
                 line.shutdown(socket.SHUT_RDWR)
-        for entry in [each for each, user in self._pool_entries.items() if user == owner]:
+        for entry in [pooled for pooled, user in self._pool_entries.items() if user == owner]:
             entry.starttime = -1.0  # the virtual clock may not have advanced since it connected
             entry.invalidate(soft=True)  # other nodes go on using a pool in the variable of a module
 

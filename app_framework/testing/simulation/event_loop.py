@@ -22,7 +22,7 @@ from app_framework.testing.virtual_time import OWNER, STALLED_AFTER_S, Simulatio
 T = TypeVar("T")
 
 RESPONSE_S = 0.02
-"""Real seconds in which a real thread or socket that has just answered probably does so again."""
+"""Real seconds in which a real thread or socket that has just responded probably does so again."""
 AWAITED_S = 5.0
 """Real seconds that they get while the test waits for a request or a start."""
 POLL_S = 0.001
@@ -31,7 +31,7 @@ POLL_S = 0.001
 class ProcessLoop(SimulationLoop):
     """A simulation loop whose owners are processes, which can be killed between any two of their steps.
 
-    Real threads and sockets work, too. While an answer of theirs is expected, the clock is no faster than real time.
+    Real threads and sockets work, too. While a response of theirs is expected, the clock is no faster than real time.
 
     Attributes:
         on_step: called with each task that has run a step, and its context variables.
@@ -108,7 +108,7 @@ class ProcessLoop(SimulationLoop):
         future.add_done_callback(self._returned)
 
     def expect_outside(self, seconds: float) -> None:
-        """Give real threads and sockets some real time to answer."""
+        """Give real threads and sockets some real time to respond."""
         self.has_outside = True
         self._wait_until_s = max(self._wait_until_s, real_time_s() + seconds)
 
@@ -160,8 +160,8 @@ class ProcessLoop(SimulationLoop):
             handle = ready.popleft()
             if handle._cancelled:
                 continue
-            if frozen and (kept := frozen.get(handle._context.get(OWNER))) is not None:
-                kept.append(handle)
+            if frozen and (deferred := frozen.get(handle._context.get(OWNER))) is not None:
+                deferred.append(handle)
             elif self.on_step is None:
                 handle._run()
             else:
@@ -187,15 +187,15 @@ class ProcessLoop(SimulationLoop):
                 raise self._stalled()
         elif self._real_work:
             self._wait_really(STALLED_AFTER_S)
-        elif self.has_outside and (patience_s := self._remaining_wait_s()) > 0:
-            if not self._wait_really(seconds := min(patience_s, timers[0][0] - self._now_s)):
+        elif self.has_outside and (timeout_s := self._remaining_wait_s()) > 0:
+            if not self._wait_really(seconds := min(timeout_s, timers[0][0] - self._now_s)):
                 self._now_s = min(self._now_s + seconds + self._clock_resolution, timers[0][0])
         else:
             self._now_s = timers[0][0]
 
     def _remaining_wait_s(self) -> float:
-        """Return the real time for which an answer from outside is still expected."""
-        return max([self._wait_until_s, *(each + AWAITED_S for each in self.awaited_since_s)]) - real_time_s()
+        """Return the real time for which a response from outside is still expected."""
+        return max([self._wait_until_s, *(since_s + AWAITED_S for since_s in self.awaited_since_s)]) - real_time_s()
 
     def _wait_really(self, seconds: float) -> bool:
         """Wait in real time, and return whether a real thread or socket has added a callback."""
@@ -212,7 +212,7 @@ class ProcessLoop(SimulationLoop):
             self.expect_outside(RESPONSE_S)
             self._process_events(events)  # type: ignore[attr-defined]
             for key, _ in events:
-                if any(each and each._context.get(OWNER) in self._frozen for each in key.data):
+                if any(handle and handle._context.get(OWNER) in self._frozen for handle in key.data):
                     with suppress(KeyError):  # nobody reads this socket, so it would stay ready and stop the clock
                         self._selector.unregister(key.fd)
 

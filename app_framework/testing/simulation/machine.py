@@ -138,10 +138,10 @@ class SimulatedMachine:
     def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
         """Run each function of a test in a thread, and return their results or raise the first error."""
         pool = ThreadPoolExecutor(len(functions), thread_name_prefix="test")
-        futures = [asyncio.wrap_future(self._pools.submit(pool, each), loop=self.loop) for each in functions]
+        futures = [asyncio.wrap_future(self._pools.submit(pool, function), loop=self.loop) for function in functions]
         self._pools.shut_down(pool, wait=False)
         self.wait(asyncio.gather(*futures, return_exceptions=True))
-        return [each.result() for each in futures]
+        return [future.result() for future in futures]
 
     @contextmanager
     def awaiting_outside(self) -> Iterator[None]:
@@ -280,7 +280,7 @@ class SimulatedMachine:
 
     def _note_in_loop(self, name: str) -> None:
         """Record a thread that was started before the test, or a socket of a library that is not written in Python."""
-        if not any(each.startswith(name or "socket") for each in self.outside):
+        if not any(use.startswith(name or "socket") for use in self.outside):
             self.note_outside(name or "socket that the event loop watches")
 
 

@@ -55,18 +55,18 @@ class ModuleState:
         self._before: list[tuple[str, Any, Any]] = []
         """The name of each collection, the collection, and a copy. Those of overrides have no name."""
         shared = list(overrides)
-        for each in shared:
-            self._visit("", each, 0)
+        for override in shared:
+            self._visit("", override, 0)
         modules = code.modules_of([*sources, *shared])
         for module in modules:
             self._visit_attributes(module.__name__, module, 0)
-        for each in sources:
-            if not isinstance(each, ModuleType):
-                self._visit(f"the source {type(each).__name__}", each, 0)
+        for source in sources:
+            if not isinstance(source, ModuleType):
+                self._visit(f"the source {type(source).__name__}", source, 0)
         if (starlette := sys.modules.get("starlette.applications")) is not None:
-            for each in parts_of([*sources, *(value for module in modules for value in vars(module).values())]):
-                if issubclass(type(each), starlette.Starlette):
-                    self._separate_web_application(each)
+            for part in parts_of([*sources, *(value for module in modules for value in vars(module).values())]):
+                if issubclass(type(part), starlette.Starlette):
+                    self._separate_web_application(part)
 
     def changed(self) -> list[str]:
         """Return the names of the variables that have changed since the start."""
@@ -81,7 +81,7 @@ class ModuleState:
 
     def restore(self) -> None:
         """Give all variables the values that they had at the start, so that the test can run again."""
-        replacements = {id(each) for each in self._by_id.values()}
+        replacements = {id(replacement) for replacement in self._by_id.values()}
         for _, holder, before in self._before:
             if isinstance(holder, dict | set):
                 holder.clear()
@@ -104,8 +104,8 @@ class ModuleState:
             self._before.append((name, value, dict(value) if isinstance(value, dict) else list(value)))
             if len(value) <= ITEMS_MAX:
                 elements = value.values() if isinstance(value, dict) else value
-                for each in elements:
-                    self._visit(name, each, depth + 1)
+                for element in elements:
+                    self._visit(name, element, depth + 1)
         elif not issubclass(type(value), ModuleType) and type(value).__name__ not in ("function", "method"):
             is_own = self._code.module_of(value) is not None
             if is_own and hasattr(value, "__dict__"):
@@ -173,7 +173,8 @@ def _has_same_items(holder: Any, before: Any) -> bool:
 
 def _copies_of(values: Mapping[str, Any]) -> dict[str, Any]:
     return {
-        key: copy.copy(each) if isinstance(each, dict | list | set | deque) else each for key, each in values.items()
+        key: copy.copy(value) if isinstance(value, dict | list | set | deque) else value
+        for key, value in values.items()
     }
 
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 BACKOFF_S = (0.001, 0.1)
-"""The first and the longest pause between two attempts to get a lock, as in SQLite."""
+"""The first and the longest backoff between two attempts to get a lock, as in SQLite."""
 
 
 class SimulatedSqlite:
@@ -50,7 +50,7 @@ class SimulatedSqlite:
 
     def disconnect(self, owner: str) -> None:
         """Roll back the transactions of a process. The connections stay open, because nodes may share a pool."""
-        for connection in [each for each in self._connections if each.owner == owner]:
+        for connection in [connection for connection in self._connections if connection.owner == owner]:
             with suppress(sqlite3.ProgrammingError):  # it is closed
                 connection.discard_work()
 

@@ -217,9 +217,9 @@ class SimulatedThreads:
         owners = (OWNER.get(), "")
         waited_s = 0.0
         while not signal.is_set and loop.time() < due_s:
-            waiting = [each for each in self._turns.values() if each.signal is not None and each.owner in owners]
-            ready = [each for each in waiting if each.due_s <= loop.time() or (each.signal and each.signal.is_set)]
-            next_s = min([due_s, *(each.due_s for each in waiting)])
+            waiting = [turn for turn in self._turns.values() if turn.signal is not None and turn.owner in owners]
+            ready = [turn for turn in waiting if turn.due_s <= loop.time() or (turn.signal and turn.signal.is_set)]
+            next_s = min([due_s, *(turn.due_s for turn in waiting)])
             if ready:
                 self._resume(ready[0])
             elif loop.has_outside and waited_s < min(next_s - loop.time(), STALLED_AFTER_S):
