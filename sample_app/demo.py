@@ -166,8 +166,10 @@ class Demo:
 
 def main(arguments: Sequence[str]) -> int:
     """Run the demo until the user stops it."""
-    port = next((int(each.removeprefix(PORT_OPTION)) for each in arguments if each.startswith(PORT_OPTION)), PORT)
-    others = [each for each in arguments if not each.startswith(PORT_OPTION)]
+    port = next(
+        (int(argument.removeprefix(PORT_OPTION)) for argument in arguments if argument.startswith(PORT_OPTION)), PORT
+    )
+    others = [argument for argument in arguments if not argument.startswith(PORT_OPTION)]
     try:
         ports = free_ports([port and port + i for i in range(len(AIRPORTS))])
     except OSError as error:
@@ -185,7 +187,7 @@ def free_ports(wanted: Sequence[int]) -> list[int]:
     """Return the wanted ports, with any free one instead of 0. The nodes need each other's ports before they start."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.create_server(("127.0.0.1", port))) for port in wanted]
-        return [int(each.getsockname()[1]) for each in sockets]
+        return [int(listener.getsockname()[1]) for listener in sockets]
 
 
 def answers(url: str) -> bool:
@@ -194,8 +196,8 @@ def answers(url: str) -> bool:
         f"{url}/cubes/nyc/query", json.dumps(FLIGHTS).encode(), {"Content-Type": "application/json"}
     )
     try:
-        with urllib.request.urlopen(request, timeout=ANSWER_S) as answer:  # noqa: S310
-            return len(json.load(answer)["versions"]) == len(AIRPORTS)
+        with urllib.request.urlopen(request, timeout=ANSWER_S) as response:  # noqa: S310
+            return len(json.load(response)["versions"]) == len(AIRPORTS)
     except OSError:
         return False
 
@@ -203,8 +205,8 @@ def answers(url: str) -> bool:
 def survives_one_death(url: str) -> bool:
     """Return whether the cluster survives the loss of one node, which the printed `kill -9` causes."""
     try:
-        with urllib.request.urlopen(f"{url}/api/cluster", timeout=ANSWER_S) as answer:  # noqa: S310
-            return bool(json.load(answer)["tolerates"])
+        with urllib.request.urlopen(f"{url}/api/cluster", timeout=ANSWER_S) as response:  # noqa: S310
+            return bool(json.load(response)["tolerates"])
     except OSError:
         return False
 
