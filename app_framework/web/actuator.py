@@ -64,13 +64,15 @@ def _add(router: APIRouter, registry: EndpointRegistry, endpoint: Endpoint, path
     if endpoint.selectors:
         name = f"{title}Of{endpoint.selectors.title()}"
         paths[f"{path}/{{{endpoint.selectors}:path}}"] = name, {"parameters": [_parameter(endpoint.selectors)]}
-    for each, (name, more) in paths.items():
+    for route_path, (name, more) in paths.items():
         read = _reader(registry, endpoint.id)
         write = _writer(registry, endpoint.id)
-        router.add_api_route(each, read, operation_id=f"read{name}", summary=f"Read {endpoint.id}", openapi_extra=more)
+        router.add_api_route(
+            route_path, read, operation_id=f"read{name}", summary=f"Read {endpoint.id}", openapi_extra=more
+        )
         if registry.can_write(endpoint.id):
             router.add_api_route(
-                each,
+                route_path,
                 write,
                 methods=["POST"],
                 operation_id=f"write{name}",
@@ -112,7 +114,7 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
         try:
             return _response(await read_allowed(registry, endpoint_id, endpoint_request, access))
         except NoSuchNameError:
-            if cube is not None and access.is_restricted:  # the same answer as for a hidden cube
+            if cube is not None and access.is_restricted:  # the same response as for a hidden cube
                 raise UnknownNameError("cube", cube) from None
             raise
 
@@ -122,7 +124,7 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
 async def read_allowed(
     registry: EndpointRegistry, endpoint_id: str, request: EndpointRequest, access: AccessCheck
 ) -> EndpointResponse:
-    """Return the answer of an endpoint without the parts that cube rules keep from the sender."""
+    """Return the response of an endpoint without the parts that cube rules keep from the sender."""
     response = await registry.read(endpoint_id, request)
     if endpoint_id != HEALTH:
         return _allowed(response, access)
@@ -160,11 +162,11 @@ def _query(request: Request) -> Mapping[str, Sequence[str]]:
 def roles_of(request: Request) -> frozenset[str] | None:
     """Return the roles of the sender as endpoints know them."""
     principal = principal_of(request)
-    return principal.roles if principal and principal.roles else None  # a user of the application is a stranger here
+    return principal.roles if principal and principal.roles else None  # a user of the application is anonymous here
 
 
 def _allowed(response: EndpointResponse, access: AccessCheck) -> EndpointResponse:
-    """Remove the cubes that the sender of the request may not see from the list `cubes` of an answer."""
+    """Remove the cubes that the sender of the request may not see from the list `cubes` of a response."""
     body: dict[str, object] = response.body if isinstance(response.body, dict) else {}
     cubes = body.get("cubes")
     if not isinstance(cubes, dict):
@@ -186,9 +188,11 @@ def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck, hidd
     shown = dict(report)
     if "components" in shown:
         members = shown["components"].items()
-        shown["components"] = {name: _allowed_health(each, [*steps, name], access, hidden) for name, each in members}
+        shown["components"] = {
+            name: _allowed_health(member, [*steps, name], access, hidden) for name, member in members
+        }
     path = f"//{'/'.join(filter(None, steps))}/"  # it may begin with a group; the empty path stands for all
-    if any(f"/{each}/" in path for each in hidden):
+    if any(f"/{cube}/" in path for cube in hidden):
         shown.pop("details", None)
     elif "cubes" in steps and "cubes" in shown.get("details", ()):
         shown["details"] = {**shown["details"], "cubes": [*filter(access.sees_cube, shown["details"]["cubes"])]}

@@ -76,7 +76,7 @@ def build_api(
         routers: those of the node, in the order in which FastAPI tries them; some are created later.
         settings: the limits and checks of the request middleware.
         owners: has the sources of the application, and decides who owns a request.
-        direct: routes that are answered without FastAPI's routing.
+        direct: routes that are served without FastAPI's routing.
         tags: the groups of the documentation, each with a sentence.
         docs: whether to serve ``/docs`` and ``/openapi.json``.
         telemetry: whether FastAPI reports to OpenTelemetry.
@@ -107,7 +107,7 @@ def build_api(
         exception_handlers={
             RequestValidationError: _handle_error,
             HTTPException: _handle_http_error,
-            # Errors that only a handler for `Exception` fits are answered by the request middleware, which logs them.
+            # Errors that only a handler for `Exception` fits are handled by the request middleware, which logs them.
             **{error: handler for error, handler in handlers.by_type.items() if error is not Exception},
         },
     )
@@ -147,7 +147,7 @@ def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -
     lifespan = api.router.lifespan_context
     for router in sources.routers:
         # Only an included router keeps its front ends and limits. FastAPI includes none that has an empty path.
-        if isinstance(router, APIRouter) and all(each.path != "" for each in iter_route_contexts(router.routes)):
+        if isinstance(router, APIRouter) and all(route.path != "" for route in iter_route_contexts(router.routes)):
             api.include_router(router)
         else:
             api.router.routes.extend(router.routes)
@@ -156,13 +156,13 @@ def _add_own_routes(api: FastAPI, owners: Owners, handlers: ExceptionHandlers) -
     api.router.on_startup = []
     api.router.on_shutdown = []
     api.router.routes.extend([*map(_SharedMount, sources.at_root[:-1]), *sources.at_root[-1:]])
-    for mounted in (each.app for each in owners.tree if isinstance(each.app, Starlette)):
+    for mounted in (route.app for route in owners.tree if isinstance(route.app, Starlette)):
         if isinstance(mounted, FastAPI):
             describe_in_thread(mounted)
         for error, handler in ({Exception: _handle_error} | handlers.by_type).items():
             if error is not Exception or 500 not in mounted.exception_handlers:  # both keys mean the same
                 mounted.exception_handlers.setdefault(error, handler)
-        # Its own handler for `Exception` would answer 500.
+        # Its own handler for `Exception` would respond with 500.
         if not mounted.exception_handlers.keys() & {BodyTooLargeError, RequestError, UserError}:
             mounted.exception_handlers[BodyTooLargeError] = _handle_error
 
@@ -221,16 +221,16 @@ class _Api(FastAPI):
         return Descriptions(self, self.owners, self.settings)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Stop an answered error behind the wrappers of FastAPI, such as Sentry's. The server would log it again."""
-        answered: list[Exception] = []
-        scope[HANDLED_ERRORS] = answered
+        """Stop a handled error behind the wrappers of FastAPI, such as Sentry's. The server would log it again."""
+        handled: list[Exception] = []
+        scope[HANDLED_ERRORS] = handled
         try:
             await super().__call__(scope, receive, send)
         except Exception as error:
-            if error not in answered:
+            if error not in handled:
                 raise
         finally:
-            answered.clear()  # its traceback refers to the scope
+            handled.clear()  # its traceback refers to the scope
 
     def openapi(self) -> dict[str, Any]:
         if self.openapi_schema is None:
@@ -270,8 +270,8 @@ async def _handle_http_error(request: Request, error: Exception) -> Response:
         methods = sorted({method for route in fitting for method in route.methods or ()})
         allowed = ", ".join(methods) or problem.headers.get("Allow", "")
         detail = f"{request.method} is not allowed here; allowed: {allowed or 'nothing'}."
-        mistake = ErrorEntry(problem.code, detail, "method")
-        return Problem(problem.code, detail, (mistake,), headers={"Allow": allowed}).response()
+        entry = ErrorEntry(problem.code, detail, "method")
+        return Problem(problem.code, detail, (entry,), headers={"Allow": allowed}).response()
     return problem.response()
 
 

@@ -47,7 +47,7 @@ class Later:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Direct:
-    """A route that is answered without FastAPI's routing, which takes longer than a short answer itself.
+    """A route that is served without FastAPI's routing, which takes longer than a short response itself.
 
     The router also has this route with the same handler, for the documentation and for all other methods.
 
@@ -125,21 +125,23 @@ def list_asset_folders(routes: Iterable[Routes]) -> tuple[Path, ...]:
     Raises:
         UserError: if two of them have a file with the same path.
     """
-    folders = tuple(dict.fromkeys(Path(each.assets).absolute() for each in routes if each.assets is not None))
-    if not all(each.is_relative_to(Path(__file__).parents[1]) for each in folders):  # a start does not list our own
+    folders = tuple(
+        dict.fromkeys(Path(route_set.assets).absolute() for route_set in routes if route_set.assets is not None)
+    )
+    if not all(folder.is_relative_to(Path(__file__).parents[1]) for folder in folders):  # a start does not list our own
         find_assets(folders)
     return folders
 
 
 def prefixes_of(routes: Iterable[Routes]) -> Iterator[str]:
     """Yield the paths below which the routes of starters are."""
-    for each in routes:
-        if isinstance(each.router, Later):
-            yield from each.router.below
+    for route_set in routes:
+        if isinstance(route_set.router, Later):
+            yield from route_set.router.below
         else:
             from fastapi.routing import iter_route_contexts
 
-            paths = (route.path or "" for route in iter_route_contexts(each.router.routes))
+            paths = (route.path or "" for route in iter_route_contexts(route_set.router.routes))
             yield from (path.partition("{")[0].rpartition("/")[0] if "{" in path else path for path in paths)
 
 
@@ -158,7 +160,7 @@ class WebApp:
     Attributes:
         loop: the event loop that serves its requests.
         settings: the limits and checks of the request middleware.
-        open_requests: the requests that are being answered.
+        open_requests: the requests that are being served.
         state: what each request has in ``request.state`` from the beginning.
     """
 
@@ -206,7 +208,7 @@ class WebApp:
         """Return the application for a server. Its API is created now if users have written a part of it.
 
         Raises:
-            UserError: if that part has a mistake.
+            UserError: if that part has an error.
         """
         from app_framework.web.actuator import health_routes
         from app_framework.web.exception_handlers import ExceptionHandlers
@@ -217,7 +219,9 @@ class WebApp:
         if own or self._telemetry or ExceptionHandlers(self._context).by_type:
             return self.api
         registries = self._context.all(EndpointRegistry)
-        return LaterApi(lambda: self.api, (each for one in registries for each in health_routes(one)), self.settings)
+        return LaterApi(
+            lambda: self.api, (route for registry in registries for route in health_routes(registry)), self.settings
+        )
 
     @property
     def mappings(self) -> list[RouteMapping]:

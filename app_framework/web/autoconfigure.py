@@ -140,7 +140,7 @@ class WebAutoConfiguration(RequestComponents):
     def actuator_routes(self, registry: EndpointRegistry) -> Routes:
         """Routes of `/actuator`."""
         base = registry.base_path
-        paths = [base, *(f"{base}/{each.id}" for each in registry.exposed), *registry.additional_paths]
+        paths = [base, *(f"{base}/{endpoint.id}" for endpoint in registry.exposed), *registry.additional_paths]
         return Routes(
             import_later("app_framework.web.actuator:actuator_router", tuple(filter(None, paths)), registry),
             ("actuator", "Health, metrics and settings of the node."),
@@ -241,9 +241,11 @@ class WebAutoConfiguration(RequestComponents):
         rules = NodeRules(
             every,
             owners.reach_of,
-            defaults=[rule for each in routes for rule in each.access_rules],
-            declarations=DataDeclarations([DATA_USE, *(each.data_use for each in routes)]),
-            admin_paths=[f"{registry.base_path}/{each.id}" for each in registry.exposed if each.needs_admin],
+            defaults=[rule for route_set in routes for rule in route_set.access_rules],
+            declarations=DataDeclarations([DATA_USE, *(route_set.data_use for route_set in routes)]),
+            admin_paths=[
+                f"{registry.base_path}/{endpoint.id}" for endpoint in registry.exposed if endpoint.needs_admin
+            ],
             read_version=sources.read_version,
         )
         if authenticator is not None:
@@ -403,7 +405,7 @@ class WebAutoConfiguration(RequestComponents):
 def _create_restore_check(context: ApplicationContext, registry: EndpointRegistry) -> Callable[[str], None]:
     """Return a function that refuses all paths during a restore at the start, except those for probes and peers."""
     readiness = context.availability.readiness
-    endpoints = [f"{registry.base_path}/{each.id}" for each in registry.exposed]
+    endpoints = [f"{registry.base_path}/{endpoint.id}" for endpoint in registry.exposed]
     served = tuple(f"{path}/" for path in ("/api/cluster", *endpoints, *registry.additional_paths))
 
     def check(path: str) -> None:

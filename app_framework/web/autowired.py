@@ -143,8 +143,8 @@ class HandlerComponents:
         if binding is None:
             parameter = _parameter_of(resolver, request)
             wanted = read_parameter(parameter.name, resolver.wanted, parameter.default is not parameter.empty)
-            for each in wanted.types:
-                await self._context._begin(each)
+            for wanted_type in wanted.types:
+                await self._context._begin(wanted_type)
             binding = self._bindings[resolver] = self._context.bind(wanted)
             if not binding.is_given:
                 self.found[resolver] = parameter.default
@@ -179,7 +179,11 @@ class HandlerComponents:
 def _parameter_of(resolver: Resolver, request: Scope) -> inspect.Parameter:
     """Return the parameter of the current handler, or of one of its dependencies, that a resolver is for."""
     dependant = _dependant_of(request)
-    found = (parameter for each, parameter in _resolvers(dependant) if each is resolver) if dependant else iter(())
+    found = (
+        (parameter for candidate, parameter in _resolvers(dependant) if candidate is resolver)
+        if dependant
+        else iter(())
+    )
     return next(found, _UNNAMED)
 
 
@@ -199,11 +203,11 @@ def _is_used_after_yield(resolver: Resolver, request: Scope) -> bool:
 
 def _uses(resolver: Resolver, dependant: Dependant, users: tuple[object, ...]) -> Iterator[tuple[object, ...]]:
     """Yield the dependencies between a handler and each use of a resolver."""
-    for each in dependant.dependencies:
-        if each.call is resolver:
+    for dependency in dependant.dependencies:
+        if dependency.call is resolver:
             yield users
-        elif each.dependencies:
-            yield from _uses(resolver, each, (*users, each.call))
+        elif dependency.dependencies:
+            yield from _uses(resolver, dependency, (*users, dependency.call))
 
 
 def _has_yield(call: Any) -> bool:
@@ -211,7 +215,7 @@ def _has_yield(call: Any) -> bool:
     while isinstance(call, partial):
         call = call.func
     forms = (call, inspect.unwrap(call), inspect.unwrap(type(call).__call__))
-    return any(inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each) for each in forms)
+    return any(inspect.isgeneratorfunction(form) or inspect.isasyncgenfunction(form) for form in forms)
 
 
 _UNNAMED = inspect.Parameter("_", inspect.Parameter.KEYWORD_ONLY)
@@ -239,7 +243,9 @@ def requirements_of(sources: Iterable[BaseRoute | Router | Starlette]) -> list[R
 
 def autowired_types(routers: Iterable[APIRouter]) -> list[tuple[type, str, str]]:
     """Return the components that the handlers of some routers need: type, handler, and place in the source."""
-    return [(each.parameter.type, each.asker, each.place) for each in requirements_of(routers)]
+    return [
+        (requirement.parameter.type, requirement.asker, requirement.place) for requirement in requirements_of(routers)
+    ]
 
 
 def list_handlers(source: Any, around: tuple[int, ...] = ()) -> Iterator[tuple[Any, Dependant]]:

@@ -34,11 +34,11 @@ def check_declarations(
             raise ValueError(f"the access rule for {rule.path} needs a Role or ANYONE. Only applications know groups")
         if rule.first_step is None:
             raise ValueError(f"the access rule for {rule.path} would apply to other routes too. Name its first step")
-        fits = any(rule.is_within(*each.split("/")[1:]) for each in below)
+        fits = any(rule.is_within(*prefix.split("/")[1:]) for prefix in below)
         if not fits and not any(_may_apply(rule, *route) for route in routes):
             raise ValueError(f"the access rule for {rule.path} applies to none of these routes: {known}")
     for method, path in DataDeclarations([data_use]).routes:
-        if (method, path) not in routes and not any(f"{path}/".startswith(f"{each}/") for each in below):
+        if (method, path) not in routes and not any(f"{path}/".startswith(f"{prefix}/") for prefix in below):
             raise ValueError(f"data_use declares {method} {path}, which is not one of these routes: {known}")
 
 

@@ -19,10 +19,10 @@ FrameworkError
 ├── OverloadedError          OVERLOADED: too many requests at a time; names the property
 │   └── NoThreadError        OVERLOADED: too many requests wait for a thread; names the property
 ├── TooManyFollowedError     OVERLOADED: too many connections or continuous queries; names the property
-├── RequestTimeoutError      TIMEOUT: no answer began in time; names the property
+├── RequestTimeoutError      TIMEOUT: no response began in time; names the property
 └── ServiceUnavailableError
-    ├── NoReplicaRespondsError  UNAVAILABLE: no node that has the database answers; has the reason of each
-    ├── StoppingError        SERVICE_UNAVAILABLE: the node stopped before the answer was there
+    ├── NoReplicaRespondsError  UNAVAILABLE: no node that has the database responds; has the reason of each
+    ├── StoppingError        SERVICE_UNAVAILABLE: the node stopped before the response was there
     └── NoClusterError       UNAVAILABLE: the node was started without a cluster
 """
 
@@ -47,7 +47,7 @@ class InvalidBodyError(RequestError):
     reason: str  # what is wrong with the body, with a position if there is one
     field: str = dataclass_field(default="body", kw_only=True)  # the place in the body
     near: Sequence[str] = dataclass_field(default=(), kw_only=True)  # similar names that may be meant
-    # every mistake of the body, if there are several
+    # every error of the body, if there are several
     problems: Sequence[InvalidBodyError] = dataclass_field(default=(), kw_only=True)
 
     def __str__(self) -> str:
@@ -66,7 +66,7 @@ class ForeignRequestError(RequestError):
 
     @property
     def field(self) -> str:
-        """The place of the mistake in the request."""
+        """The place of the error in the request."""
         return self.header
 
     def __str__(self) -> str:
@@ -230,7 +230,7 @@ class NoThreadError(OverloadedError):
 
 @dataclass(eq=False)
 class RequestTimeoutError(FrameworkError):
-    """Raised when a handler did not begin to answer in time."""
+    """Raised when a handler did not begin to respond in time."""
 
     code = "TIMEOUT"
     retryable = True
@@ -343,7 +343,7 @@ class WrongNodeError(RequestError):
 
 @dataclass(eq=False)
 class NoReplicaRespondsError(ServiceUnavailableError):
-    """Raised when no node that has a database answers."""
+    """Raised when no node that has a database responds."""
 
     code = "UNAVAILABLE"
     database: str  # the name of the database

@@ -1,4 +1,4 @@
-"""Functions of the application that answer the errors of its request handlers.
+"""Functions of the application that handle the errors of its request handlers.
 
 @exception_handler(OutOfStockError, status=409)
 def out_of_stock(error: OutOfStockError) -> str:
@@ -50,13 +50,13 @@ class DuplicateExceptionHandlerError(UserError):
     handlers: tuple[object, object]  # the two functions
 
     def __str__(self) -> str:
-        first, second = (f"{describe(each)} ({locate(each)})" for each in self.handlers)
+        first, second = (f"{describe(handler)} ({locate(handler)})" for handler in self.handlers)
         return f"{first} and {second} both handle {describe(self.error)}; remove one, or let it handle a subclass"
 
 
 @explain_arguments
 def exception_handler(*errors: type[Exception], status: int = 500, code: str = "") -> Callable[[F], F]:
-    """Mark a function, or a method of a component, that answers errors of these types and their subclasses.
+    """Mark a function, or a method of a component, that handles errors of these types and their subclasses.
 
     It takes the error, or the request and the error, and may be `async`. It returns a response, or what the client's
     problem details need: a text is the `detail`, a mapping has any fields, and None stands for the text of the error.
@@ -69,7 +69,9 @@ def exception_handler(*errors: type[Exception], status: int = 500, code: str = "
     Raises:
         TypeError: when an argument is not a type of error, or the function takes other parameters.
     """
-    if not errors or not all(isinstance(each, type) and issubclass(each, Exception) for each in errors):
+    if not errors or not all(
+        isinstance(error_type, type) and issubclass(error_type, Exception) for error_type in errors
+    ):
         raise TypeError("@exception_handler needs the types of the errors: @exception_handler(OutOfStockError)")
 
     def decorate(function: F) -> F:
@@ -101,7 +103,7 @@ class ExceptionHandlers:
                 found[error], self.by_type[error] = function, _handler_of(function, marked)
 
     def find(self, error: Exception) -> Handler | None:
-        """Return the handler of the closest class of an error. The framework answers its own errors by itself."""
+        """Return the handler of the closest class of an error. The framework handles its own errors by itself."""
         from starlette.exceptions import HTTPException
 
         for cls in type(error).__mro__:
@@ -120,13 +122,13 @@ def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any]
             continue
         value = context.store.get(definition.name)
         if inspect.isfunction(value):
-            yield from ((value, each) for each in markers_of(value) if isinstance(each, ExceptionHandlerMarker))
+            yield from ((value, marker) for marker in markers_of(value) if isinstance(marker, ExceptionHandlerMarker))
         for name, marked in marked_attributes(type(value), ExceptionHandlerMarker):
             yield getattr(value, name), marked
 
 
 def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMarker) -> Handler:
-    """Return a function that calls a handler with the parameters that it takes, and completes its answer."""
+    """Return a function that calls a handler with the parameters that it takes, and completes its response."""
     takes_request = len(read_signature(function).parameters) == 2
 
     async def handle(connection: HTTPConnection, error: Exception) -> Response:
@@ -136,12 +138,12 @@ def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMarker) ->
 
         arguments = (connection, error) if takes_request else (error,)
         if inspect.iscoroutinefunction(function):
-            answered = await function(*arguments)
+            result = await function(*arguments)
         else:
-            answered = await run_in_threadpool(function, *arguments)
+            result = await run_in_threadpool(function, *arguments)
         if isinstance(connection, WebSocket) and connection.application_state is not WebSocketState.CONNECTING:
             raise WebSocketException(WEBSOCKET_FAILED) from error  # it is open, so no response can be sent
-        return _response(answered, error, marked)
+        return _response(result, error, marked)
 
     return handle
 

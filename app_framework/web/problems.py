@@ -87,7 +87,7 @@ class Problem:
 
     code: str  # a code of `CODES`
     detail: str  # the sentence for this case
-    errors: tuple[ErrorEntry, ...] = ()  # the single mistakes, at least one
+    errors: tuple[ErrorEntry, ...] = ()  # the single errors, at least one
     facts: Mapping[str, object] = field(default_factory=dict)  # further fields from the error, see `Facts`
     status: int = 0  # the HTTP status, by default that of the code
     headers: Mapping[str, str] = field(default_factory=dict)  # further response headers, such as ``Allow``
@@ -105,8 +105,8 @@ class Problem:
 
     @property
     def sentences(self) -> list[str]:
-        """Each mistake in a sentence with similar names, for clients that show only texts."""
-        return [f"{each.detail} {did_you_mean(each.near)}".rstrip() for each in self.errors] or [self.detail]
+        """Each error in a sentence with similar names, for clients that show only texts."""
+        return [f"{entry.detail} {did_you_mean(entry.near)}".rstrip() for entry in self.errors] or [self.detail]
 
     def as_json(self) -> dict[str, object]:
         """Return the body of the response as JSON."""
@@ -117,7 +117,7 @@ class Problem:
             "status": self.status,
             "detail": self.detail,
             "code": self.code,
-            "errors": [mistake.as_json() for mistake in errors],
+            "errors": [entry.as_json() for entry in errors],
             **self.facts,
         }
 
@@ -153,7 +153,7 @@ _CONTROL = re.compile("%(?:[01][0-9a-f]|7f|c2%[89][0-9a-f])", re.IGNORECASE)
 
 
 async def refuse_websocket(websocket: WebSocket, problem: Problem) -> None:
-    """Answer the request for a WebSocket with a problem, or close it if the server cannot do that."""
+    """Reject the request for a WebSocket with a problem, or close it if the server cannot do that."""
     if "websocket.http.response" in (websocket.scope.get("extensions") or ()):
         await websocket.send_denial_response(problem.response())
     else:
@@ -186,11 +186,11 @@ def code_of_status(status: int) -> str:
 
 
 def _of_own(error: BaseException) -> Problem:
-    mistakes = list_error_entries(error)
-    code, detail = merge_error_entries(mistakes)
+    entries = list_error_entries(error)
+    code, detail = merge_error_entries(entries)
     challenges = CHALLENGES if code == "UNAUTHENTICATED" else ()
     retry_after_s = getattr(error, "retry_after_s", RETRY_AFTER_S)
-    return Problem(code, detail, mistakes, read_facts(error), challenges=challenges, retry_after_s=retry_after_s)
+    return Problem(code, detail, entries, read_facts(error), challenges=challenges, retry_after_s=retry_after_s)
 
 
 def unwrap_too_large(error: E) -> E | BodyTooLargeError:
@@ -206,9 +206,9 @@ def unwrap_too_large(error: E) -> E | BodyTooLargeError:
 
 def _of_validation(error: RequestValidationError) -> Problem:
     """Convert a failed validation by FastAPI. The problem names the field and the reason, never the value."""
-    mistakes = tuple(ErrorEntry("INVALID_REQUEST", str(found["msg"]), _field(found["loc"])) for found in error.errors())
-    detail = "; ".join(f"{mistake.field}: {mistake.detail}" for mistake in mistakes)
-    return Problem("INVALID_REQUEST", detail, mistakes)
+    entries = tuple(ErrorEntry("INVALID_REQUEST", str(found["msg"]), _field(found["loc"])) for found in error.errors())
+    detail = "; ".join(f"{entry.field}: {entry.detail}" for entry in entries)
+    return Problem("INVALID_REQUEST", detail, entries)
 
 
 def _field(location: tuple[str | int, ...]) -> str:
@@ -244,7 +244,7 @@ def _phrase(status: int) -> str:
 
 
 class ProblemPages:
-    """Answers a GET request of a browser with a page if the application answers with a problem.
+    """Responds to a GET request of a browser with a page if the application returns a problem.
 
     Args:
         app: the application.
@@ -266,7 +266,7 @@ def _wants_html(scope: Scope) -> bool:
 
 
 class _Page:
-    """Holds a problem back until it is complete, and passes every other answer on."""
+    """Holds a problem back until it is complete, and passes every other response on."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
         self._scope = scope

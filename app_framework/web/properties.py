@@ -78,7 +78,7 @@ class CorsProperties(ConfigProperties):
 
     @model_validator(mode="after")
     def _named_if_trusted(self) -> CorsProperties:
-        if self.allow_credentials and any(re.fullmatch(r"(.*//)?\*(:.*)?", each) for each in self.allowed_origins):
+        if self.allow_credentials and any(re.fullmatch(r"(.*//)?\*(:.*)?", origin) for origin in self.allowed_origins):
             raise ValueError(
                 "allow-credentials would let every web page act with the passwords of your users: name the sites in "
                 "allowed-origins instead of '*', or leave allow-credentials out"

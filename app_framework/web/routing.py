@@ -1,8 +1,8 @@
 """Routing of requests to their handlers, in addition to that of FastAPI.
 
 `NodeRoutes` keeps the routes of the node from requests that the application owns, and the other way round.
-`FastPath` answers the routes that get most requests without FastAPI's routing and dependencies. FastAPI has them too,
-and gets every request that does not match exactly. `HeadRequests` answers HEAD with the routes for GET. `LaterRoutes`
+`FastPath` serves the routes that get most requests without FastAPI's routing and dependencies. FastAPI has them too,
+and gets every request that does not match exactly. `HeadRequests` serves HEAD with the routes for GET. `LaterRoutes`
 creates a router with the first request below its paths, so that unused ones do not slow down the start.
 """
 
@@ -62,16 +62,16 @@ class NodeRoutes(BaseRoute):
 
 
 class FastPath:
-    """Answers some routes itself and passes all other requests on.
+    """Serves some routes itself and passes all other requests on.
 
     Args:
-        app: answers all other requests.
-        direct: the routes to answer.
+        app: serves all other requests.
+        direct: the routes to serve.
     """
 
     def __init__(self, app: ASGIApp, direct: Iterable[Direct]) -> None:
         self._app = app
-        self._routes = [_Route(each) for each in direct]
+        self._routes = [_Route(route) for route in direct]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -116,7 +116,7 @@ class _Route:
 def usable(direct: Iterable[Direct], routers: Sequence[Router | Later]) -> list[Direct]:
     """Return the routes that cannot be hidden by a route of the application, which would take precedence."""
     own = [getattr(route, "path", "") for router in routers if isinstance(router, Router) for route in router.routes]
-    return [each for each in direct if not any(_may_hide(path, each.path) for path in own)]
+    return [route for route in direct if not any(_may_hide(path, route.path) for path in own)]
 
 
 def _may_hide(own: str, path: str) -> bool:
@@ -130,11 +130,11 @@ def _may_hide(own: str, path: str) -> bool:
 
 
 class HeadRequests:
-    """Answers a HEAD request with the status and headers of the GET request.
+    """Responds to a HEAD request with the status and headers of the GET request.
 
     Args:
-        app: the application that answers the GET request.
-        owners: knows the routes that answer HEAD themselves.
+        app: the application that serves the GET request.
+        owners: knows the routes that serve HEAD themselves.
     """
 
     def __init__(self, app: ASGIApp, owners: Owners) -> None:
@@ -148,24 +148,24 @@ class HeadRequests:
         return self._serve_head(scope, receive, send)
 
     async def _serve_head(self, scope: Scope, receive: Receive, send: Send) -> None:
-        answer = _Head(send)
+        response = _Head(send)
         # The metrics read the route from the outer scope, so it gets what the router finds.
         inner = {**scope, "method": "GET"}
         try:
-            await self._app(inner, receive, answer.send)
+            await self._app(inner, receive, response.send)
         except (ClientDisconnect, _HeadSentError):
-            if not answer.is_sent:
+            if not response.is_sent:
                 raise
         finally:
             scope.update({key: value for key, value in inner.items() if key != "method"})
 
 
 class _HeadSentError(OSError):
-    """Ends an answer that is sent in pieces, as a closed connection would."""
+    """Ends a response that is sent in pieces, as a closed connection would."""
 
 
 class _Head:
-    """Sends status and headers of an answer, and drops its body."""
+    """Sends status and headers of a response, and drops its body."""
 
     def __init__(self, send: Send) -> None:
         self._send = send

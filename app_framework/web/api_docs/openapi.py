@@ -1,4 +1,4 @@
-"""API documentation: what each route takes and answers, beside what FastAPI sees in its parameters.
+"""API documentation: what each route takes and returns, beside what FastAPI sees in its parameters.
 
     @router.get("/tables/{table}")
     @answers(Table, "UNKNOWN_TABLE")
@@ -60,7 +60,7 @@ def header(name: str, description: str, example: str) -> dict[str, Any]:
 
 
 class Mistake(TypedDict):
-    """One mistake in a request."""
+    """One error in a request."""
 
     code: Annotated[str, about("The kind of error.", json_schema_extra={"enum": sorted(CODES)})]
     field: Annotated[str | None, about("The place in the request.")]
@@ -111,21 +111,21 @@ def answers(
     parameters: Sequence[Mapping[str, Any]] | str = (),
     others: Mapping[int, str] | None = None,
 ) -> Callable[[F], F]:
-    """Describe the answers of a request handler. Write it below the decorator of the route.
+    """Describe the responses of a request handler. Write it below the decorator of the route.
 
     On a class of routes, it adds codes and parameters to all of them. A type may also be a JSON schema, or a name as
     ``module:Type``, which is imported with the first request for the documentation.
 
     Args:
-        type_: the type of the JSON answer; None for another media type.
+        type_: the type of the JSON response; None for another media type.
         *codes: the codes of problems, beside those of every route, such as NOT_FOUND with a name in the path.
         takes: the type of the JSON body, if the handler reads it by itself. A `JsonBody` parameter is found.
-        status: the status of the answer.
-        formats: the types of further media types of the answer.
+        status: the status of the response.
+        formats: the types of further media types of the response.
         body_formats: the types of further media types of the body.
-        headers: headers of the answer, with a sentence for each.
+        headers: headers of the response, with a sentence for each.
         parameters: parameters that the handler reads by itself, as OpenAPI describes them; or ``module:NAME``.
-        others: answers with another status, with a sentence for each.
+        others: responses with another status, with a sentence for each.
     """
     marked = Answers(
         type_, codes, takes, status, formats or {}, body_formats or {}, headers or {}, parameters, others or {}
@@ -171,9 +171,13 @@ def complete(
             if (path, method) in described:
                 route, marked = described[path, method]
                 _describe(route, marked, operation, types)
-                for each in filter(None, (marked, marker_of(type(route), Answers))):
-                    codes += each.codes
-                    own = pkgutil.resolve_name(each.parameters) if isinstance(each.parameters, str) else each.parameters
+                for marker in filter(None, (marked, marker_of(type(route), Answers))):
+                    codes += marker.codes
+                    own = (
+                        pkgutil.resolve_name(marker.parameters)
+                        if isinstance(marker.parameters, str)
+                        else marker.parameters
+                    )
                     operation["parameters"] = [*operation.get("parameters", ()), *own]
             access = access_of(method.upper(), path) if access_of else Access()
             _add_problems(operation, types, codes, access)
@@ -200,16 +204,16 @@ class _Types:
             return self._schemas.setdefault(type_, {})
         if isinstance(type_.get("type"), str):
             return dict(type_)  # it is a JSON schema
-        fields = {name.removesuffix("?"): self.schema_of(each) for name, each in type_.items()}
+        fields = {name.removesuffix("?"): self.schema_of(field_type) for name, field_type in type_.items()}
         return {"type": "object", "required": [name for name in fields if name in type_], "properties": fields}
 
     def content(self, type_: object, formats: Mapping[str, object]) -> dict[str, Any]:
         """Return the media types of a body with their schemas."""
         every = {**({} if type_ is None else {JSON: type_}), **formats}
-        return {media_type: {"schema": self.schema_of(each)} for media_type, each in every.items()}
+        return {media_type: {"schema": self.schema_of(body_type)} for media_type, body_type in every.items()}
 
     def problems(self, *codes: str) -> dict[str, Any]:
-        """Return the answers for some codes by their status.
+        """Return the responses for some codes by their status.
 
         >>> _Types().problems("UNKNOWN_CUBE")["404"]["description"]
         'There is no such cube (`UNKNOWN_CUBE`)'
@@ -233,12 +237,12 @@ class _Types:
         """
         if not self._schemas:
             return {}
-        types = [pkgutil.resolve_name(each) if isinstance(each, str) else each for each in self._schemas]
-        adapters: Any = [(number, "validation", TypeAdapter(each)) for number, each in enumerate(types)]
+        types = [pkgutil.resolve_name(model) if isinstance(model, str) else model for model in self._schemas]
+        adapters: Any = [(number, "validation", TypeAdapter(model)) for number, model in enumerate(types)]
         for prefix in ("", "Framework"):
             template = f"#/components/schemas/{prefix}{{model}}"
             schemas, found = TypeAdapter.json_schemas(adapters, ref_template=template)
-            definitions = {f"{prefix}{name}": _tidy(each) for name, each in found["$defs"].items()}
+            definitions = {f"{prefix}{name}": _tidy(schema) for name, schema in found["$defs"].items()}
             if definitions.keys().isdisjoint(taken):
                 break
         for place, schema in zip(self._schemas.values(), schemas.values(), strict=True):
@@ -259,16 +263,18 @@ def _describe(route: APIRoute, marked: Answers, operation: dict[str, Any], types
     """Add what `answers` and the docstring say about a route."""
     summary, *rest = _SENTENCE_END.split(route.description, maxsplit=1)
     operation |= {"summary": " ".join(summary.replace("`", "").split()).removesuffix("."), "description": "".join(rest)}
-    answer: dict[str, Any] = {"description": HTTPStatus(marked.status).phrase}
-    answer["content"] = types.content(marked.type, marked.formats)
+    response: dict[str, Any] = {"description": HTTPStatus(marked.status).phrase}
+    response["content"] = types.content(marked.type, marked.formats)
     if marked.headers:
-        answer["headers"] = {name: {"schema": TEXT, "description": text} for name, text in marked.headers.items()}
-    operation["responses"] = {str(marked.status): answer}
+        response["headers"] = {name: {"schema": TEXT, "description": text} for name, text in marked.headers.items()}
+    operation["responses"] = {str(marked.status): response}
     if "ETag" in marked.headers:
         operation["responses"]["304"] = {"description": "The answer with the `ETag` in `If-None-Match` is still valid."}
     operation["responses"] |= {str(status): {"description": text} for status, text in marked.others.items()}
-    readers = (each.call for each in route.dependant.dependencies if isinstance(each.call, BodyReader))
-    takes = next((each.model for each in readers), marked.takes)
+    readers = (
+        dependency.call for dependency in route.dependant.dependencies if isinstance(dependency.call, BodyReader)
+    )
+    takes = next((reader.model for reader in readers), marked.takes)
     if body := types.content(takes, marked.body_formats):
         is_optional = isinstance(takes, type) and issubclass(takes, RequestBody) and not takes.is_required()
         operation["requestBody"] = {"required": not is_optional, "content": body}
@@ -278,9 +284,9 @@ _SENTENCE_END = re.compile(r"(?<=[.])\s+")
 
 
 def _add_problems(operation: dict[str, Any], types: _Types, codes: Iterable[str], access: Access) -> None:
-    """Add the problems with some codes, and the answers to requests without the required role."""
+    """Add the problems with some codes, and the responses to requests without the required role."""
     responses = operation.setdefault("responses", {})
-    # FastAPI documents 422 for failed validation. This application answers 400 with a problem instead.
+    # FastAPI documents 422 for failed validation. This application responds with 400 and a problem instead.
     if "HTTPValidationError" in str(responses.get("422", "")):
         del responses["422"]
     roles = () if access == Access() else ("UNAUTHENTICATED", "FORBIDDEN")

@@ -69,7 +69,7 @@ class Descriptions:
         """Describe routes of the application's routers and of the node. The former replace the latter."""
         api = self._api
         settings = self._settings
-        routers = {key: each for key, each in self._by_operation.items() if each.is_of_router} if own else {}
+        routers = {key: route for key, route in self._by_operation.items() if route.is_of_router} if own else {}
         visible = [
             route
             for route in node
@@ -95,7 +95,7 @@ class Descriptions:
     def _by_operation(self) -> dict[tuple[str, str], OwnRoute]:
         """The routes of the application by path and method, as a description writes them."""
         routes = reversed(list(self._owners.tree)) if self._owners.is_shared else ()
-        return {(strip_types(each.path), method): each for each in routes for method in each.methods}
+        return {(strip_types(route.path), method): route for route in routes for method in route.methods}
 
     def _with_applications(self, schema: Schema) -> Schema:
         """Add the descriptions of all FastAPI applications that have one."""
@@ -168,9 +168,9 @@ def _rename_components(other: Schema, taken: Mapping[str, Schema]) -> Schema:
 
 def _replace(value: Any, old: str, new: str) -> Any:
     if isinstance(value, dict):
-        return {key: _replace(each, old, new) for key, each in value.items()}
+        return {key: _replace(item, old, new) for key, item in value.items()}
     if isinstance(value, list):
-        return [_replace(each, old, new) for each in value]
+        return [_replace(item, old, new) for item in value]
     return new if value == old else value
 
 
@@ -180,9 +180,11 @@ def _free_name(name: str, taken: set[Any]) -> str:
     >>> _free_name("Item", {"Item", "Item2"}), _free_name("Order", {"Item"})
     ('Item3', 'Order')
     """
-    return next(each for each in (name, *(f"{name}{n}" for n in range(2, len(taken) + 3))) if each not in taken)
+    return next(
+        candidate for candidate in (name, *(f"{name}{n}" for n in range(2, len(taken) + 3))) if candidate not in taken
+    )
 
 
 def _operations(schema: Schema) -> Iterator[tuple[str, str, Schema]]:
     for path, item in schema.get("paths", {}).items():
-        yield from ((path, method, each) for method, each in item.items() if isinstance(each, dict))
+        yield from ((path, method, operation) for method, operation in item.items() if isinstance(operation, dict))

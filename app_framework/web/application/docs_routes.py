@@ -58,7 +58,7 @@ def _respond(request: Request, schema: Schema) -> Response:
     """Return a description that names the path prefix of a proxy as its server."""
     root = request.scope.get("root_path", "").rstrip("/")
     servers = schema.get("servers", [])
-    if root and root not in (each.get("url") for each in servers):
+    if root and root not in (server.get("url") for server in servers):
         schema = {**schema, "servers": [{"url": root}, *servers]}
     return JSONResponse(schema)
 

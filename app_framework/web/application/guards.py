@@ -81,7 +81,7 @@ class GroupGuard:
 
 def guards_of(dependant: Dependant) -> Iterator[GroupGuard]:
     """Yield the guards among the dependencies of a handler, at any depth."""
-    for each in dependant.dependencies:
-        if isinstance(each.call, GroupGuard):
-            yield each.call
-        yield from guards_of(each)
+    for dependency in dependant.dependencies:
+        if isinstance(dependency.call, GroupGuard):
+            yield dependency.call
+        yield from guards_of(dependency)

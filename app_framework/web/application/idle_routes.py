@@ -161,7 +161,7 @@ def _takes_all(other: OwnRoute, own: OwnRoute, method: str, samples: Iterable[st
 
 
 def _is_worth_naming(own: OwnRoute, winner: OwnRoute, method: str) -> bool:
-    """Return False for the pages that FastAPI adds, for the HEAD that Starlette adds, and for a mere repetition."""
+    """Return False for the pages that FastAPI adds, for the HEAD that Starlette adds, and for a mere duplicate."""
     endpoint = own.route.endpoint
     is_added = getattr(endpoint, "__module__", "") == "fastapi.applications" or (
         method == "HEAD" and "GET" in own.methods

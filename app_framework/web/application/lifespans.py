@@ -195,7 +195,9 @@ def _is_run_of(run: _Run, lifespan: Lifespan, app: Starlette, parents: Sequence[
         return False  # one factory has made both functions
     arguments = [value for name, value in run.variables.items() if name not in expected]
     given = [value for value in arguments if isinstance(value, Starlette)]
-    return _contains(given, app) or (_contains(parents, run.owner) and all(_contains(parents, one) for one in given))
+    return _contains(given, app) or (
+        _contains(parents, run.owner) and all(_contains(parents, application) for application in given)
+    )
 
 
 def _read_captured(lifespan: Lifespan) -> dict[str, Any]:

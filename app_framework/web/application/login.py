@@ -39,7 +39,7 @@ class ApplicationLogin:
 
         Args:
             guards: the `requires` of its route.
-            on_wrong_password: called if it passes with a wrong password of a user. Guessing must leave a trace.
+            on_wrong_password: called if it passes with a wrong password of a user. Guessing must be noticed.
         """
         if guards:
             return _Guarded(self._authenticator, self._without_roles, guards)

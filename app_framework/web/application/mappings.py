@@ -66,5 +66,5 @@ def _describe_access(
     return {
         "login": bool(guards or groups) or role is not ANYONE,
         "role": None if role is ANYONE else role.value,
-        "groups": [sorted(each) for each in dict.fromkeys(groups)],
+        "groups": [sorted(alternatives) for alternatives in dict.fromkeys(groups)],
     }

@@ -100,7 +100,7 @@ class Owners:
         self._docs = DOCS if docs else ()
         known = {*prefixes, ASSETS, *self._docs, *(STUDIO_DOCS if docs else ())}
         self._prefixes: tuple[str, ...] = tuple(sorted(known, key=len))
-        self._folders = tuple(f"{each}/" for each in self._prefixes)
+        self._folders = tuple(f"{prefix}/" for prefix in self._prefixes)
 
     @cached_property
     def _assets(self) -> frozenset[str]:
@@ -111,15 +111,19 @@ class Owners:
     def _probes(self) -> list[str]:
         """The paths at which an orchestrator asks whether the node is alive and ready."""
         paths: list[str] = []
-        for each in self._context.all(EndpointRegistry):
-            paths += [*each.additional_paths, f"{each.base_path}/health/liveness", f"{each.base_path}/health/readiness"]
+        for registry in self._context.all(EndpointRegistry):
+            paths += [
+                *registry.additional_paths,
+                f"{registry.base_path}/health/liveness",
+                f"{registry.base_path}/health/readiness",
+            ]
         return paths
 
     @cached_property
     def _reserved(self) -> list[str]:
         """The paths that no parameter of the application's routes may take."""
         registries = self._context.all(EndpointRegistry)
-        endpoints = (f"{registry.base_path}/{each.id}" for registry in registries for each in registry.exposed)
+        endpoints = (f"{registry.base_path}/{endpoint.id}" for registry in registries for endpoint in registry.exposed)
         return [*CLUSTER, *self._probes, *endpoints, *self._docs[1:]]
 
     @cached_property
@@ -177,14 +181,14 @@ class Owners:
             return APPLICATION
         found = self.tree.find(scope)
         policies = () if origin is None else found.cors if found else self.tree.cors
-        cors = next((each for each in policies if each.allows(origin or "")), policies[0] if policies else None)
+        cors = next((policy for policy in policies if policy.allows(origin or "")), policies[0] if policies else None)
         return Destination(False, found.guards if found else (), cors)
 
     def handles_head(self, scope: Scope, destination: Destination) -> bool:
-        """Return whether a route answers HEAD itself."""
+        """Return whether a route serves HEAD itself."""
         if destination.is_node:
-            routes = (each for each in self.node_routes if "HEAD" in (getattr(each, "methods", None) or ()))
-            return any(each.matches(scope)[0] is Match.FULL for each in routes)
+            routes = (route for route in self.node_routes if "HEAD" in (getattr(route, "methods", None) or ()))
+            return any(route.matches(scope)[0] is Match.FULL for route in routes)
         found = self.tree.find(scope)
         return found is not None and "HEAD" in found.methods
 
@@ -194,12 +198,12 @@ class Owners:
             return Reach.EVERYTHING
         if not covers(self._prefixes, rule.path):
             return Reach.READS if rule.first_step is None else Reach.NOTHING
-        return Reach.READS if any(_is_covered(each, rule) for each in self.tree) else Reach.EVERYTHING
+        return Reach.READS if any(_is_covered(route, rule) for route in self.tree) else Reach.EVERYTHING
 
     def prefixes_under(self, rule: AccessRule) -> list[str]:
         """Return the paths of the node to which an access rule applies, without those that only show pages."""
-        tops = (each for each in self._prefixes if each not in YIELDED and self._prefix_of(each) == each)
-        return sorted(each for each in tops if rule.is_within(*each.split("/")[1:]))
+        tops = (prefix for prefix in self._prefixes if prefix not in YIELDED and self._prefix_of(prefix) == prefix)
+        return sorted(prefix for prefix in tops if rule.is_within(*prefix.split("/")[1:]))
 
     def log_hidden_routes(self) -> None:
         """Log the routes of the application that take the place of routes of the node."""
@@ -208,10 +212,10 @@ class Owners:
                 prefix = self._prefix_of(own.path)
                 if prefix is None or prefix in YIELDED:
                     continue
-                asked = (
+                scopes = (
                     {"type": "http", "method": method, "path": _sample(own), "headers": []} for method in own.methods
                 )
-                if own.app is not None or any(self._node_match(each) is Match.FULL for each in asked):
+                if own.app is not None or any(self._node_match(scope) is Match.FULL for scope in scopes):
                     _logger.info("%s of the application overrides the node's routes there", own.path)
 
     def _is_for_node(self, scope: Scope, path: str) -> bool:
@@ -239,7 +243,7 @@ class Owners:
         match = self._node_match({**scope, "method": "GET"} if scope.get("method") == "HEAD" else scope)
         if match is Match.FULL or self.sources.at_root:
             return match is Match.FULL
-        # Nobody else would answer, so the node names the allowed methods, or redirects to the path without its slash.
+        # No other route matches, so the node names the allowed methods, or redirects to the path without its slash.
         return match is Match.PARTIAL or self._node_match({**scope, "path": scope["path"].rstrip("/")}) is Match.FULL
 
     def _is_on_both_ports(self, path: str) -> bool:
@@ -249,7 +253,7 @@ class Owners:
     def _prefix_of(self, path: str) -> str | None:
         """Return the shortest prefix of the node that covers a path."""
         if path in self._prefixes or path.startswith(self._folders):
-            return next(each for each in self._prefixes if covers((each,), path))
+            return next(prefix for prefix in self._prefixes if covers((prefix,), path))
         return None
 
     def _node_match(self, scope: Scope) -> Match:
@@ -275,7 +279,7 @@ def _is_covered(own: OwnRoute, rule: AccessRule) -> bool:
 
 
 def _sample(own: OwnRoute) -> str:
-    """Return a path that a route answers."""
+    """Return a path that a route serves."""
     return re.sub(r"\{[^}]*\}", "1", own.path) + ("/1" if own.app is not None else "")
 
 

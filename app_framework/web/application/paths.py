@@ -39,7 +39,7 @@ def covers(below: Iterable[str], path: str) -> bool:
     >>> covers(["/cubes"], "/cubes/flights/query"), covers(["/cubes", "/"], "/cubesque")
     (True, False)
     """
-    return any(path == each or path.startswith(f"{each}/") for each in below)
+    return any(path == prefix or path.startswith(f"{prefix}/") for prefix in below)
 
 
 def strip_types(path: str) -> str:

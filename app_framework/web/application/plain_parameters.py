@@ -21,10 +21,14 @@ def list_plain_parameters(source: object) -> Iterator[PlainParameter]:
 
 def _read_dependant(dependant: Dependant) -> Iterator[PlainParameter]:
     fields = (*dependant.body_params, *dependant.query_params, *dependant.header_params, *dependant.cookie_params)
-    hints: dict[str, object] = {each.name: each.field_info.annotation for each in fields}
-    hints |= {each.name: each.call for each in dependant.dependencies if each.name and isinstance(each.call, type)}
+    hints: dict[str, object] = {field.name: field.field_info.annotation for field in fields}
+    hints |= {
+        dependency.name: dependency.call
+        for dependency in dependant.dependencies
+        if dependency.name and isinstance(dependency.call, type)
+    }
     for name, hint in hints.items():
         if hint not in (str, int, float, bool):  # most parameters, and finding their places takes time
             yield PlainParameter(hint, describe(dependant.call), str(locate(dependant.call)), name)
-    for each in dependant.dependencies:
-        yield from _read_dependant(each)
+    for dependency in dependant.dependencies:
+        yield from _read_dependant(dependency)

@@ -35,7 +35,7 @@ class OwnRoute:
 
     @property
     def methods(self) -> Iterable[str]:
-        """The methods that it answers; none for a mount, which gets all."""
+        """The methods that it serves; none for a mount, which gets all."""
         return (WEBSOCKET,) if isinstance(self.route.original_route, WebSocketRoute) else self.route.methods or ()
 
     def spells_out(self, prefix: str) -> bool:
@@ -59,13 +59,13 @@ class RouteTree:
         own = [route for router in sources.routers for route in router.routes]
         self._first = _read(own, "", self.cors, is_of_router=True)
         self._at_root = _read(sources.at_root, "", self.cors, is_of_router=False)
-        apps = [each.app.router if isinstance(each.app, Starlette) else each.app for each in self._at_root]
-        self._routers = [each for each in (*sources.routers, *apps) if isinstance(each, APIRouter)]
-        self.has_guards = any(each.guards for each in self)
+        apps = [mount.app.router if isinstance(mount.app, Starlette) else mount.app for mount in self._at_root]
+        self._routers = [router for router in (*sources.routers, *apps) if isinstance(router, APIRouter)]
+        self.has_guards = any(route.guards for route in self)
         self._beginnings: dict[str, tuple[str, ...]] = {}
 
     def find(self, scope: Scope) -> OwnRoute | None:
-        """Return the route that answers a request, else the mount that gets it. HEAD also finds routes for GET."""
+        """Return the route that serves a request, else the mount that gets it. HEAD also finds routes for GET."""
         found = self._find(scope)
         if scope.get("method") == "HEAD" and (found is None or found.app is not None):
             return self._find({**scope, "method": "GET"})
@@ -75,14 +75,14 @@ class RouteTree:
         """Return False if it is certain that no route both spells out a prefix of the node and fits a path."""
         if prefix not in self._beginnings:
             self._beginnings[prefix] = tuple(
-                prefix if _matches_by_itself(each.route.original_route) else each.path.partition("{")[0]
-                for each in self
-                if each.spells_out(prefix)
+                prefix if _matches_by_itself(route.route.original_route) else route.path.partition("{")[0]
+                for route in self
+                if route.spells_out(prefix)
             )
         return path.startswith(self._beginnings[prefix])
 
     def has_frontend(self, scope: Scope) -> bool:
-        """Return whether files of `app.frontend(…)` answer a request that no route fits."""
+        """Return whether files of `app.frontend(…)` serve a request that no route fits."""
         return any(serves_frontend(router, scope) for router in self._routers)
 
     def _find(self, scope: Scope) -> OwnRoute | None:
@@ -125,7 +125,7 @@ def _read(
             *wrappers, app = layers_of(route.app)
             policies = (
                 *cors,
-                *(MiddlewareCors(each) for each in wrappers if isinstance(each, CORSMiddleware)),
+                *(MiddlewareCors(wrapper) for wrapper in wrappers if isinstance(wrapper, CORSMiddleware)),
                 *_cors_of(app.user_middleware if isinstance(app, Starlette) else ()),
             )
             inside = app.routes if isinstance(app, Starlette | Router) and id(app) not in around else []
@@ -143,23 +143,23 @@ def _matches_by_itself(route: BaseRoute) -> bool:
 
 
 def _cors_of(middleware: Iterable[Middleware]) -> tuple[CorsPolicy, ...]:
-    classes: list[Any] = [each for each in middleware if isinstance(each.cls, type)]
-    used = (each for each in classes if issubclass(each.cls, CORSMiddleware))
-    return tuple(MiddlewareCors(each.cls(None, *each.args, **each.kwargs)) for each in used)
+    classes: list[Any] = [layer for layer in middleware if isinstance(layer.cls, type)]
+    used = (layer for layer in classes if issubclass(layer.cls, CORSMiddleware))
+    return tuple(MiddlewareCors(layer.cls(None, *layer.args, **layer.kwargs)) for layer in used)
 
 
 def _search(routes: Iterable[OwnRoute], scope: Scope) -> OwnRoute | None:
-    for each in routes:
-        match, added = each.route.matches(scope)
+    for route in routes:
+        match, added = route.route.matches(scope)
         if match is not Match.FULL:
             continue
-        if isinstance(each.app, FastAPI) and each.app.root_path:
-            added = {**added, "root_path": each.app.root_path}
-        return (_search(each.inner, {**scope, **added}) if each.inner else None) or each
+        if isinstance(route.app, FastAPI) and route.app.root_path:
+            added = {**added, "root_path": route.app.root_path}
+        return (_search(route.inner, {**scope, **added}) if route.inner else None) or route
     return None
 
 
 def _walk(routes: Iterable[OwnRoute]) -> Iterator[OwnRoute]:
-    for each in routes:
-        yield each
-        yield from _walk(each.inner)
+    for route in routes:
+        yield route
+        yield from _walk(route.inner)

@@ -27,7 +27,7 @@ _logger = logging.getLogger(__name__)
 
 
 class WebSources:
-    """The components of an application that answer requests.
+    """The components of an application that serve requests.
 
     A module has all the routers that it defines or imports. One that the source code includes, mounts or wraps is
     served only there, with its prefix and its guards, unless the sources list it, too.
@@ -40,7 +40,7 @@ class WebSources:
         applications: the applications of FastAPI and Starlette, with the middleware around them.
         selection: the decisions about what was only found in modules; None if there is nothing of that kind.
         mounts: the mounts that are sources themselves.
-        at_root: the mounts that answer every path, first those of `applications`.
+        at_root: the mounts that serve every path, first those of `applications`.
         outer: the middleware that runs before the login, which has a negative `order`.
         inner: the other middleware.
         with_lifespans: the applications that are components. If one is served, also in a mount, its lifespan runs.
@@ -67,7 +67,7 @@ class WebSources:
 
     @property
     def has_routes(self) -> bool:
-        """Whether the application answers any requests itself."""
+        """Whether the application serves any requests itself."""
         return bool(self.routers or self.at_root)
 
     @property
@@ -134,10 +134,10 @@ def _find_wrappers(sources: Sequence[object]) -> Iterator[object]:
 
 
 def is_at_root(route: BaseRoute) -> bool:
-    """Return whether a route answers every path, at least of a host, so that it must come after all others."""
+    """Return whether a route serves every path, at least of a host, so that it must come after all others."""
     return isinstance(route, Mount | Host) and not getattr(route, "path", "")
 
 
 def _unique(found: Iterable[T]) -> list[T]:
-    """Remove repetitions. Routers are equal if their routes are, so only the identity counts."""
-    return list({id(each): each for each in found}.values())
+    """Remove duplicates. Routers are equal if their routes are, so only the identity counts."""
+    return list({id(item): item for item in found}.values())

@@ -26,7 +26,7 @@ def warn_of_unclear_access(owners: Owners, rules: AccessRules | None) -> None:
     if rules is not None:
         for rule in rules._given:
             _warn_of_rule(owners, rule)
-    elif guarded := next((each for each in owners.tree if each.guards), None):
+    elif guarded := next((route for route in owners.tree if route.guards), None):
         _logger.warning(
             "%s has %r, but nobody can log in, so it always answers 401. Configure security.users, or provide an "
             "Authenticator",
@@ -37,7 +37,7 @@ def warn_of_unclear_access(owners: Owners, rules: AccessRules | None) -> None:
 
 def log_opened_writes(rules: NodeRules, registry: EndpointRegistry) -> None:
     """List the changes on the node that each wildcard gives to readers or to anyone."""
-    endpoints = [("POST", f"{registry.base_path}/{each.id}") for each in registry.exposed if each.writable]
+    endpoints = [("POST", f"{registry.base_path}/{endpoint.id}") for endpoint in registry.exposed if endpoint.writable]
     for rule in rules._given:
         writes = [*rules.list_opened_writes(rule, endpoints)]
         if not writes:

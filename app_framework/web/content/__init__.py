@@ -1,1 +1,1 @@
-"""The content of requests and answers: bodies, JSON, and the headers that choose a format."""
+"""The content of requests and responses: bodies, JSON, and the headers that choose a format."""

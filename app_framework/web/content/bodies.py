@@ -1,4 +1,4 @@
-"""Bodies that are read while they arrive, and plain answers in JSON."""
+"""Bodies that are read while they arrive, and plain responses in JSON."""
 
 from __future__ import annotations
 
@@ -21,5 +21,5 @@ async def parts_of(request: Request) -> AsyncIterator[bytes]:
 
 
 def json_response(content: object, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
-    """Return an answer that no cache may store."""
+    """Return a response that no cache may store."""
     return Response(dumps(content), status, {"Cache-Control": "no-store", **(headers or {})}, "application/json")

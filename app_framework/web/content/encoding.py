@@ -1,4 +1,4 @@
-"""JSON of requests and answers. Decimals keep their scale, values that JSON lacks become null, and UTC times end in Z.
+"""JSON of requests and responses. Decimals keep their scale, values that JSON lacks become null, UTC times end in Z.
 
 >>> dumps({"a": Decimal("1.50"), "b": float("nan"), "at": datetime(2013, 1, 1, tzinfo=UTC)})
 b'{"a":1.50,"b":null,"at":"2013-01-01T00:00:00Z"}'
@@ -76,8 +76,8 @@ def _is_deeper(value: object, levels: int) -> bool:
     """Return whether lists and objects are nested in more than this number of levels."""
     level = [value]
     for _ in range(levels + 1):
-        inner = [each.values() if isinstance(each, dict) else each for each in level if isinstance(each, list | dict)]
-        level = [each for values in inner for each in values]
+        inner = [item.values() if isinstance(item, dict) else item for item in level if isinstance(item, list | dict)]
+        level = [item for values in inner for item in values]
     return bool(level)
 
 
@@ -217,9 +217,9 @@ def _with_wide_integers(value: object) -> object:
     if isinstance(value, int) and not isinstance(value, bool | Enum):
         return value if -(2**63) <= value < 2**63 else orjson.Fragment(str(value))
     if isinstance(value, Mapping):
-        return {key: _with_wide_integers(each) for key, each in value.items()}
+        return {key: _with_wide_integers(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_with_wide_integers(each) for each in value]
+        return [_with_wide_integers(item) for item in value]
     return value
 
 

@@ -1,6 +1,6 @@
-"""Request headers by which client and node agree on an answer (RFC 9110).
+"""Request headers by which client and node agree on a response (RFC 9110).
 
-`If-None-Match` names the answer that the client already has, and `Accept` the media types that it reads.
+`If-None-Match` names the response that the client already has, and `Accept` the media types that it reads.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _TAG = re.compile(r'(?:W/)?("[^"]*")')
 
 
 def tag_of(*parts: object) -> str:
-    """Return the tag of an answer, computed from everything that the answer depends on.
+    """Return the tag of a response, computed from everything that the response depends on.
 
     >>> tag_of("flights", {"b": 1, "a": [None]}) == tag_of("flights", {"a": [None], "b": 1})
     True
@@ -30,22 +30,22 @@ def tag_of(*parts: object) -> str:
 
 
 def tag_headers(tag: str) -> Mapping[str, str]:
-    """Return the headers of an answer with a tag. Clients may store the answer and have to check it before each use."""
+    """Return the headers of a response with a tag. Clients may store it, and have to revalidate it before each use."""
     return {"ETag": tag, "Cache-Control": "no-cache", "Vary": "Accept, Authorization"}
 
 
 def client_has(request: Request, tag: str) -> bool:
-    """Return whether the client already has the answer with this tag."""
+    """Return whether the client already has the response with this tag."""
     return any(tag in _TAG.findall(line) for line in values_of(request, b"if-none-match"))
 
 
 def values_of(request: Request, name: bytes) -> list[str]:
     """Return all values of one request header, without parsing the others."""
-    return [value.decode("latin-1") for each, value in request.scope["headers"] if each == name]
+    return [value.decode("latin-1") for key, value in request.scope["headers"] if key == name]
 
 
 def not_modified(tag: str) -> Response:
-    """Return the response 304 for a client that already has the answer."""
+    """Return a 304 response for a client that already has the content."""
     return Response(status_code=304, headers=tag_headers(tag))
 
 
@@ -83,7 +83,7 @@ def _parse(part: str) -> tuple[str, float]:
             with suppress(ValueError):
                 quality = min(max(float(value), 0.0), 1.0)
         elif name in ("numbers", "formulas") and value.strip('"') == "text":
-            media_range += f"; {name}=text"  # the only parameters that change an answer
+            media_range += f"; {name}=text"  # the only parameters that change a response
     return media_range, quality
 
 

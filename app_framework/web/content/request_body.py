@@ -1,4 +1,4 @@
-"""Bodies of requests. One declaration gives the check, the message for each mistake and the API documentation.
+"""Bodies of requests. One declaration gives the check, the message for each error and the API documentation.
 
     class NewTable(RequestBody):
         \"\"\"A keyed table to create.\"\"\"
@@ -10,7 +10,7 @@
     async def create_table(table: JsonBody[NewTable]) -> Response:
 
 A body is read as JSON with every content type, because curl sends a different one by default. Fields are written in
-camel case. All mistakes are reported at once: "copies is an integer from 1 to 100, and not 0".
+camel case. All errors are reported at once: "copies is an integer from 1 to 100, and not 0".
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ async def parsed(body: bytes, parse: Callable[[bytes], T]) -> T:
 
 
 class FieldError(ValueError):
-    """Raised by a validator with its own sentence. The answer names the checked place, or `field` below it."""
+    """Raised by a validator with its own sentence. The response names the checked place, or `field` below it."""
 
     def __init__(self, reason: str, field: str = "") -> None:
         super().__init__(reason)
@@ -71,7 +71,7 @@ class RequestBody(BaseModel):
 
     Attributes:
         bytes_max: the largest body; 0 for the limit of the server.
-        place_format: how the field of a mistake shows a place in a list.
+        place_format: how the field of an error shows a place in a list.
     """
 
     model_config = ConfigDict(alias_generator=to_camel, extra="forbid", strict=True, frozen=True, defer_build=True)
@@ -89,7 +89,7 @@ class RequestBody(BaseModel):
         """Return the checked content of a body.
 
         Raises:
-            InvalidBodyError: it is not JSON, or has mistakes; the error has all of them.
+            InvalidBodyError: it is not JSON, or has errors; the error has all of them.
         """
         return cls.check(read_json(body, cls.parse) if body.strip() else {})
 
@@ -101,13 +101,13 @@ class RequestBody(BaseModel):
         try:
             return cls.model_validate(document)
         except ValidationError as error:
-            mistakes = tuple(islice(_list_errors(error, document, cls), ERRORS_MAX))
-        first = mistakes[0]
-        raise InvalidBodyError(first.reason, field=first.field, near=first.near, problems=mistakes)
+            entries = tuple(islice(_list_errors(error, document, cls), ERRORS_MAX))
+        first = entries[0]
+        raise InvalidBodyError(first.reason, field=first.field, near=first.near, problems=entries)
 
     @classmethod
     def is_required(cls) -> bool:
-        """Return whether a body without fields has mistakes."""
+        """Return whether a body without fields has errors."""
         return any(field.is_required() for field in cls.model_fields.values())
 
 
@@ -147,25 +147,25 @@ def _schema(model: type[RequestBody]) -> dict[str, Any]:
 
 
 def _list_errors(error: ValidationError, document: object, model: type[RequestBody]) -> Iterator[InvalidBodyError]:
-    """Yield a mistake for each wrong place of a body."""
+    """Yield an error for each wrong place of a body."""
     schema = _schema(model)
     found = error.errors(include_url=False)
-    unknown = [str(each["loc"][-1]) for each in found if each["type"] == "extra_forbidden"]
+    unknown = [str(entry["loc"][-1]) for entry in found if entry["type"] == "extra_forbidden"]
     seen = set()
-    for each in found:
-        path, value, node = _place(each["loc"], document, schema, is_missing=each["type"] == "missing")
+    for entry in found:
+        path, value, node = _place(entry["loc"], document, schema, is_missing=entry["type"] == "missing")
         if path in seen:  # each alternative of a union has its own errors
             continue
         seen.add(path)
-        if isinstance(own := each.get("ctx", {}).get("error"), FieldError) and own.field:
+        if isinstance(own := entry.get("ctx", {}).get("error"), FieldError) and own.field:
             path = (*path, own.field)
         field = "".join(model.place_format.format(step) if isinstance(step, int) else f".{step}" for step in path)
         field = field.removeprefix(".") or "body"
-        match each["type"]:
+        match entry["type"]:
             case "value_error" if isinstance(own, FieldError):
                 yield InvalidBodyError(str(own), field=field)
             case "extra_forbidden":
-                _, _, parent = _place(each["loc"][:-1], document, schema)
+                _, _, parent = _place(entry["loc"][:-1], document, schema)
                 near = near_matches(str(path[-1]), parent.get("properties", ()))
                 yield InvalidBodyError(f"there is no field {field!r}", field=field, near=near)
             case "missing":
@@ -174,16 +174,16 @@ def _list_errors(error: ValidationError, document: object, model: type[RequestBo
                     about = f": {about[0].lower()}{about[1:]}" if about else ""
                     yield InvalidBodyError(f"{field!r} is missing; it is {expected(node, schema)}{about}", field=field)
             case "string_too_long":
-                subject = f"the name of {field!r}" if each["loc"][-1] == "[key]" else repr(field)
-                limit = each["ctx"]["max_length"]
+                subject = f"the name of {field!r}" if entry["loc"][-1] == "[key]" else repr(field)
+                limit = entry["ctx"]["max_length"]
                 yield InvalidBodyError(f"{subject} has at most {limit:,} characters", field=field)
             case "too_long":
                 # The error has the limit, wherever the schema has it, and whichever alternative of a union it is from.
-                limit = each["ctx"]["max_length"]
+                limit = entry["ctx"]["max_length"]
                 permitted = expected(node, schema)
                 if f" {limit:,} " not in permitted:
                     permitted += f" with at most {limit:,} entries"
-                yield InvalidBodyError(f"{field} is {permitted}, and has {len(each['input']):,}", field=field)
+                yield InvalidBodyError(f"{field} is {permitted}, and has {len(entry['input']):,}", field=field)
             case _:
                 shown = dumps(value).decode("utf-8", "replace")
                 shown = shown if len(shown) <= VALUE_CHARS_MAX else f"{shown[:VALUE_CHARS_MAX]}…"
@@ -213,9 +213,9 @@ def _place(
 
 def _below(node: Mapping[str, Any], step: str | int, schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
     """Return the schema of a field or an element; None if there is none."""
-    for each in _alternatives(node, schema):
-        found = each.get("items") if isinstance(step, int) else each.get("properties", {}).get(step)
-        found = found or (each.get("additionalProperties") if isinstance(step, str) else None)
+    for alternative in _alternatives(node, schema):
+        found = alternative.get("items") if isinstance(step, int) else alternative.get("properties", {}).get(step)
+        found = found or (alternative.get("additionalProperties") if isinstance(step, str) else None)
         if isinstance(found, Mapping):
             return found
     return None
@@ -226,7 +226,7 @@ def _alternatives(node: Mapping[str, Any], schema: Mapping[str, Any]) -> list[Ma
     if reference := node.get("$ref"):
         node = schema["$defs"][reference.rpartition("/")[2]]
     several = node.get("anyOf") or node.get("oneOf")
-    return [found for each in several for found in _alternatives(each, schema)] if several else [node]
+    return [found for branch in several for found in _alternatives(branch, schema)] if several else [node]
 
 
 def expected(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
@@ -238,11 +238,11 @@ def expected(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
     'disk, memory or a list of texts'
     """
     words: list[str] = []
-    for each in _alternatives(node, schema):
-        if "enum" in each or "const" in each:
-            words += map(str, each.get("enum", [each.get("const")]))
-        elif each.get("type") != "null":
-            words.append(_kind(each, schema))
+    for alternative in _alternatives(node, schema):
+        if "enum" in alternative or "const" in alternative:
+            words += map(str, alternative.get("enum", [alternative.get("const")]))
+        elif alternative.get("type") != "null":
+            words.append(_kind(alternative, schema))
     *before, last = dict.fromkeys(words or ["null"])
     return f"{', '.join(before)} or {last}" if before else last
 

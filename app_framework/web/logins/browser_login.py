@@ -1,4 +1,4 @@
-"""The answer to a browser whose user has to log in: the login page instead of the browser's own prompt."""
+"""The response to a browser whose user has to log in: the login page instead of the browser's own prompt."""
 
 from __future__ import annotations
 
@@ -22,13 +22,15 @@ BROWSER = "Mozilla/"
 def ask_for_login(scope: Scope, problem: Problem, sessions: Sessions) -> Response:
     """Return the redirect to the login page for a page, and a problem for everything else.
 
-    A browser shows its own prompt if an answer offers Basic. Programs that answer this challenge still get it.
+    A browser shows its own prompt if a response offers Basic. Programs that answer this challenge still get it.
     """
     headers = Headers(scope=scope)
     root = scope.get("root_path", "")
     if metadata := sessions._find_metadata(scope["path"].removeprefix(root)):
         address = quote(str(URL(scope=scope).replace(path=root + metadata, query="")), safe=":/[]")
-        others = [each for each in problem.challenges if each != "Bearer"]  # some clients read only the first one
+        others = [
+            challenge for challenge in problem.challenges if challenge != "Bearer"
+        ]  # some clients read only the first one
         problem = replace(problem, challenges=(f'Bearer resource_metadata="{address}"', *others))
     if not headers.get("user-agent", "").startswith(BROWSER):
         return problem.response()

@@ -1,1 +1,1 @@
-"""The life of one request: its components, its time limit, and the answer that waits until they are closed."""
+"""The life of one request: its components, its time limit, and the response that waits until they are closed."""

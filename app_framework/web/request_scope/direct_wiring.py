@@ -75,7 +75,7 @@ def install() -> None:
 class WiringPlan:
     """The division of one handler's dependencies between the framework and the solver."""
 
-    handler: Dependant  # kept, so that no other object gets its `id`
+    handler: Dependant  # retained, so that no other object gets its `id`
     dependencies: list[Dependant]  # those that it had when the plan was made
     values: dict[str, Any]  # all of them by name, in their order; None where each request has its own value
     leading: list[tuple[str, Resolver]]  # the parameters that are resolved before the solver runs
@@ -103,28 +103,32 @@ def _find_plan(request: HTTPConnection, arguments: dict[str, Any]) -> WiringPlan
 
 def _make_plan(handler: Dependant, components: HandlerComponents) -> WiringPlan | None:
     """Divide the dependencies of a handler. Return None until the solver has resolved each `Autowired` once."""
-    if not all(components.knows(each.call) for each in handler.dependencies if isinstance(each.call, Resolver)):
+    if not all(
+        components.knows(dependency.call)
+        for dependency in handler.dependencies
+        if isinstance(dependency.call, Resolver)
+    ):
         return None
     uses = Counter(_all_resolvers(handler))
-    values: dict[str, Any] = dict.fromkeys(each.name for each in handler.dependencies if each.name)
+    values: dict[str, Any] = dict.fromkeys(dependency.name for dependency in handler.dependencies if dependency.name)
     leading: list[tuple[str, Resolver]] = []
     rest: list[Dependant] = []
-    for each in handler.dependencies:
-        if not isinstance(each.call, Resolver) or not each.name:
-            rest.append(each)
-        elif components.is_constant(each.call):
-            values[each.name] = components.found[each.call]
-        elif not rest and uses[each.call] == 1:  # the solver shares one value between all uses
-            leading.append((each.name, each.call))
+    for dependency in handler.dependencies:
+        if not isinstance(dependency.call, Resolver) or not dependency.name:
+            rest.append(dependency)
+        elif components.is_constant(dependency.call):
+            values[dependency.name] = components.found[dependency.call]
+        elif not rest and uses[dependency.call] == 1:  # the solver shares one value between all uses
+            leading.append((dependency.name, dependency.call))
         else:
-            rest.append(each)
+            rest.append(dependency)
     is_whole = len(rest) == len(handler.dependencies)
     solved = handler if is_whole else replace(handler, dependencies=rest)
     return WiringPlan(handler, list(handler.dependencies), values, leading, solved)
 
 
 def _all_resolvers(dependant: Dependant) -> Iterator[Resolver]:
-    for each in dependant.dependencies:
-        if isinstance(each.call, Resolver):
-            yield each.call
-        yield from _all_resolvers(each)
+    for dependency in dependant.dependencies:
+        if isinstance(dependency.call, Resolver):
+            yield dependency.call
+        yield from _all_resolvers(dependency)

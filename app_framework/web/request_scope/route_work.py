@@ -26,7 +26,7 @@ _beginning = threading.Lock()  # handlers without `async` and `to_thread` begin 
 
 
 class RouteWork(LazyWork):
-    """The current work from the router on, until the route has answered or failed. Middleware is not a part of it.
+    """The current work from the router on, until the route has responded or failed. Middleware is not a part of it.
 
     Args:
         context: the request.
@@ -63,7 +63,7 @@ class RouteWork(LazyWork):
         return self._has_raised if self.transaction is None else self.transaction.has_failed
 
     def watch(self, dependencies: AsyncExitStack) -> None:
-        """Learn of the handler's error before FastAPI converts it to an answer."""
+        """Learn of the handler's error before FastAPI converts it to a response."""
         self.is_watched = True
         dependencies.push(self)
 
@@ -93,7 +93,7 @@ class RouteWork(LazyWork):
 
 
 def _is_open(context: RequestContext) -> bool:
-    """Return whether a route is still working on its answer."""
+    """Return whether a route is still working on its response."""
     return context.scope is not None and (context.scoped is None or context.scoped.is_open)
 
 

@@ -1,6 +1,6 @@
-"""The layer directly around each router, in which the components of a request end before middleware sees the answer.
+"""The layer directly around each router, in which the components of a request end before middleware sees the response.
 
-Further out, a whole answer cannot be told from a stream: `BaseHTTPMiddleware` sends every answer in pieces, and its
+Further out, a whole response cannot be told from a stream: `BaseHTTPMiddleware` sends every response in pieces, and its
 status before it knows whether the route succeeds.
 """
 
@@ -30,10 +30,10 @@ def wrap_routers(router: Router) -> None:
     waiting = [router]
     seen = {id(router)}
     while waiting:
-        each = waiting.pop()
-        if not isinstance(each.middleware_stack, RouterLayer):
-            each.middleware_stack = RouterLayer(each.middleware_stack)
-        for route in iter_route_contexts(each.routes):
+        current = waiting.pop()
+        if not isinstance(current.middleware_stack, RouterLayer):
+            current.middleware_stack = RouterLayer(current.middleware_stack)
+        for route in iter_route_contexts(current.routes):
             inner = _router_behind(route.original_route)
             if inner is not None and id(inner) not in seen:
                 seen.add(id(inner))
@@ -50,7 +50,7 @@ def _router_behind(route: object) -> Router | None:
 
 
 class RouterLayer:
-    """Lets the answers of a router wait for the components of their requests.
+    """Lets the responses of a router wait for the components of their requests.
 
     It keeps nothing of an application, so a router can be served by several, and by none.
 

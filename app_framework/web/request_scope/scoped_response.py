@@ -1,6 +1,6 @@
-"""An answer that waits until the components of its request are closed, so that a success status means committed.
+"""A response that waits until the components of its request are closed, so that a success status means committed.
 
-The order for a whole answer is: dependencies with `yield` that use a component, the components, status and body,
+The order for a whole response is: dependencies with `yield` that use a component, the components, status and body,
 background tasks. A stream or a file needs its components while it is sent, so only its end waits. Its background
 tasks come last too; see `background_tasks`.
 """
@@ -31,9 +31,9 @@ _FILE = "http.response.pathsend"
 
 
 class ScopedResponse:
-    """Delays an answer until the components of its request are closed.
+    """Delays a response until the components of its request are closed.
 
-    The answer passes one layer for each router on its way out, and last the request middleware. It waits in the first
+    The response passes one layer for each router on its way out, and last the request middleware. It waits in the first
     of them, which is inside of all other middleware. Layers are told apart by the function with which they send.
 
     Components are closed in the task that created them, because their context variables and cancel scopes require it.
@@ -47,7 +47,7 @@ class ScopedResponse:
     def __init__(self, components: RequestScope, deadline: Deadline) -> None:
         self.components = components
         self._deadline = deadline
-        self._layer: Send | None = None  # the layer in which the answer waits
+        self._layer: Send | None = None  # the layer in which the response waits
         self._task: asyncio.Task[object] | None = None  # the task that creates the components
         self._dependencies: AsyncExitStack | None = None  # None unless the handler is one of FastAPI
         self._closes_dependencies = False
@@ -58,20 +58,20 @@ class ScopedResponse:
         self._is_complete = False  # whether the handler has given all of it
         self._has_ended = False
         self._failure: BaseException | None = None
-        self._is_void = False  # whether the request failed after its answer had begun
+        self._is_void = False  # whether the request failed after its response had begun
 
     @property
     def has_begun(self) -> bool:
-        """Whether a part of the answer has left its layer."""
+        """Whether a part of the response has left its layer."""
         return self._has_begun
 
     @property
     def is_open(self) -> bool:
-        """Whether the handler has neither failed nor given all of the answer."""
+        """Whether the handler has neither failed nor given all of the response."""
         return not (self._has_ended or self._is_complete)
 
     def watch(self, scope: Scope) -> None:
-        """Learn of the handler's error before FastAPI converts it to an answer.
+        """Learn of the handler's error before FastAPI converts it to a response.
 
         Dependencies that receive a component are entered later, so they are closed while it is still open.
         """
@@ -87,13 +87,13 @@ class ScopedResponse:
         self._closes_dependencies |= after_yield
 
     async def send(self, message: Message, layer: Send) -> None:
-        """Send a message of the answer, or keep it until the components are closed.
+        """Send a message of the response, or keep it until the components are closed.
 
         Raises:
-            BaseException: if closing a dependency or a component failed. The client has no whole answer then.
+            BaseException: if closing a dependency or a component failed. The client has no whole response then.
         """
         if self._is_void:
-            # Middleware takes the end of a broken stream for the end of the answer, and would complete it.
+            # Middleware takes the end of a broken stream for the end of the response, and would complete it.
             self._is_void = message["type"] != _HEAD or message["status"] < 400
             if not self._is_void:
                 await layer(message)
@@ -144,7 +144,7 @@ class ScopedResponse:
             raise self._failure  # a dependency or middleware has suppressed it
 
     async def fail(self, error: BaseException) -> None:
-        """Close the components, if this has not happened yet, because of an error that no handler has answered.
+        """Close the components, if this has not happened yet, because of an error that no handler has caught.
 
         Raises:
             BaseException: the error that replaces `error`, such as that of a component.
@@ -155,7 +155,7 @@ class ScopedResponse:
         if not self._has_ended:
             await self._end(cause or error)
         if cause is not None:
-            raise cause  # exception handlers can still answer it, because nothing was sent
+            raise cause  # exception handlers can still handle it, because nothing was sent
 
     def release_request(self) -> None:
         """Drop the references that lead back to the request, once its components are closed."""
@@ -168,7 +168,7 @@ class ScopedResponse:
         if self._missing_bytes is not None:
             self._missing_bytes -= len(message.get("body", b""))
         if not self._is_complete:
-            if self._missing_bytes is None or self._missing_bytes > 0:  # the last byte would complete the answer
+            if self._missing_bytes is None or self._missing_bytes > 0:  # the last byte would complete the response
                 await self._release()
         elif self._status and not self._has_begun:
             await self.complete()
@@ -215,7 +215,7 @@ class ScopedResponse:
         try:
             await self.components.end(error)
         except RolledBackError as raised:
-            if error is not None or self._status < 400:  # otherwise, the handler has caught the error to answer it
+            if error is not None or self._status < 400:  # otherwise, the handler has caught the error to handle it
                 self._failure = raised
                 raise
         except BaseException as raised:
@@ -240,5 +240,5 @@ def _length_of(head: Message) -> int | None:
 
 
 def _is_too_late(error: BaseException) -> bool:
-    """Return whether Starlette has refused to answer an error, because it takes the answer for begun."""
+    """Return whether Starlette has refused to handle an error, because it considers the response started."""
     return type(error) is RuntimeError and "response already started" in str(error)

@@ -1,4 +1,4 @@
-"""The time limit for the begin of a response, without a timer for each of the many requests that end at once."""
+"""The time limit for the start of a response, without a timer for each of the many requests that end at once."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ _cleanups = BackgroundTasks("a request after its deadline")
 
 
 class TimeLimits:
-    """Sets the timers of the requests that are still unanswered after a moment. One timer waits for that moment.
+    """Sets the timers of the requests that are still pending after a moment. One timer waits for that moment.
 
     Args:
         timeout_s: the time from the arrival of a request until its response must have begun.

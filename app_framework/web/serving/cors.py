@@ -32,7 +32,7 @@ class CorsPolicy:
     def __init__(self, properties: CorsProperties) -> None:
         rules = CORSMiddleware(
             _unused,
-            allow_origins=[each for each in properties.allowed_origins if each == ANY],
+            allow_origins=[origin for origin in properties.allowed_origins if origin == ANY],
             allow_origin_regex=origin_pattern(properties.allowed_origins),
             allow_methods=properties.allowed_methods,
             allow_headers=properties.allowed_headers,
@@ -47,7 +47,7 @@ class CorsPolicy:
         self._with_credentials = "Access-Control-Allow-Credentials" in rules.simple_headers
         self._is_same_for_all = rules.allow_all_origins and not self._with_credentials
         headers = ((name.lower().encode(), value.encode()) for name, value in rules.simple_headers.items())
-        self._headers = [each for each in headers if self._is_same_for_all or each[0] != ALLOW_ORIGIN]
+        self._headers = [header for header in headers if self._is_same_for_all or header[0] != ALLOW_ORIGIN]
 
     def allows(self, origin: str) -> bool:
         """Return whether pages of an origin may use this node."""
@@ -63,7 +63,7 @@ class CorsPolicy:
         return self.allows(origin) and (self._with_credentials or not has_credentials)
 
     def headers(self, origin: str | None) -> list[tuple[bytes, bytes]]:
-        """Return the headers that an answer to a request with this `Origin` needs."""
+        """Return the headers that a response to a request with this `Origin` needs."""
         if self._is_same_for_all:
             return self._headers if origin is not None else []
         vary = (b"vary", b"Origin")  # for caches, also if this request has no origin
@@ -72,7 +72,7 @@ class CorsPolicy:
         return [*self._headers, (ALLOW_ORIGIN, origin.encode("latin-1")), vary]
 
     def preflight(self, scope: Scope) -> Response | None:
-        """Return the answer if a request is a preflight, by which a browser checks whether it may send another one."""
+        """Return the response to a preflight, by which a browser checks whether it may send a request, or None."""
         headers = Headers(scope=scope)
         if scope["method"] != "OPTIONS" or "origin" not in headers or "access-control-request-method" not in headers:
             return None
@@ -94,7 +94,7 @@ def origin_pattern(origins: Iterable[str]) -> str:
     >>> bool(re.fullmatch(origin_pattern(["https://*.shop.example"]), "https://evil.example/.shop.example"))
     False
     """
-    return "|".join(re.escape(each).replace(r"\*", r"[a-z0-9.-]+") for each in origins if each != ANY)
+    return "|".join(re.escape(origin).replace(r"\*", r"[a-z0-9.-]+") for origin in origins if origin != ANY)
 
 
 async def _unused(*_: object) -> None:

@@ -1,4 +1,4 @@
-"""Work for clients that may disconnect: it is cancelled, or its answer is closed, when they do."""
+"""Work for clients that may disconnect: it is cancelled, or its response is closed, when they do."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def while_connected(request: Request, work: Coroutine[Any, Any, T]) -> T:
         work: for instance a query, which is interrupted when its task is cancelled.
 
     Raises:
-        ClientDisconnect: if the client disconnected; an answer would reach nobody.
+        ClientDisconnect: if the client disconnected; a response would reach nobody.
     """
     task = asyncio.ensure_future(work)
     try:

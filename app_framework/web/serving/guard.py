@@ -1,6 +1,6 @@
 """Checks of the address, ``Host`` and ``Origin`` against other machines and foreign web pages, and headers of proxies.
 
-A browser lets any page send a POST to a loopback address (cross-site request forgery). A page can also read answers of
+A browser lets any page send a POST to a loopback address (cross-site request forgery). A page can also read data from
 this node if the owner of its domain points that domain at 127.0.0.1 (DNS rebinding). The first attack shows in
 ``Origin``, the second in ``Host``. So a node without logins checks ``Host`` for reads, too.
 
@@ -206,7 +206,7 @@ class ForwardedHeaders:
         if scheme in _DEFAULT_PORTS:
             scope["scheme"] = scheme if scope["type"] == "http" else scheme.replace("http", "ws")
         self._set_host(scope, _of(proxies, sent.get(b"host", ())), _of(proxies, sent.get(b"port", ())))
-        prefix = "".join(each.rstrip("/") for each in sent.get(b"prefix", ())[-proxies:])
+        prefix = "".join(part.rstrip("/") for part in sent.get(b"prefix", ())[-proxies:])
         if _PREFIX.fullmatch(prefix):
             scope["root_path"] = prefix
             scope["path"] = prefix + scope["path"]
@@ -238,7 +238,7 @@ class ForwardedHeaders:
         default = str(_DEFAULT_PORTS[scope["scheme"].replace("ws", "http")])
         if port.isdecimal() and port != default and split_host(host)[1] is None:
             host = f"{host}:{port}"
-        scope["headers"] = [(b"host", host.encode("latin-1")), *(each for each in headers if each[0] != b"host")]
+        scope["headers"] = [(b"host", host.encode("latin-1")), *(header for header in headers if header[0] != b"host")]
 
     def _is_trusted(self, address: Address | None) -> bool:
         return address is not None and any(address in network for network in self._trusted)

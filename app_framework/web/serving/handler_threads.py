@@ -17,7 +17,7 @@ def limit_threads(threads_max: int, queue_max: int, may_refuse: Callable[[], boo
     Args:
         threads_max: the most threads.
         queue_max: the most requests that wait. A further one fails with `NoThreadError`.
-        may_refuse: returns whether the current work is a request that can still be refused. An answer that has begun
+        may_refuse: returns whether the current work is a request that can still be refused. A response that has begun
             waits for a thread as long as it takes.
 
     Returns:

@@ -44,7 +44,7 @@ async def run_node(context: ApplicationContext, host: Host, *, has_lifespan: boo
             await exits.enter_async_context(context)
             apps = context.all(WebApp)
             for app in apps:
-                app.served()  # refuses a mistake in the routes now, not with the first request
+                app.served()  # rejects invalid routes now, not with the first request
         except SystemExit as error:  # a server would conclude that the application has no lifespan, and go on
             raise FrameworkError(f"the start was ended by sys.exit({error.code!r})") from error
         except Exception as error:

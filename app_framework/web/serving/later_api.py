@@ -19,11 +19,11 @@ from app_framework.web.serving.request_middleware import MiddlewareSettings, Req
 
 
 class LaterApi:
-    """Answers some routes itself, and creates the whole application with the first other request.
+    """Serves some routes itself, and creates the whole application with the first other request.
 
     Args:
         make: creates the application. It is called in a thread, because it imports many modules.
-        routes: the routes that are answered until then.
+        routes: the routes that are served until then.
         settings: the limits and checks of the request middleware, as the application has them.
     """
 

@@ -1,4 +1,4 @@
-"""The facts of a request that all layers share: its id, its sender, its components, and the state of its answer."""
+"""The facts of a request that all layers share: its id, its sender, its components, and the state of its response."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ from app_framework.web.request_scope.time_limits import RequestDeadline
 from app_framework.web.serving.guard import SAFE_METHODS
 
 DISCONNECTED = 499
-"""The status in log and metrics if the client disconnected before the answer."""
+"""The status in log and metrics if the client disconnected before the response."""
 
 BODY_IDLE_S = 75.0
-"""The longest pause within a body that is stored while it arrives, and the least time for the answer after it. A client
+"""The longest pause within a body that is stored while it arrives, and the least time to respond after it. A client
 may wait for other replicas for nearly as long."""
 
 CLOSED_WITHIN_S = 1.0
@@ -48,12 +48,12 @@ the end of the request. The task that serves a request keeps it.
 
 
 class RequestContext:
-    """One request and the state of its answer.
+    """One request and the state of its response.
 
     Args:
         request_id: the id from the client if it is well-formed, otherwise a new one.
         send: sends a message to the server.
-        headers: further headers of the answer.
+        headers: further headers of the response.
 
     Attributes:
         principal: the sender of the request; None without a login.
@@ -61,12 +61,12 @@ class RequestContext:
         login: ends the request when its login does; None without a login.
         sessions: recognises the session in the cookies; None if the request has other credentials.
         socket: the messages of a WebSocket; None for other requests.
-        deadline: the time limit for the begin of the answer.
-        error: the error that was answered with a problem.
-        is_complete: whether all of the answer was sent, or the handler of a WebSocket knows that its connection ended.
+        deadline: the time limit for the start of the response.
+        error: the error that was sent as a problem.
+        is_complete: whether the whole response was sent, or the handler of a WebSocket knows that its connection ended.
         refusal: the reason of the refusal for the access log.
-        scope: the ASGI scope of the request until its route has answered; None for a WebSocket.
-        scoped: delays the answer if the request has components of its own.
+        scope: the ASGI scope of the request until its route has responded; None for a WebSocket.
+        scoped: delays the response if the request has components of its own.
         reads: the reads of cubes, for the audit log.
         destination: the owner of the request.
         decided_for: the method and the path by which the owner was decided.
@@ -77,7 +77,7 @@ class RequestContext:
         cors_headers: the headers for pages of other sites, unless middleware of the application adds its own.
         create_transaction: returns the transaction for a route; None without a relational database.
         request_headers: the headers as they arrived.
-        former_id: the id that log lines had before the answer brought one of the application.
+        former_id: the id that log lines had before the response brought one of the application.
         written: facts about a change of data for the audit log, such as the number of rows.
     """
 
@@ -153,7 +153,7 @@ class RequestContext:
     async def send_now(self, message: Message, *, is_timeout: bool = False) -> None:
         """Send a message at once.
 
-        The first one gets the request id and ends the time limit for the begin of an answer.
+        The first one gets the request id and ends the time limit for the start of a response.
 
         Raises:
             TimeoutError: when the deadline has expired, unless this is the response to that.
@@ -181,7 +181,7 @@ class RequestContext:
         await self._send(message)
 
     def adopt_id(self, headers: Iterable[tuple[bytes, bytes]]) -> None:
-        """Use the id that the application has put into the headers of the request or of the answer."""
+        """Use the id that the application has put into the headers of the request or of the response."""
         given = next((value for name, value in headers if name.lower() == b"x-request-id"), b"")
         if WELL_FORMED_ID.match(given):
             self.request_id = given
@@ -189,7 +189,7 @@ class RequestContext:
             change_request_id(given.decode())
 
     def add_header(self, name: str, value: str) -> None:
-        """Add a header to the answer, also to that of an error."""
+        """Add a header to the response, also to that of an error."""
         self._tail = (*self._tail, (name.lower().encode("latin-1"), value.encode("latin-1")))
 
     def request_scope(self, context: ApplicationContext, scope: Scope) -> RequestScope:
@@ -211,16 +211,16 @@ class RequestContext:
 
     @property
     def is_event_stream(self) -> bool:
-        """True if the answer is an event stream, which never ends by itself."""
+        """True if the response is an event stream, which never ends by itself."""
         return any(value.startswith(b"text/event-stream") for _, value in self._headers)
 
     def extend(self, seconds: float | None = None) -> None:
-        """Give the request more time, by default for more of its body. An answer that has begun has no limit."""
+        """Give the request more time, by default for more of its body. A response that has begun has no limit."""
         if not self.status and not self.deadline.has_expired:
             self.deadline.extend(seconds or BODY_IDLE_S)
 
     def end(self) -> None:
-        """Stop answering, as after a timeout."""
+        """Stop responding, as after a timeout."""
         if self.status or self.socket is not None:
             self.deadline.cancel_tasks()
         else:
@@ -238,7 +238,7 @@ class RequestContext:
         return is_safe or self.is_long_poll or bool(self.status)
 
     def end_with_login(self) -> None:
-        """Stop answering, because the login has ended. A change that was accepted is still made and acknowledged."""
+        """Stop responding, because the login has ended. A change that was accepted is still made and acknowledged."""
         if self.socket is not None:
             self.socket.close()
         elif self.is_interruptible and not self.is_complete:
@@ -250,7 +250,7 @@ class RequestContext:
             self.socket.close(SERVICE_RESTART, "the node is stopping")
 
     def release(self) -> None:
-        """Break the reference cycles of an answered request, whose collection would take a tenth of its time."""
+        """Break the reference cycles of a finished request, whose collection would take a tenth of its time."""
         if self.is_complete:
             self._send = _refuse_late_message
             if self.scoped is not None:
@@ -288,7 +288,7 @@ class RequestContext:
 
 
 def is_before_response() -> bool:
-    """Return whether the current code serves a request whose answer has not begun."""
+    """Return whether the current code serves a request whose response has not begun."""
     reference = SERVED_REQUEST.get()
     context = reference() if reference is not None else None
     return context is not None and not context.status

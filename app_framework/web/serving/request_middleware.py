@@ -75,7 +75,7 @@ if TYPE_CHECKING:
     from app_framework.web.serving.guard import ForwardedHeaders
 
 HANDLED_ERRORS = "app_framework.answered"
-"""The key of the ASGI scope with a list for the unexpected error, which is raised again after its answer."""
+"""The key of the ASGI scope with a list for the unexpected error, which is raised again after its response."""
 
 HANDLERS = "exception_handlers"
 """The name in the state of an ASGI application under which the `ExceptionHandlers` are stored."""
@@ -114,7 +114,7 @@ class MiddlewareSettings:
     guard: RequestGuard  # refuses requests of foreign web pages
     body_bytes_max: int  # the largest request body
     requests_max: int  # the most requests that are served at the same time
-    timeout_s: float  # the time until an answer must have begun
+    timeout_s: float  # the time until a response must have begun
     access_log: bool  # whether to log each request
     timer: RequestTimer | None = None  # records the duration of each request; None for no metrics
     authorization: Authorization | None = None  # checks credentials and roles; None if nobody has to log in
@@ -124,7 +124,7 @@ class MiddlewareSettings:
     readable: AccessRules | None = None
     loopback_guard: LoopbackGuard | None = None  # refuses other machines; None if users have to log in
     audit: Audit = field(default_factory=Audit)  # writes refused requests and administrative ones to the audit log
-    open_requests: OpenRequests = field(default_factory=OpenRequests)  # the requests that are being answered
+    open_requests: OpenRequests = field(default_factory=OpenRequests)  # the requests that are being served
     cors: CorsPolicy | None = None  # the rules for pages of other sites; None without `server.cors`
     forwarded: ForwardedHeaders | None = None  # applies the headers of trusted proxies; None if there are none
     state: dict[str, object] = field(default_factory=dict)  # what the lifespans of routers yield, for `request.state`
@@ -153,8 +153,8 @@ class RequestMiddleware:
     def __init__(self, app: ASGIApp, settings: MiddlewareSettings, outer: Sequence[Middleware] = ()) -> None:
         self._app = app
         self._outer: ASGIApp | None = None
-        for each in reversed(outer):
-            self._outer = each.cls(self._outer or self._enter, *each.args, **each.kwargs)
+        for layer in reversed(outer):
+            self._outer = layer.cls(self._outer or self._enter, *layer.args, **layer.kwargs)
         self._settings = settings
         self._pass_on_admitted = partial(self.pass_on, is_admitted=True)
         self._open = settings.open_requests
@@ -231,7 +231,7 @@ class RequestMiddleware:
             context.stop_watching()
             if deadline.has_expired:
                 await deadline.wait_for_response()
-            elif error is not context.error or not context.is_complete:  # unless it was answered behind middleware
+            elif error is not context.error or not context.is_complete:  # unless it was handled behind middleware
                 await self._fail(scope, receive, context, error, context.send_now)
             if HANDLED_ERRORS in scope and context.error is error and problem_of(error).code == "INTERNAL":
                 scope[HANDLED_ERRORS].append(error)
@@ -299,13 +299,13 @@ class RequestMiddleware:
 
     def _decide(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> None:
         """Decide who owns a request, unless that is known for its present method and path."""
-        asked = scope.get("method", WEBSOCKET), path
-        if self._settings.owners is not None and asked != context.decided_for:
+        target = scope.get("method", WEBSOCKET), path
+        if self._settings.owners is not None and target != context.decided_for:
             context.destination = self._settings.owners.decide(scope, path, _text(headers.get(b"origin")))
-            context.decided_for = asked
+            context.decided_for = target
 
     def _apply_cors(self, scope: Scope, headers: dict[bytes, bytes], context: RequestContext) -> Response | None:
-        """Return the answer to a preflight, or else note the headers that the answer needs."""
+        """Return the response to a preflight, or else note the headers that the response needs."""
         cors = self._settings.cors
         own = context.destination.cors
         if cors is None and own is None:
@@ -326,7 +326,7 @@ class RequestMiddleware:
     async def pass_on(self, scope: Scope, receive: Receive, send: Send, app: ASGIApp, *, is_admitted: bool) -> None:
         """Give a request that has passed middleware of the application to what is behind it.
 
-        An error is answered here, so that the middleware sees the answer. It is then raised again, as in Starlette.
+        An error is handled here, so that the middleware sees the response. It is then raised again, as in Starlette.
         """
         headers = _read_headers(scope)
         path = routed_path(scope)
@@ -350,16 +350,16 @@ class RequestMiddleware:
                 await self._authorize(scope, path, headers, context)
             await app(scope, receive, send_and_note)
         except Exception as error:
-            is_answered = has_begun or context.status or context.deadline.has_expired
-            if not is_answered and not isinstance(error, ClientDisconnect):
+            has_response = has_begun or context.status or context.deadline.has_expired
+            if not has_response and not isinstance(error, ClientDisconnect):
                 await self._fail(scope, receive, context, error, send)
             raise
 
     def _stays_admitted(self, scope: Scope, path: str, headers: dict[bytes, bytes], context: RequestContext) -> bool:
         """Return whether the login still counts. It does not if middleware has led the request to the node."""
         before = context.destination
-        asked = scope.get("method", WEBSOCKET)
-        if context.decided_for in ((asked, path), ("HEAD" if asked == "GET" else asked, path)):
+        method = scope.get("method", WEBSOCKET)
+        if context.decided_for in ((method, path), ("HEAD" if method == "GET" else method, path)):
             return True
         self._decide(scope, path, headers, context)
         after = context.destination
@@ -430,7 +430,7 @@ class RequestMiddleware:
         return True
 
     async def _refuse_websocket(self, scope: Scope, receive: Receive, send: Send, context: RequestContext) -> None:
-        """Answer the request for a WebSocket with a problem, or close it if the server cannot do that."""
+        """Reject the request for a WebSocket with a problem, or close it if the server cannot do that."""
         assert context.error is not None
         problem = problem_of(context.error)
         context.status = problem.status
@@ -458,7 +458,7 @@ class RequestMiddleware:
         return receive
 
     def _check_read(self, scope: Scope, headers: dict[bytes, bytes], rules: AccessRules) -> None:
-        """Refuse reads under an unknown host name. Pages of other origins cannot read the answer anyway."""
+        """Refuse reads under an unknown host name. Pages of other origins cannot read the response anyway."""
         server = scope.get("server")
         try:
             self._settings.guard.check(_text(headers.get(b"host")), None, server[0] if server else None)
@@ -481,9 +481,9 @@ class RequestMiddleware:
     async def _fail(
         self, scope: Scope, receive: Receive, context: RequestContext, error: Exception, send: Send
     ) -> None:
-        """Answer with a problem.
+        """Respond with a problem.
 
-        If the answer has already begun, close the connection, which is the only way to show the error.
+        If the response has already begun, close the connection, which is the only way to show the error.
         """
         if isinstance(error, TimeoutError) and (context.deadline.has_expired or context.deadline.has_cancelled):
             if (self._open.closing or context.has_login_ended) and context.is_event_stream:
@@ -498,10 +498,10 @@ class RequestMiddleware:
             access.limit_suggestions(error, scope["method"], routed_path(scope))
         problem = explained(problem_of(error), scope)
         if problem.code == "INTERNAL":
-            record_in_span(error)  # the span ends with the answer, before the error is raised again
+            record_in_span(error)  # the span ends with the response, before the error is raised again
             self._log.log_defect(scope, error)
         elif _is_refusal(error):
-            # The mistake of a client may quote its data, which does not belong in the log.
+            # The error of a client may quote its data, which does not belong in the log.
             context.refusal = problem.code if isinstance(error, UserError) else reason_of(error)
         else:
             LOGGER.warning("%s %s: %s", scope["method"], shown_path(scope), error)
@@ -517,7 +517,7 @@ class RequestMiddleware:
         await response(scope, _receive_disconnect, send)
 
     def _respond(self, scope: Scope, error: Exception, problem: Problem) -> Response:
-        """Return the answer for a problem. A browser that has to log in is led to the login page."""
+        """Return the response for a problem. A browser that has to log in is led to the login page."""
         if not isinstance(error, UnauthenticatedError) or self._settings.sessions is None:
             return problem.response()
         from app_framework.web.logins.browser_login import ask_for_login
@@ -525,7 +525,7 @@ class RequestMiddleware:
         return ask_for_login(scope, problem, self._settings.sessions)
 
     async def _call_application_handler(self, scope: Scope, receive: Receive, error: Exception) -> Response | None:
-        """Return the answer of the application's exception handler, or None if there is none or it fails itself."""
+        """Return the response of the application's exception handler, or None if there is none or it fails itself."""
         handlers: ExceptionHandlers | None = getattr(scope[REQUEST_CONTEXT].state, HANDLERS, None)
         handler = handlers.find(error) if handlers is not None else None
         if handler is None:

@@ -59,7 +59,7 @@ class WebServer(Lifecycle):
         events: publishes the address.
         address: the address to listen on.
         port: 0 takes any free one.
-        keep_alive_s: how long an idle connection is kept.
+        keep_alive_s: how long an idle connection is retained.
         drain_s: the time that open requests have to finish when the server stops.
         header_bytes_max: the largest head of a request, which is target and headers together.
         header_timeout_s: the time until the head of a request is complete.
@@ -114,7 +114,7 @@ class WebServer(Lifecycle):
         return self._port
 
     async def start(self) -> None:
-        """Start to listen, and return when requests are answered.
+        """Start to listen, and return when requests are served.
 
         Raises:
             PortInUseError: if another process uses the port.
@@ -190,16 +190,16 @@ class WebServer(Lifecycle):
 
 
 class OpenRequest(Protocol):
-    """A request that is being answered, or an open WebSocket."""
+    """A request that is being served, or an open WebSocket."""
 
     is_complete: bool  # whether the handler of a WebSocket knows that its connection has ended
 
     @property
     def is_event_stream(self) -> bool:
-        """True if the answer is an event stream, which never ends by itself."""
+        """True if the response is an event stream, which never ends by itself."""
 
     def end(self) -> None:
-        """Stop answering, as after a timeout."""
+        """Stop responding, as after a timeout."""
 
     def close_socket(self) -> None:
         """Close a WebSocket, because the server stops."""

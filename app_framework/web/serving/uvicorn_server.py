@@ -1,7 +1,7 @@
 """uvicorn as the framework runs it.
 
 Signals, logging and lifespan stay with the framework. The head of a request is limited in size and time. The head of an
-answer is sent together with its body: uvicorn writes them separately, so that a client would wake up twice for a few
+response is sent together with its body: uvicorn writes them separately, so that a client would wake up twice for a few
 hundred bytes.
 """
 
@@ -31,7 +31,7 @@ TLS_RECORD = b"\x16"
 
 LINGER_S = 1.0
 """Seconds for which the rest of a refused request is read and dropped. Closing the socket at once would lose the
-answer."""
+response."""
 
 HEAD = b"HTTP/1.1 "
 TLS_END_S = 0.5
@@ -106,7 +106,7 @@ def owned(
 
     Args:
         app: what to serve.
-        keep_alive_s: how long an idle connection is kept.
+        keep_alive_s: how long an idle connection is retained.
         heads: the limits of request heads.
         tls: the certificate; None for HTTP without encryption.
         nodes: the certificate for other nodes, whose connections are encrypted on the same port; None if they are not.
@@ -200,9 +200,9 @@ class BoundedHeads(HttpToolsProtocol):
 
     @property
     def _is_idle(self) -> bool:
-        """Whether the last request was answered, and neither another one nor a WebSocket has begun."""
-        is_answered = self.cycle is not None and self.cycle.response_complete
-        return is_answered and not self._begun and self._refusal is None and self in self.connections
+        """Whether the last request has its response, and neither another one nor a WebSocket has begun."""
+        is_complete = self.cycle is not None and self.cycle.response_complete
+        return is_complete and not self._begun and self._refusal is None and self in self.connections
 
     def on_message_begin(self) -> None:
         """Start to measure a new head."""
@@ -228,7 +228,7 @@ class BoundedHeads(HttpToolsProtocol):
         super().on_headers_complete()
 
     def send_400_response(self, msg: str) -> None:
-        """Answer data that is not a valid request."""
+        """Respond to data that is not a valid request."""
         self._refuse(self._refusal or Problem("INVALID_REQUEST", msg))
 
     def _wait_for_head(self) -> None:
@@ -270,7 +270,7 @@ class SingleRequest(BoundedHeads):
         self.loop.call_later(HANDOVER_S, recent.discard, self)
 
     def on_headers_complete(self) -> None:
-        """Pass the request to the application, whose answer gets ``Connection: close``."""
+        """Pass the request to the application, whose response gets ``Connection: close``."""
         super().on_headers_complete()
         if self.cycle is not None:  # a WebSocket has none
             self.cycle.keep_alive = False
@@ -282,7 +282,7 @@ class SingleRequest(BoundedHeads):
 
 
 class PlainOrEncrypted(asyncio.Protocol):
-    """The protocol of a new connection until its first byte, which tells whether another node encrypts it.
+    """The protocol of a new connection until its first byte, which shows whether another node encrypts it.
 
     Args:
         make: makes the protocol for HTTP.
@@ -361,7 +361,7 @@ def _too_large(limits: HeadLimits) -> Problem:
 
 
 class BufferedTransport:
-    """A transport that keeps the head of an answer until the next write, or until the event loop's next iteration.
+    """A transport that keeps the head of a response until the next write, or until the event loop's next iteration.
 
     Args:
         transport: the transport of the connection.
@@ -385,7 +385,7 @@ class BufferedTransport:
         self._transport.write(data)
 
     def is_closing(self) -> bool:
-        """Return whether the connection is closed. uvicorn asks after each answer, and `__getattr__` is slow."""
+        """Return whether the connection is closed. uvicorn asks after each response, and `__getattr__` is slow."""
         return self._transport.is_closing()
 
     def close(self) -> None:

@@ -64,9 +64,9 @@ class Assets(StaticFiles):
 def list_modules(folder: Path, script: str) -> list[str]:
     """Return the scripts that a script imports, directly or not. A page asks for all at once, not layer by layer."""
     scripts = [script]
-    for each in scripts:
-        names = _IMPORT.findall(find_assets((folder,))[each].read_text("utf-8"))
-        imported = dict.fromkeys(posixpath.normpath(posixpath.join(posixpath.dirname(each), name)) for name in names)
+    for module in scripts:
+        names = _IMPORT.findall(find_assets((folder,))[module].read_text("utf-8"))
+        imported = dict.fromkeys(posixpath.normpath(posixpath.join(posixpath.dirname(module), name)) for name in names)
         scripts.extend([name for name in imported if name not in scripts])
     return scripts[1:]
 

@@ -46,13 +46,13 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
             accessible = [_accessible(section, access) for section in contents]
             return json_page({**describe_node(context), "sections": accessible})
         items = await asyncio.gather(*(section.items(base_url) for section in seen))
-        opened = [[item for item in each if access.opens(item.url)] for each in items]
+        opened = [[item for item in section_items if access.opens(item.url)] for section_items in items]
         shown_sections = list(zip(ordered, opened, strict=True))
         return render_page(
             TEMPLATES / "start.html",
             node=describe_node(context),
-            main=[each for each in shown_sections if each[0].order < SIDE_ORDER],
-            side=[each for each in shown_sections if each[0].order >= SIDE_ORDER],
+            main=[entry for entry in shown_sections if entry[0].order < SIDE_ORDER],
+            side=[entry for entry in shown_sections if entry[0].order >= SIDE_ORDER],
         )
 
     @router.get("/studio/status")
@@ -65,8 +65,8 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
         user = principal.name if principal is not None and context.all(Sessions) else None  # type: ignore[type-abstract]
         shown = {key: node[key] for key in ("ready", "reasons", "pages")}
         parts = report.components.items() if report is not None else ()
-        troubles = [name for name, part in parts if part.status in (Status.DOWN, Status.OUT_OF_SERVICE)]
-        return json_page({**shown, "health": health, "troubles": troubles, "user": user})
+        unhealthy = [name for name, part in parts if part.status in (Status.DOWN, Status.OUT_OF_SERVICE)]
+        return json_page({**shown, "health": health, "troubles": unhealthy, "user": user})
 
     return router
 

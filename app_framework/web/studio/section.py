@@ -155,5 +155,5 @@ class ActuatorSection(StudioSection):
                 _ENDPOINTS.get(endpoint.id, ""),
                 folded="Actuator endpoints (JSON)",
             )
-            for endpoint in sorted(self._registry.exposed, key=lambda each: (each.id != "health", each.id))
+            for endpoint in sorted(self._registry.exposed, key=lambda endpoint: (endpoint.id != "health", endpoint.id))
         ]

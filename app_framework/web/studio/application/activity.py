@@ -23,9 +23,9 @@ async def describe_messages(visit: Visit) -> Json:
     """Return the backlogs, and the dead letters after the id in `after`."""
     if not visit.has_built_in("messages"):
         return {}
-    if (answer := await visit.read("messages", after=[visit.get("after") or "0"])) is None:
+    if (document := await visit.read("messages", after=[visit.get("after") or "0"])) is None:
         return {}
-    return {**answer, "readOnly": visit.find_refusal("POST", "messages")}
+    return {**document, "readOnly": visit.find_refusal("POST", "messages")}
 
 
 async def describe_logs(visit: Visit) -> Json:

@@ -25,7 +25,7 @@ def format_duration(seconds: float | str) -> str:
         return f"{round(seconds, 2):g} s"
     rest = round(seconds)
     parts = []
-    for unit, size in [each for each in _UNITS if each[1] <= rest][:2]:
+    for unit, size in [pair for pair in _UNITS if pair[1] <= rest][:2]:
         count, rest = divmod(rest, size)
         if count:
             parts.append(f"{count} {unit}")

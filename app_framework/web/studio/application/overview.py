@@ -26,7 +26,7 @@ _REQUESTS = "http.server.requests"
 async def describe_application(visit: Visit) -> Json:
     """Return the parts of the page. One is None if its endpoint is closed."""
     health, info, env, startup, metrics = [
-        await visit.read(each) for each in ("health", "info", "env", "startup", "metrics")
+        await visit.read(endpoint) for endpoint in ("health", "info", "env", "startup", "metrics")
     ]
 
     async def read_meter(name: str, **query: Sequence[str]) -> Json | None:
@@ -37,7 +37,7 @@ async def describe_application(visit: Visit) -> Json:
     memory = await read_meter("process.memory.rss")
     return {
         "status": health and health["status"],
-        "checks": sorted(_list_checks(health or {}), key=lambda each: (each["status"] == "UP", each["name"])),
+        "checks": sorted(_list_checks(health or {}), key=lambda check: (check["status"] == "UP", check["name"])),
         "starters": info and info["starters"],
         "profiles": env and (env["activeProfiles"] or env["defaultProfiles"]),
         "uptime": uptime and _read_statistics(uptime).get("VALUE"),
@@ -61,7 +61,7 @@ def _list_checks(report: Json, prefix: str = "") -> Iterator[Json]:
 
 
 def _read_statistics(meter: Json) -> Json:
-    return {each["statistic"]: each["value"] for each in meter["measurements"]}
+    return {measurement["statistic"]: measurement["value"] for measurement in meter["measurements"]}
 
 
 def _summarise_requests(groups: list[Json]) -> Json:
@@ -71,16 +71,16 @@ def _summarise_requests(groups: list[Json]) -> Json:
         if not is_page_request(tags["uri"]):
             by_route[tags["method"], tags["uri"]].append({**tags, **_read_statistics(group)})
     routes: list[Json] = [
-        {"method": method, "path": path, **_add_up(each)} for (method, path), each in by_route.items()
+        {"method": method, "path": path, **_add_up(route_groups)} for (method, path), route_groups in by_route.items()
     ]
     routes.sort(key=lambda route: (-route["serverErrors"], -route["count"]))
-    return {**_add_up([each for route in by_route.values() for each in route]), "routes": routes[:ROWS_SHOWN]}
+    return {**_add_up([group for route in by_route.values() for group in route]), "routes": routes[:ROWS_SHOWN]}
 
 
 def _add_up(groups: list[Json]) -> Json:
     def add(statistic: str, outcome: str = "") -> float:
-        values = (each[statistic] for each in groups if outcome in ("", each["outcome"]))
-        return sum(each for each in values if isinstance(each, float))  # digits that spell a secret are masked
+        values = (group[statistic] for group in groups if outcome in ("", group["outcome"]))
+        return sum(value for value in values if isinstance(value, float))  # digits that spell a secret are masked
 
     count = int(add("COUNT"))
     return {
@@ -88,16 +88,16 @@ def _add_up(groups: list[Json]) -> Json:
         "clientErrors": int(add("COUNT", "CLIENT_ERROR")),
         "serverErrors": int(add("COUNT", "SERVER_ERROR")),
         "mean": add("TOTAL_TIME") / count if count else None,
-        "recentMax": max((each["MAX"] for each in groups if isinstance(each["MAX"], float)), default=0) or None,
+        "recentMax": max((group["MAX"] for group in groups if isinstance(group["MAX"], float)), default=0) or None,
     }
 
 
 def _summarise_startup(timeline: Json) -> Json:
     """Return the length of the start, and the slowest of the steps that contain no others."""
     steps = [
-        {**each["startupStep"], "seconds": float(each["duration"][2:-1])}
-        for each in timeline["events"]
-        if MASK not in each["duration"]
+        {**event["startupStep"], "seconds": float(event["duration"][2:-1])}
+        for event in timeline["events"]
+        if MASK not in event["duration"]
     ]
     parents = {step.get("parentId") for step in steps}
     slowest = sorted((step for step in steps if step["id"] not in parents), key=lambda step: -step["seconds"])

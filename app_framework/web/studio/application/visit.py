@@ -37,7 +37,7 @@ class Visit:
         self._words = self.get("search").casefold().split(maxsplit=WORDS_MAX)
 
     async def read(self, endpoint: str, selector: str | None = None, /, **query: Sequence[str]) -> Any:
-        """Return what an endpoint answers to the sender, or None after noting why it does not."""
+        """Return what an endpoint returns to the sender, or None after noting why it does not."""
         refusal = self.find_refusal("GET", endpoint, selector)
         if not refusal:
             request = EndpointRequest(selector, query, roles=roles_of(self._request))
@@ -72,7 +72,7 @@ class Visit:
         return ""
 
     def has_built_in(self, endpoint: str) -> bool:
-        """Return whether an endpoint is the framework's. That of an application has answers of another shape."""
+        """Return whether an endpoint is the framework's. That of an application has responses of another shape."""
         return type(self._registry.endpoints.get(endpoint)).__module__.startswith("app_framework.")
 
     def get(self, parameter: str) -> str:
@@ -86,7 +86,7 @@ class Visit:
 
     def matches(self, *texts: object) -> bool:
         """Return whether some texts contain every word of the search."""
-        whole = "\n".join(str(each) for each in texts if each is not None).casefold()
+        whole = "\n".join(str(text) for text in texts if text is not None).casefold()
         return all(word in whole for word in self._words)
 
     def paginate(self, rows: Sequence[object]) -> Json:
@@ -98,6 +98,6 @@ class Visit:
 
 
 def unwrap_context(document: Json) -> Any:
-    """Return the only entry of `contexts` in an answer that has the shape of Spring Boot."""
+    """Return the only entry of `contexts` in a response that has the shape of Spring Boot."""
     (context,) = document["contexts"].values()
     return context

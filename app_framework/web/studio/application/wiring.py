@@ -1,4 +1,4 @@
-"""The content of the pages about what the start decided: components, conditions, configuration and routes."""
+"""The content of the pages about startup decisions: components, conditions, configuration and routes."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _CORE = frozenset({"actuator", "health", "logging", "metrics", "scheduling"})
 
 async def describe_components(visit: Visit) -> Json:
     """Return the components that match the search, the user's own first, or the one in `name` with its neighbours."""
-    if (answer := await visit.read("beans")) is None:
+    if (document := await visit.read("beans")) is None:
         return {}
-    beans = {name: {"name": name, **bean} for name, bean in unwrap_context(answer)["beans"].items()}
+    beans = {name: {"name": name, **bean} for name, bean in unwrap_context(document)["beans"].items()}
     needs = {name: {*bean["dependencies"], *bean["lazyDependencies"]} for name, bean in beans.items()}
     for name, bean in beans.items():
         for handler in bean["handlers"]:
@@ -30,14 +30,14 @@ async def describe_components(visit: Visit) -> Json:
             raise UnknownNameError("component", name, beans)
         return {
             "component": beans[name],
-            "needs": [each for each in ordered if each["name"] in needs[name]],
-            "usedBy": [each for each in ordered if name in needs[each["name"]]],
+            "needs": [bean for bean in ordered if bean["name"] in needs[name]],
+            "usedBy": [bean for bean in ordered if name in needs[bean["name"]]],
         }
-    users = Counter(name for each in needs.values() for name in each)
+    usage_counts = Counter(name for needed in needs.values() for name in needed)
     rows = [
-        {**each, "needs": len(needs[each["name"]]), "usedBy": users[each["name"]] + len(each["handlers"])}
-        for each in ordered
-        if _is_shown(visit, each) and visit.matches(each["name"], each["type"], each["resource"])
+        {**bean, "needs": len(needs[bean["name"]]), "usedBy": usage_counts[bean["name"]] + len(bean["handlers"])}
+        for bean in ordered
+        if _is_shown(visit, bean) and visit.matches(bean["name"], bean["type"], bean["resource"])
     ]
     return visit.paginate(rows)
 
@@ -56,24 +56,36 @@ def _is_shown(visit: Visit, row: Json) -> bool:
 
 
 async def describe_conditions(visit: Visit) -> Json:
-    """Return the decisions. Those about the beans of an auto-configuration are below it, unless they are searched."""
-    if (answer := await visit.read("conditions")) is None:
+    """Return the decisions, with those about beans nested under their auto-configuration, except in a search."""
+    if (document := await visit.read("conditions")) is None:
         return {}
     search = visit.get("search").casefold()
-    decisions = [*_list_decisions(answer), *_list_undecided(answer)]
-    decisions.sort(key=lambda each: (each["name"] != search, not each["own"], search not in each["name"], each["name"]))
+    decisions = [*_list_decisions(document), *_list_undecided(document)]
+    decisions.sort(
+        key=lambda decision: (
+            decision["name"] != search,
+            not decision["own"],
+            search not in decision["name"],
+            decision["name"],
+        )
+    )
     if not search and not visit.get("show"):
-        tops = {each["name"]: each for each in decisions if not each["own"] and not each["parent"]}
-        for each in decisions:
-            if each["parent"] in tops:
-                tops[each["parent"]].setdefault("beans", []).append(each)
-        decisions = [each for each in decisions if each["parent"] not in tops]
+        parents = {
+            decision["name"]: decision for decision in decisions if not decision["own"] and not decision["parent"]
+        }
+        for decision in decisions:
+            if decision["parent"] in parents:
+                parents[decision["parent"]].setdefault("beans", []).append(decision)
+        decisions = [decision for decision in decisions if decision["parent"] not in parents]
     rows = [
-        each
-        for each in decisions
-        if visit.get("show") != ("off" if each["on"] else "on")
+        decision
+        for decision in decisions
+        if visit.get("show") != ("off" if decision["on"] else "on")
         and visit.matches(
-            each["name"], each["description"], *each["remedies"], *(reason["message"] for reason in each["reasons"])
+            decision["name"],
+            decision["description"],
+            *decision["remedies"],
+            *(reason["message"] for reason in decision["reasons"]),
         )
     ]
     return visit.paginate(rows)
@@ -84,9 +96,9 @@ def _list_decisions(document: Json) -> Iterator[Json]:
     negative = report["negativeMatches"]
     # A bean that lacks a component is turned on by whatever turns on that component.
     indirect: dict[str, list[str]] = {}
-    for each in document["subjects"].values():
-        for provided in each["provides"]:
-            indirect.setdefault(f"on_component({provided})", []).extend(each["remedies"])
+    for provider in document["subjects"].values():
+        for provided in provider["provides"]:
+            indirect.setdefault(f"on_component({provided})", []).extend(provider["remedies"])
     for name, subject in document["subjects"].items():
         owner = subject["autoConfiguration"]
         is_on = name not in negative
@@ -95,11 +107,13 @@ def _list_decisions(document: Json) -> Iterator[Json]:
             reasons = [*reasons, *negative[subject["blockedBy"]]["notMatched"]]
         if owner is None and not reasons:
             continue  # a plain component
-        changes = subject["remedies"] or [each for one in reasons for each in indirect.get(one["condition"], ())]
-        remedies = [each[:1].upper() + each[1:] for each in dict.fromkeys(changes)]
+        changes = subject["remedies"] or [
+            remedy for reason in reasons for remedy in indirect.get(reason["condition"], ())
+        ]
+        remedies = [change[:1].upper() + change[1:] for change in dict.fromkeys(changes)]
         if is_on:
             remedies = [f"Add `{name}` to `app.autoconfigure.exclude`"] if name == owner and name not in _CORE else []
-            remedies[:0] = filter(None, (_advise_against(each["condition"], each["message"]) for each in reasons))
+            remedies[:0] = filter(None, (_advise_against(reason["condition"], reason["message"]) for reason in reasons))
         yield {
             "name": name,
             "on": is_on,
@@ -114,13 +128,13 @@ def _list_decisions(document: Json) -> Iterator[Json]:
 
 def _advise_against(condition: str, message: str) -> str:
     """Return the change after which a condition no longer matches; empty if none is known."""
-    if found := re.fullmatch(r"on_property\(([^=]+)(=.*)?\)", condition):
-        if found[2]:
-            return f"Set `{found[1]}` to another value"
+    if match := re.fullmatch(r"on_property\(([^=]+)(=.*)?\)", condition):
+        if match[2]:
+            return f"Set `{match[1]}` to another value"
         is_switch = re.search(r"(which is enough|found '?(true|on|yes|1)'?)$", message, re.IGNORECASE)
-        return f"Set `{found[1]}` to `false`" if is_switch else f"Remove `{found[1]}`"
-    if found := re.fullmatch(r"on_missing_component\((.+)\)", condition):
-        return f"Define your own `{found[1]}`"
+        return f"Set `{match[1]}` to `false`" if is_switch else f"Remove `{match[1]}`"
+    if match := re.fullmatch(r"on_missing_component\((.+)\)", condition):
+        return f"Define your own `{match[1]}`"
     return ""
 
 
@@ -141,23 +155,23 @@ def _list_undecided(document: Json) -> Iterator[Json]:
 
 async def describe_configuration(visit: Visit) -> Json:
     """Return the settings that a source sets. A search also finds those that have their default."""
-    if (answer := await visit.read("env", by=["key"])) is None:
+    if (document := await visit.read("env", by=["key"])) is None:
         return {}
     has_defaults = visit.get("show") == "all" or visit.get("search")
     rows = [
         {"key": key, **values[0], "overrides": values[1:]}
-        for key, values in answer["properties"].items()
+        for key, values in document["properties"].items()
         if (has_defaults or not values[0]["default"])
-        and (visit.get("show") != "overriding" or any(not each["default"] for each in values[1:]))
-        and visit.matches(key, format_value(values[0]["value"]), *(each["origin"] for each in values))
+        and (visit.get("show") != "overriding" or any(not value["default"] for value in values[1:]))
+        and visit.matches(key, format_value(values[0]["value"]), *(value["origin"] for value in values))
     ]
     rows.sort(key=lambda row: row["default"])
-    return {**visit.paginate(rows), "showsValues": answer["showsValues"]}
+    return {**visit.paginate(rows), "showsValues": document["showsValues"]}
 
 
 async def describe_routes(visit: Visit) -> Json:
     """Return a row for each method of each route, the user's own first."""
-    if (answer := await visit.read("mappings")) is None:
+    if (document := await visit.read("mappings")) is None:
         return {}
     rows = [
         {
@@ -167,7 +181,7 @@ async def describe_routes(visit: Visit) -> Json:
             "own": route["own"],
             "callers": _describe_callers(access),
         }
-        for route in unwrap_context(answer)["mappings"]["dispatcherHandlers"]["webHandler"]
+        for route in unwrap_context(document)["mappings"]["dispatcherHandlers"]["webHandler"]
         for method, access in route["access"].items()
         if _is_shown(visit, route)
     ]
@@ -179,5 +193,5 @@ async def describe_routes(visit: Visit) -> Json:
 
 def _describe_callers(access: Json) -> str:
     needs = [f"role {access['role']}"] if access["role"] else []
-    needs += [f"group {' or '.join(each)}" for each in access["groups"]]
+    needs += [f"group {' or '.join(alternatives)}" for alternatives in access["groups"]]
     return ", and ".join(needs) or ("any logged-in user" if access["login"] else "anyone")
