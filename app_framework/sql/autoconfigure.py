@@ -101,7 +101,9 @@ def database_names(environment: Environment) -> Iterable[str]:
 def sqlite_databases(environment: Environment) -> Iterable[str]:
     """Return the names of the databases in SQLite files."""
     return [
-        name for name, each in environment.bind(SqlProperties).by_name.items() if str(each.url).startswith("sqlite")
+        name
+        for name, database in environment.bind(SqlProperties).by_name.items()
+        if str(database.url).startswith("sqlite")
     ]
 
 
@@ -136,7 +138,7 @@ def without_own(wanted: str) -> Condition:
     """Match unless the application or another starter defines a component of a class, written ``module:Class``."""
 
     def has_no_own_component(context: ConditionContext) -> Outcome:
-        own = [each.name for each in context.find(wanted) if each.owner != SECTION]
+        own = [component.name for component in context.find(wanted) if component.owner != SECTION]
         return Outcome(not own, f"found {', '.join(own) or 'no other ' + wanted}")
 
     return on_condition(has_no_own_component)
@@ -170,7 +172,7 @@ class SqlAutoConfiguration:
     ) -> AsyncIterator[SqlDatabase]:
         """A database with its engines and sessions. Its migrations run before any component can use it."""
         migrate = properties.by_name[name].migrate
-        is_source = any((each.database or MAIN) == name for each in _copied(context.environment).values())
+        is_source = any((table.database or MAIN) == name for table in _copied(context.environment).values())
         is_own = migrate == "on-start" and bool(_models_of(name, models) or _folder_of(name, context).is_dir())
         file = find_own_file(name, context, models)
         if restore is not None and file is None:
@@ -285,7 +287,7 @@ class SqlAutoConfiguration:
 
     @bean(each=database_names)
     def health(self, name: str, databases: dict[str, SqlDatabase]) -> SqlHealth:
-        """Report whether a database answers."""
+        """Report whether a database responds."""
         from app_framework.sql.health import SqlHealth
 
         return SqlHealth(databases[name])
@@ -298,7 +300,7 @@ class SqlAutoConfiguration:
         from app_framework.sql.copying.tables import SqlTableQueries
 
         settings = environment.bind(SqlProperties).by_name
-        migrated = [name for name, each in settings.items() if each.migrate == "on-start"]
+        migrated = [name for name, database in settings.items() if database.migrate == "on-start"]
         return SqlTableQueries(
             _copied(environment), databases, migrated, {name: _models_of(name, models) for name in databases}
         )
@@ -376,7 +378,7 @@ def find_own_file(name: str, context: ApplicationContext, models: Iterable[MetaD
 
     environment = context.environment
     path = find_sqlite_file(dict(_urls(environment))[name])
-    is_source = any((each.database or MAIN) == name for each in _copied(environment).values())
+    is_source = any((table.database or MAIN) == name for table in _copied(environment).values())
     if path is None or (is_source and not _models_of(name, models) and not _folder_of(name, context).is_dir()):
         return None
     inventory = environment.bind(AppProperties)._open_inventory()
@@ -417,16 +419,16 @@ def _folder_of(name: str, context: ApplicationContext) -> Path:
 
 
 def _models_of(name: str, models: Iterable[MetaData]) -> list[MetaData]:
-    return [each for each in models if each.info.get("database", MAIN) == name]
+    return [model for model in models if model.info.get("database", MAIN) == name]
 
 
 def _urls(environment: Environment) -> list[tuple[str, URL]]:
     from app_framework.sql.database import read_address
 
     found = []
-    for name, each in environment.bind(SqlProperties).by_name.items():
-        password = each.password.get_secret_value() if each.password is not None else None
-        found.append((name, read_address(each.url or "", password, environment.directory)))
+    for name, database in environment.bind(SqlProperties).by_name.items():
+        password = database.password.get_secret_value() if database.password is not None else None
+        found.append((name, read_address(database.url or "", password, environment.directory)))
     return found
 
 

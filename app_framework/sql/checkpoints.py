@@ -51,7 +51,9 @@ class Checkpoints:
     def guard(self, call: Callable[[], object]) -> PendingCall:
         """Return a call that does nothing if the changes around it are rolled back."""
         conditions = [savepoint for session in tuple(self._sessions) for savepoint in session.savepoints]
-        self._pending.append(pending := PendingCall(call, lambda: all(each.keeps_calls for each in conditions)))
+        self._pending.append(
+            pending := PendingCall(call, lambda: all(condition.keeps_calls for condition in conditions))
+        )
         return pending
 
     def commit(self, session: FollowedSession) -> None:

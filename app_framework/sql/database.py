@@ -358,7 +358,7 @@ def _note_commits(engine: Engine) -> None:
 
 
 def _recognize_lost_servers(engine: Engine, section: str) -> None:
-    """Let requests answer 503 while the server is away, except after a commit: nobody knows whether it took place."""
+    """Respond with 503 while the server is unavailable, except after a commit, whose outcome is unknown."""
 
     @event.listens_for(engine, "handle_error")
     def failed(context: ExceptionContext) -> UnreachableDatabaseError | None:

@@ -88,7 +88,7 @@ class DiscardedChangesError(AbortedTransactionError):
 
 
 class MigrationError(FrameworkError):
-    """Raised when migrations cannot be written, compared or taken over. The message has the cure."""
+    """Raised when migrations cannot be written, compared or taken over. The message has a hint."""
 
 
 @dataclass(eq=False)

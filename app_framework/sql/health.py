@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class SqlHealth(HealthIndicator):
-    """UP while the database answers, unless it has begun to refuse writes. UNKNOWN while all connections are in use."""
+    """UP while the database responds, unless it has begun to refuse writes. UNKNOWN while all connections are busy."""
 
     def __init__(self, database: SqlDatabase) -> None:
         self._database = database
@@ -53,12 +53,12 @@ class SqlTablesHealth(HealthIndicator):
         reports = {feed.table: feed.report() for feed in self._feeds}
         details: dict[str, object] = {
             "tables": len(reports),
-            "lastAgreement": {table: each["lastAgreement"] for table, each in reports.items()},
+            "lastAgreement": {table: report["lastAgreement"] for table, report in reports.items()},
         }
-        if warnings := {table: each["warning"] for table, each in reports.items() if each["warning"]}:
+        if warnings := {table: report["warning"] for table, report in reports.items() if report["warning"]}:
             details["warnings"] = warnings
         if broken := {feed.table: feed.state.error for feed in self._feeds if feed.state.error}:
-            return Health.down("; ".join(f"{table}: {trouble}" for table, trouble in broken.items()), **details)
+            return Health.down("; ".join(f"{table}: {error}" for table, error in broken.items()), **details)
         if copying := [feed.table for feed in self._feeds if not feed.state.is_complete]:
             return Health.unknown(reason=f"not complete yet: {', '.join(copying)}", **details)
         return Health.up(**details)

@@ -98,7 +98,7 @@ async def _end_with(end: Callable[[], Coroutine[Any, Any, None]] | None) -> None
     try:
         if end is not None:
             await end()
-    except Exception as error:  # such as a server that is away
+    except Exception as error:  # such as a server that is unavailable
         _logger.warning("a statement could not be cancelled, so its locks may last until it ends: %s", error)
 
 

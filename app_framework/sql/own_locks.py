@@ -41,7 +41,7 @@ _checks = BackgroundTasks("a transaction with both kinds of session")
 
 
 class OwnLockWatch:
-    """Looks at the sessions of a transaction from time to time, until it has ended.
+    """Checks the sessions of a transaction from time to time, until it has ended.
 
     Args:
         loop: the event loop of its `AsyncSession`.

@@ -84,10 +84,10 @@ class SqlProperties(ConnectionProperties, prefix=SECTION):
     def _check(self) -> SqlProperties:
         if self.model_fields_set and self.url is None and not self.databases:
             raise ValueError("has no `url`. Set sql.url, such as postgresql://shop@db.example.com/shop")
-        for name, each in self.databases.items():
+        for name, database in self.databases.items():
             if name in RESERVED:
                 raise ValueError(f"must not call a database {name!r}, which stands for that of sql.url")
-            if each.url is None:
+            if database.url is None:
                 raise ValueError(f"has a database {name!r} without `url`. Set sql.databases.{name}.url")
         return self
 

@@ -83,7 +83,7 @@ class FollowedSession(ModelSession):
         turn: the lock with which tasks use the session one after the other.
         thread_turn: the same for threads.
         is_sealed: whether its transaction has ended, so that it sends no statements any more.
-        sending: the cursors whose statements the database has not answered yet.
+        sending: the cursors whose statements the database has not responded to yet.
         entered_with_changes: for each open ``with session:``, whether there were uncommitted changes before it.
         commit_with: carries out `commit`, also for code that has found the session through `object_session`.
         note_write: called after each writing statement, except for those of a flush.
@@ -212,13 +212,13 @@ def insert_at_commit(connection: Connection, statement: Executable, rows: list[d
 
 
 def _follow_savepoint(session: FollowedSession, action: str, name: str) -> None:
-    marks = session._rows_before
+    savepoints = session._rows_before
     if action == "savepoint":
-        marks.append((name, len(session._last_rows)))
-    elif places := [place for place, (each, _) in enumerate(marks) if each == name]:
+        savepoints.append((name, len(session._last_rows)))
+    elif places := [place for place, (savepoint, _) in enumerate(savepoints) if savepoint == name]:
         if action == "rollback":
-            del session._last_rows[marks[places[-1]][1] :]
-        del marks[places[-1] + (action == "rollback") :]
+            del session._last_rows[savepoints[places[-1]][1] :]
+        del savepoints[places[-1] + (action == "rollback") :]
 
 
 # Listeners of the class are set up once. Those of an instance would cost each request more than a statement.
@@ -246,7 +246,7 @@ def _before_commit(session: FollowedSession) -> None:
         refuse_aborted(session.connection(), session.info[DATABASE])
         session.flush()
         rows, session._last_rows = session._last_rows, []
-        for statement, group in groupby(rows, key=lambda each: each[0]):
+        for statement, group in groupby(rows, key=lambda row: row[0]):
             options = statement.get_execution_options()  # passed here, they override those of the connection
             session.connection().execute(statement, [row for _, row in group], execution_options=options)
     session._is_committing = True

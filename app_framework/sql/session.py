@@ -45,7 +45,7 @@ class SharedSession:
     """An `AsyncSession` or a `Session` that components can keep as long as the application runs.
 
     Args:
-        kind: the class.
+        kind: the class of the session.
         opened: opens the session of a transaction.
         engine: returns the engine.
     """
@@ -77,13 +77,13 @@ class SharedSession:
         if name == "invalidate":
             raise TransactionError("the connection belongs to the transaction. Use `rollback`, not `invalidate`")
         running, session = self._find()
-        found = getattr(session, name)
+        member = getattr(session, name)
         if name in _CHANGES:
             running.whole.note_write()
         if self._members[name]:
-            return partial(_call_in_turn, running, session, found)
-        is_blocking = self._kind is Session and inspect.ismethod(found)
-        return partial(_call_in_thread_turn, running, session, found) if is_blocking else found
+            return partial(_call_in_turn, running, session, member)
+        is_blocking = self._kind is Session and inspect.ismethod(member)
+        return partial(_call_in_thread_turn, running, session, member) if is_blocking else member
 
     def begin(self, nested: bool = False) -> Any:
         """Return a block that ends with `commit()`, or a savepoint."""
@@ -225,7 +225,7 @@ async def _call_in_turn(
 def _call_in_thread_turn(
     running: Transaction, session: AnySession, method: Callable[..., Any], /, *args: Any, **kwargs: Any
 ) -> Any:
-    """Do the same for its threads."""
+    """Let the threads of a transaction use its session one after the other."""
     with blocking_session(session).thread_turn:
         _refuse_ended(running)
         return method(*args, **kwargs)

@@ -55,11 +55,11 @@ AnySession: TypeAlias = AsyncSession | Session
 _logger = getLogger(__name__)
 
 RETRYABLE = {"40001", "40P01"}
-"""The SQLSTATE of errors after which a transaction can be repeated: serialization failure and deadlock."""
+"""The SQLSTATE of errors after which a transaction can be retried: serialization failure and deadlock."""
 READS_ONLY = "__reads_only__"
 """The attribute of a function with `@transactional(read_only=True)`."""
 FIRST_BACKOFF_S = 0.02
-"""The longest pause before the first repetition. It doubles with each one."""
+"""The longest backoff before the first retry. It doubles with each one."""
 CLOSE_AGAIN_S = 0.01
 CLOSED_WITHIN_S = 30.0
 """The time for code that still uses a session after its transaction, and for a commit that other tasks wait for."""
@@ -159,7 +159,11 @@ class Transaction:
 
     def _watch_own_locks(self) -> None:
         self._loop = self._loop or asyncio._get_running_loop()
-        if self._loop is not None and len(self._followed) > 1 and len({one.is_async for one in self._followed}) > 1:
+        if (
+            self._loop is not None
+            and len(self._followed) > 1
+            and len({session.is_async for session in self._followed}) > 1
+        ):
             self._lock_watch = OwnLockWatch(self._loop, lambda: tuple(self._followed))
 
     def note_write(self) -> None:
@@ -457,7 +461,7 @@ class Transaction:
     def _usable(self) -> list[AnySession]:
         """Return the sessions that this code can use. An `AsyncSession` needs the event loop."""
         has_loop = _on_event_loop()
-        return [each for each in self.whole._sessions.values() if has_loop or isinstance(each, Session)]
+        return [session for session in self.whole._sessions.values() if has_loop or isinstance(session, Session)]
 
 
 _current: ContextVar[Transaction | None] = ContextVar("transaction", default=None)
@@ -514,7 +518,7 @@ async def _wait_for_outcome() -> None:
 
 
 def current_owners() -> tuple[object, ...]:
-    """Return marks for the work of the running code, and for all work that waits for it, from the inside out."""
+    """Return markers for the work of the running code, and for all work that waits for it, from the inside out."""
     runner = weakref.ref((asyncio.current_task() if _on_event_loop() else None) or threading.current_thread())
     running = _running()
     return (runner,) if running is None else (*running._owners, runner)
@@ -527,13 +531,13 @@ def may_write() -> bool:
 
 
 def note_conflict(error: BusyDatabaseError) -> None:
-    """Tell the running transaction that SQLite has refused a write, in case its code catches the error."""
+    """Notify the running transaction that SQLite has refused a write, in case its code catches the error."""
     if (running := _running()) is not None:
         running.conflict = error
 
 
 def note_commit() -> None:
-    """Tell the running transactions that changes are being committed, which their repetition would make twice."""
+    """Notify the running transactions that changes are being committed, which a retry would make twice."""
     running = _running()
     while running is not None:
         running.has_commits = True
@@ -625,7 +629,7 @@ class RequestTransaction:
 
     Args:
         may_write: whether the request is expected to write.
-        is_retryable: whether it can be repeated if it writes against that expectation, and meets another writer.
+        is_retryable: whether it can be retried if it writes against that expectation, and meets another writer.
     """
 
     _af_begins_unit = True
@@ -640,7 +644,7 @@ class RequestTransaction:
 
     @classmethod
     def for_request(cls, request: Mapping[str, Any]) -> RequestTransaction:
-        """Return the transaction for the ASGI scope of a request, whose method and handler tell whether it writes."""
+        """Return the transaction for the ASGI scope of a request, whose method and handler show whether it writes."""
         work = CURRENT_WORK.get()
         is_repeated = request.get(RepeatRequestError.KEY)
         outside = copy_context()  # in which creating the transaction does not begin another
@@ -723,8 +727,8 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
         method: the method, when used without parentheses.
         new: as for `transaction`.
         read_only: as for `transaction`.
-        retries: how often the call is repeated when the database could not serialize it, or found a deadlock. This
-            implies `new`, because only a whole transaction can be repeated.
+        retries: how often the call is retried when the database could not serialize it, or found a deadlock. This
+            implies `new`, because only a whole transaction can be retried.
 
     Raises:
         TypeError: when it is a generator, whose body would run after the transaction.
@@ -740,26 +744,26 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
 
         @functools.wraps(function)
         async def run(*args: Any, **kwargs: Any) -> Any:
-            for pause_s in _list_backoffs(retries):
+            for backoff_s in _list_backoffs(retries):
                 try:
                     async with transaction(new=own, read_only=read_only):
                         return await function(*args, **kwargs)
                 except (DBAPIError, EndedTransactionError) as error:
-                    if pause_s is None or not _is_retryable(error):
+                    if backoff_s is None or not _is_retryable(error):
                         raise
-                await asyncio.sleep(pause_s)
+                await asyncio.sleep(backoff_s)
             raise AssertionError("the last attempt returns or raises")
 
         @functools.wraps(function)
         def run_in_thread(*args: Any, **kwargs: Any) -> Any:
-            for pause_s in _list_backoffs(retries):
+            for backoff_s in _list_backoffs(retries):
                 try:
                     with transaction(new=own, read_only=read_only):
                         return function(*args, **kwargs)
                 except (DBAPIError, EndedTransactionError) as error:
-                    if pause_s is None or not _is_retryable(error):
+                    if backoff_s is None or not _is_retryable(error):
                         raise
-                time.sleep(pause_s)
+                time.sleep(backoff_s)
             raise AssertionError("the last attempt returns or raises")
 
         decorated = run if inspect.iscoroutinefunction(function) else run_in_thread
@@ -770,7 +774,7 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
 
 
 def _list_backoffs(retries: int) -> Iterator[float | None]:
-    """Yield the pause after each attempt; None after the last one."""
+    """Yield the backoff after each attempt; None after the last one."""
     for delay_s in islice(backoff(FIRST_BACKOFF_S, math.inf), retries):
         yield random.uniform(0, delay_s)  # noqa: S311
     yield None

@@ -54,7 +54,7 @@ class Turn:
                 self._waiting.pop(0).set_result(True)
 
     def close(self) -> None:
-        """Send away all that wait, now and later."""
+        """Reject all waiters, now and later."""
         with _lock:
             self._is_closed = True
             while self._waiting:

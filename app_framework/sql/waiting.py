@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 def spare_thread() -> Iterator[None]:
     """Allow one more thread for handlers while this one waits for another request.
 
-    That request needs a thread to go on, for example to validate its answer. Without this, waiting requests would take
+    That request needs a thread to go on, for example to validate its response. Otherwise, waiting requests would take
     all threads and wait until their time limit. Outside of the threads of handlers, nothing changes.
     """
     is_added = _add_threads(1)

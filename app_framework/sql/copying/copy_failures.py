@@ -1,4 +1,4 @@
-"""Tells the failures of a copy that pass by themselves from those that somebody has to correct.
+"""Distinguishes the transient failures of a copy from those that need a correction.
 
 Clients get the reason for the latter. It never quotes the database, whose messages can have rows that the client must
 not read, and the names of hosts and accounts.

@@ -96,7 +96,7 @@ class MysqlQuery(DescribedQuery):
     @override
     def _select(self, connection: Connection, table: TableSchema) -> list[Selection]:
         with self._describe(connection) as cursor:
-            sent = {each[0].casefold(): each for each in cursor.description}
+            sent = {column[0].casefold(): column for column in cursor.description}
         if gone := [name for name in table.columns if name.casefold() not in sent]:
             raise MissingColumnError(gone[0])
         return [_select_column(table, name, sent[name.casefold()]) for name in table.columns]

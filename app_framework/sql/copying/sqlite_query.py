@@ -27,13 +27,13 @@ class SqliteQuery(DescribedQuery):
     def __init__(self, database: SqlDatabase, sql: str, models: Iterable[MetaData] = ()) -> None:
         super().__init__(database, sql)
         columns = (column for model in models for table in model.tables.values() for column in table.columns)
-        self._uuids = {(each.table.name.lower(), each.name.lower()) for each in columns if _is_uuid(each.type)}
+        self._uuids = {(column.table.name.lower(), column.name.lower()) for column in columns if _is_uuid(column.type)}
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
         columns = super().columns(connection)
         uuids = self._find_uuids(connection)
-        return {name: _UUID if name in uuids and not each.is_refused else each for name, each in columns.items()}
+        return {name: _UUID if name in uuids and not column.is_refused else column for name, column in columns.items()}
 
     def _find_uuids(self, connection: Connection) -> set[str]:
         """Return the columns with UUIDs. SQLite traces them through an empty copy of the schema that declares them."""

@@ -31,7 +31,7 @@ from app_framework.sql.copying.table_query import OutdatedSnapshotError, TableQu
 _logger = logging.getLogger("app_framework.sql.table_feed")  # the name that users configure
 
 RETRY_MAX_S = 60.0
-"""The longest pause after a failure. It doubles with each one."""
+"""The longest backoff after a failure. It doubles with each one."""
 SNAPSHOTS_MAX = 3
 """The number of snapshots in a row that may be outdated before this counts as a failure."""
 
@@ -42,7 +42,7 @@ class SqlTableFeed(TableFeed):
     Args:
         table: the name of the table.
         query: the query.
-        every_s: the pause between two looks at the database.
+        every_s: the interval between two polls of the database.
         database: the analytic database.
         follows: the table whose changed rows a subclass reads.
 
@@ -103,10 +103,10 @@ class SqlTableFeed(TableFeed):
 
     async def _read_source(self) -> None:
         with self._reading():
-            trouble = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
-        if trouble and trouble != self.state.error:
-            _logger.warning("table %r may lack changes: %s", self.table, trouble)
-        self._report(trouble)
+            error = await in_thread(self._take_from_valid_snapshot, copy_context(), self._name)
+        if error and error != self.state.error:
+            _logger.warning("table %r may lack changes: %s", self.table, error)
+        self._report(error)
         self._refreshes.obstacle = ""
         self.state.is_caught_up = True
         self._complete()
@@ -140,7 +140,7 @@ class SqlTableFeed(TableFeed):
         return ""
 
     def _read_rows(self, connection: Connection, opened: ExitStack, where: str = "") -> RowCopy:
-        """Return the rows of the query, or those that meet a condition. They are kept until `opened` is closed."""
+        """Return the rows of the query, or those that meet a condition. They are retained until `opened` is closed."""
         table = self._database.tables[self.table]._of_source
         rows = opened.enter_context(closing(RowCopy(table, self._database.limits)))
         self._query.copy(connection, table, rows, self._check_wanted, where)
@@ -149,7 +149,7 @@ class SqlTableFeed(TableFeed):
     def _commits_for(self, rows: RowCopy) -> list[list[Change]]:
         """Return the commits after which the table has these rows. Only one that cannot be read yet gets several."""
         if not self.state.is_complete and not self._database.query(f"SELECT 1 FROM {quote(self.table)} LIMIT 1"):  # noqa: S608
-            return [[each] for each in rows.inserts()]
+            return [[insert] for insert in rows.inserts()]
         differences = self._database.submit_background(rows.differences).result()
         return [differences] if differences else []
 
@@ -162,10 +162,10 @@ class SqlTableFeed(TableFeed):
         # A commit whose receipt equals an earlier one is not made again, so each has a number of its own.
         own = {"query": self._query_id, "copy": token_hex(8), "readings": self._list_usual_times()}
         receipt = self._receipt({**own, **position})
-        for number, each in enumerate(commits, 1):
+        for number, commit in enumerate(commits, 1):
             self._check_wanted()
             last = receipt if number == len(commits) else None
-            done = core_of(self._database).submit_copy(each, receipt=last, timeout_s=BACKGROUND_TIMEOUT_S).result()
+            done = core_of(self._database).submit_copy(commit, receipt=last, timeout_s=BACKGROUND_TIMEOUT_S).result()
             self._count(done)
             self.state.taken += sum(done.rows)
 

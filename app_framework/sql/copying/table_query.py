@@ -32,7 +32,7 @@ BYTES = "has bytes, which tables cannot keep. Leave it out of the query"
 
 
 class SourceUnavailableError(ServiceUnavailableError):
-    """Raised when a database refuses a query for a table, or stops answering."""
+    """Raised when a database refuses a query for a table, or stops responding."""
 
 
 class OutdatedSnapshotError(SourceUnavailableError):
@@ -65,10 +65,10 @@ class QueryColumn:
 
 
 class TableQuery(ABC):
-    """A query whose rows are copied. Each database has its own way to tell types, and to send many rows."""
+    """A query whose rows are copied. Each database has its own way to report types, and to send many rows."""
 
     converts_values = False
-    """Whether any type can be declared for a column, because only its values tell whether they fit."""
+    """Whether any type can be declared for a column, because only its values show whether they fit."""
 
     def __init__(self, database: SqlDatabase, sql: str) -> None:
         self.database = database
@@ -80,8 +80,8 @@ class TableQuery(ABC):
         """Yield a connection on which all statements see the same rows.
 
         Raises:
-            OperationalError: the database does not answer.
-            SourceUnavailableError: it refuses a statement, or stops answering.
+            OperationalError: the database does not respond.
+            SourceUnavailableError: it refuses a statement, or stops responding.
         """
         engine = self.database.engine
         with engine.connect() as connection:
@@ -97,7 +97,7 @@ class TableQuery(ABC):
     def cancel(self) -> None:
         """End the running statement, from any thread. Not every driver can do this."""
         driver = self._driver
-        if hasattr(driver, "cancel_safe"):  # psycopg's `cancel` holds the GIL until the server answers
+        if hasattr(driver, "cancel_safe"):  # psycopg's `cancel` holds the GIL until the server responds
             with suppress(self.database.engine.dialect.loaded_dbapi.Error):
                 driver.cancel_safe(timeout=self.database.settings.pool_timeout_s)
         elif end := getattr(driver, "cancel", None) or getattr(driver, "interrupt", None):
@@ -127,7 +127,7 @@ class TableQuery(ABC):
 
 
 class PlainQuery(TableQuery):
-    """A query that any database can answer."""
+    """A query that any database can run."""
 
     def _begin(self, connection: Connection) -> None:
         """Do nothing: all rows are read with one statement."""
@@ -143,13 +143,17 @@ class PlainQuery(TableQuery):
         self, connection: Connection, table: TableSchema, rows: RowCopy, check: Callable[[], None], where: str = ""
     ) -> None:
         selected = self._select(connection, table)
-        statement = plain_text(f"SELECT {', '.join(each.sql for each in selected)} FROM ({self.sql}\n) source")
+        statement = plain_text(
+            f"SELECT {', '.join(selection.sql for selection in selected)} FROM ({self.sql}\n) source"
+        )
         with connection.execute(statement, execution_options={"yield_per": PIECE}) as result:
             for piece in result.partitions(PIECE):
                 check()
                 columns = [
-                    [None if value is None else each.convert(value) for value in values] if each.convert else values
-                    for each, values in zip(selected, zip(*piece, strict=True), strict=True)
+                    [None if value is None else selection.convert(value) for value in values]
+                    if selection.convert
+                    else values
+                    for selection, values in zip(selected, zip(*piece, strict=True), strict=True)
                 ]
                 rows.append(list(zip(*columns, strict=True)))
 
@@ -158,13 +162,13 @@ class PlainQuery(TableQuery):
         quoted = connection.dialect.identifier_preparer.quote_identifier
         # Without `source`, SQLite would take the name of a column that is gone for a text.
         return [
-            Selection(f"source.{quoted(name)}", read_truth_value if each.type.family == "boolean" else None)
-            for name, each in table.columns.items()
+            Selection(f"source.{quoted(name)}", read_truth_value if column.type.family == "boolean" else None)
+            for name, column in table.columns.items()
         ]
 
 
 class DescribedQuery(PlainQuery):
-    """A query of SQLite or MySQL, which tell the types of a temporary view or table."""
+    """A query of SQLite or MySQL, which report the types of a temporary view or table."""
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
@@ -179,7 +183,7 @@ class DescribedQuery(PlainQuery):
         finally:
             connection.execute(text(f"DROP {kind} {name}"))
             connection.rollback()
-        return index_columns((each["name"], _column_of(each["type"])) for each in found)
+        return index_columns((column["name"], _column_of(column["type"])) for column in found)
 
 
 _EMPTY_TABLE = ("TABLE", "SELECT * FROM ({}\n) source WHERE 1 = 0")
@@ -226,15 +230,15 @@ class PostgresQuery(TableQuery):
             OutdatedSnapshotError: one of them is not as it was in the snapshot.
         """
         found = connection.execute(text(_RELATIONS_READ)).all()
-        if any(each.is_rewritten for each in found):
+        if any(row.is_rewritten for row in found):
             raise OutdatedSnapshotError("a table of the query was truncated, rewritten or replaced while it was read")
-        return sorted(each.relation for each in found if each.is_source)
+        return sorted(row.relation for row in found if row.is_source)
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
         with _driver_cursor(connection) as cursor:
             cursor.execute(f"SELECT * FROM ({self.sql}\n) AS source LIMIT 0")
-            return index_columns((each.name, _postgres_column(each.type_display)) for each in cursor.description)
+            return index_columns((column.name, _postgres_column(column.type_display)) for column in cursor.description)
 
     @override
     def copy(
@@ -284,10 +288,10 @@ def _driver_cursor(connection: Connection) -> Any:
 def index_columns(columns: Any) -> dict[str, QueryColumn]:
     """Return pairs of a name and a column by their names, which must differ."""
     found: dict[str, QueryColumn] = {}
-    for name, each in columns:
+    for name, column in columns:
         if name.casefold() in map(str.casefold, found):
             raise SourceUnavailableError(f"the query has two columns {name!r}. Give one of them another name with `as`")
-        found[name] = each
+        found[name] = column
     return found
 
 

@@ -84,7 +84,7 @@ class SqlTableQueries(TableQueries):
 
         Args:
             database: the analytic database.
-            keep_s: the time for which records of changes are kept.
+            keep_s: the time for which records of changes are retained.
         """
         return [self._feed(name, database, keep_s) for name in self._sources]
 
@@ -193,14 +193,14 @@ def _column_problems(table: Table, query: TableQuery, columns: Mapping[str, Quer
             yield ModelProblem(path, "UNKNOWN_COLUMN", f"the query has no column {name!r}.", near, of_key=True)
             continue
         try:
-            kept = DataType.parse(declared)
+            declared_type = DataType.parse(declared)
         except UnknownTypeError:
             continue  # the database reports it
         sent = columns[name].type
         is_decided_by_values = query.converts_values or columns[name].problem == NO_TYPE
-        if not columns[name].is_refused and not is_decided_by_values and not can_keep(kept, sent):
+        if not columns[name].is_refused and not is_decided_by_values and not can_keep(declared_type, sent):
             kind = sent.name if sent else "numbers"
-            yield ModelProblem(path, "TYPE_DIFFERS", f"the query has {kind}, which cannot become {kept.name}")
+            yield ModelProblem(path, "TYPE_DIFFERS", f"the query has {kind}, which cannot become {declared_type.name}")
 
 
 def _problem(table: Table, setting: str, text: str) -> ModelProblem:

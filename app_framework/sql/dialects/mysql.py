@@ -139,7 +139,7 @@ def _kill(engine: Engine, number: int, server: list[Any]) -> None:
 class _PendingWrites:
     """Keeps the writes of a session from being committed before their transaction ends.
 
-    After a write, only statements that are known not to commit are sent. For all unusual ones, the server tells
+    After a write, only statements that are known not to commit are sent. For all unusual ones, the server reports
     whether the transaction is still the same: it forgets its savepoints when one ends.
 
     Attributes:
@@ -200,7 +200,7 @@ class _PendingWrites:
 
 
 def _is_open(connection: Connection) -> bool:
-    """Ask the server whether a transaction is open. Drivers read its status only from answers without rows."""
+    """Ask the server whether a transaction is open. Drivers read its status only from responses without rows."""
     _send(connection, "DO 0")
     return bool(getattr(connection.connection.driver_connection, "server_status", _IN_TRANSACTION) & _IN_TRANSACTION)
 

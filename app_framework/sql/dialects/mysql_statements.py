@@ -1,4 +1,4 @@
-"""Tells which statements of MySQL and MariaDB are known to stay inside of a transaction."""
+"""Determines which statements of MySQL and MariaDB are known to stay inside of a transaction."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def read_effect(statement: str) -> Effect:
     if immediate := _IMMEDIATE.match(statement):
         return max(Effect.HIDDEN, read_effect(immediate[2]))
     words = _simplify(statement)
-    return Effect.HIDDEN if _COMPOUND.match(words) else max(_look_up(each.strip("( ")) for each in words.split(";"))
+    return Effect.HIDDEN if _COMPOUND.match(words) else max(_look_up(part.strip("( ")) for part in words.split(";"))
 
 
 def read_keyword(statement: str) -> str:

@@ -49,7 +49,7 @@ def refuse_aborted(connection: Connection, section: str, *, always_asks: bool = 
         connection: a connection to any database.
         section: the section of the database.
         always_asks: whether to ask the server even if SQLAlchemy has seen no error, as with a COPY that uses the
-            driver directly. This only concerns drivers that do not tell the status, such as asyncpg.
+            driver directly. This only concerns drivers that do not report the status, such as asyncpg.
 
     Raises:
         AbortedTransactionError: if one has.

@@ -163,11 +163,11 @@ def _refuse_unknown(given: Collection[str], known: Collection[str], driver: str)
         if name in ("schema", "currentSchema"):  # as Prisma and JDBC call it
             raise ValueError(f"has the parameter `{name}`. For {driver}, write options=-csearch_path%3DNAME")
         if name not in known:
-            cure = "".join(f"write `{near}`, or " for near in near_matches(name, sorted(known), 1))
-            raise ValueError(f"has the parameter `{name}`, which the driver {driver} does not know: {cure}remove it")
+            hint = "".join(f"write `{near}`, or " for near in near_matches(name, sorted(known), 1))
+            raise ValueError(f"has the parameter `{name}`, which the driver {driver} does not know: {hint}remove it")
 
 
 def _libpq_names() -> set[str]:
     from psycopg import pq
 
-    return {each.keyword.decode() for each in pq.Conninfo.get_defaults()}
+    return {option.keyword.decode() for option in pq.Conninfo.get_defaults()}

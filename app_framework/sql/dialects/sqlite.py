@@ -70,7 +70,7 @@ class _Use:
     has_written: bool = False
     is_injected: bool = False  # whether it has written for the injected `Session` or `AsyncSession`
     has_yielded: bool = False  # whether it has given the lock to a related transaction, and has to begin again
-    savepoints: list[str] = field(default_factory=list)  # the statements to repeat then
+    savepoints: list[str] = field(default_factory=list)  # the statements to replay then
     was_open: bool = False  # whether the current statement began in a transaction; scripts may end it themselves
 
 
@@ -136,10 +136,10 @@ class SqliteFile:
         turn: concurrent.futures.Future[None] = concurrent.futures.Future()
         with self._mutex:
             related = self._related(use)
-            is_free = not any(each.has_turn for each in tuple(self._uses))
+            is_free = not any(other.has_turn for other in tuple(self._uses))
             self._uses.add(use)
-            if is_free or any(each.has_turn or each.has_written for each in related):
-                use.has_turn = is_free or any(each.has_turn for each in related)
+            if is_free or any(other.has_turn or other.has_written for other in related):
+                use.has_turn = is_free or any(other.has_turn for other in related)
                 return
             self._waiting.append((use, turn))
         since_s = time.monotonic()
@@ -159,14 +159,14 @@ class SqliteFile:
             self._uses.discard(use)
             if not use.has_turn:
                 if use.locks_first:
-                    self._waiting = deque(each for each in self._waiting if each[0] is not use)
-            elif self._waiting and not any(each.has_turn for each in tuple(self._uses)):
+                    self._waiting = deque(waiter for waiter in self._waiting if waiter[0] is not use)
+            elif self._waiting and not any(other.has_turn for other in tuple(self._uses)):
                 following, turn = self._waiting.popleft()
                 following.has_turn, self._passed_s = True, time.monotonic()
                 turn.set_result(None)
 
     def _related(self, use: _Use) -> list[_Use]:
-        return [each for each in tuple(self._uses) if each is not use and each.owners[0] in use.owners]
+        return [other for other in tuple(self._uses) if other is not use and other.owners[0] in use.owners]
 
     def _begin(self, connection: Connection) -> None:
         options = connection.get_execution_options()
@@ -205,13 +205,13 @@ class SqliteFile:
         """Let related transactions that have only read give up the write lock. False if one has written."""
         with self._mutex:
             related = self._related(use)
-            if any(each.has_written for each in related):
+            if any(other.has_written for other in related):
                 return False
-            for each in related:
-                if each.is_locked and each.driver is not None:
-                    each.driver.rollback()
-                    each.is_locked = False
-                    each.has_yielded = True
+            for other in related:
+                if other.is_locked and other.driver is not None:
+                    other.driver.rollback()
+                    other.is_locked = False
+                    other.has_yielded = True
             return True
 
     def _before_statement(

@@ -1,6 +1,6 @@
 """Moves the connections of a database to the new primary after a switchover.
 
-A former primary keeps answering reads, so no error tells a pool to leave it. Connections therefore check the role of
+A former primary keeps serving reads, so no error tells a pool to leave it. Connections therefore check the role of
 their server, and those to a read-only one are soon opened again, wherever the address leads by then.
 """
 
@@ -111,7 +111,7 @@ class ServerRole:
             cursor.execute(_ROLE_QUERIES[self._url.get_backend_name()])
             (flags,) = cursor.fetchall()
         connection.rollback()
-        return any(each not in (0, "off", b"off", "OFF") for each in flags)
+        return any(flag not in (0, "off", b"off", "OFF") for flag in flags)
 
     def _note_role(self, *, is_read_only: bool) -> None:
         if is_read_only != self.is_read_only:

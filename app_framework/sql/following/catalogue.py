@@ -87,8 +87,8 @@ class Recording:
     key: str = ""  # the column whose values are recorded
     is_readable: bool = False  # whether there are records to read
     has_key: bool = True  # whether the table still has that column. Otherwise, each record stands for all rows
-    gap: str = ""  # why changes are missed, with the cure
-    warning: str = ""  # why unusual changes would be missed, with the cure
+    gap: str = ""  # why changes are missed, with a hint
+    warning: str = ""  # why unusual changes would be missed, with a hint
     is_absent: bool = False  # whether the table or its triggers are missing or off
     needs_upgrade: bool = False  # whether new triggers would be better
 
@@ -125,40 +125,40 @@ def read_recording(connection: Connection, table: str, shown: str = "", key: str
         return Recording(gap=f"{unrecorded}, which does not exist. Correct `follows`", is_absent=True)
     root = tables[0]
     if root.kind not in ("r", "p"):
-        cure = "Follow the table that it reads, or set `every` without `follows`"
-        return Recording(gap=f"{shown!r} is not an ordinary table, so it has no records. {cure}", is_absent=True)
-    triggers = connection.execute(text(_TRIGGERS), {"tables": [each.oid for each in tables]}).all()
-    marks = [each for each in triggers if each.tgrelid == root.oid and not each.is_for_rows]
-    if len(marks) != len(EVENTS) or len({(each.source, each.key) for each in marks}) != 1:
+        hint = "Follow the table that it reads, or set `every` without `follows`"
+        return Recording(gap=f"{shown!r} is not an ordinary table, so it has no records. {hint}", is_absent=True)
+    triggers = connection.execute(text(_TRIGGERS), {"tables": [relation.oid for relation in tables]}).all()
+    markers = [trigger for trigger in triggers if trigger.tgrelid == root.oid and not trigger.is_for_rows]
+    if len(markers) != len(EVENTS) or len({(trigger.source, trigger.key) for trigger in markers}) != 1:
         return Recording(gap=f"{unrecorded}. {migration}", is_absent=True)
-    source = marks[0].source
-    recorded = marks[0].key
-    triggers = [each for each in triggers if (each.source, each.key) == (source, recorded)]
-    if off := next((each for each in triggers if each.mode == "D"), None):
-        name = next(each.name for each in tables if each.oid == off.tgrelid)
+    source = markers[0].source
+    recorded = markers[0].key
+    triggers = [trigger for trigger in triggers if (trigger.source, trigger.key) == (source, recorded)]
+    if off := next((trigger for trigger in triggers if trigger.mode == "D"), None):
+        name = next(relation.name for relation in tables if relation.oid == off.tgrelid)
         gap = f"{unrecorded} while its triggers are disabled. Run `ALTER TABLE {name} ENABLE TRIGGER USER`"
-        found = Recording(source, recorded, gap=gap, is_absent=any(each.mode == "D" for each in marks))
+        found = Recording(source, recorded, gap=gap, is_absent=any(trigger.mode == "D" for trigger in markers))
         return replace(_check_records(found, connection), needs_upgrade=False)
     found = _check_tables(Recording(source, recorded), tables, triggers)
-    if not all(each.is_current for each in marks):
+    if not all(trigger.is_current for trigger in markers):
         found = replace(found, warning=f"the triggers of {root.name} are from version 0.2. {_UPGRADE}")
         found = replace(found, needs_upgrade=True)
     column = text("SELECT count(*) FROM pg_attribute WHERE attrelid = CAST(:table AS oid) AND attname = :key")
     if not connection.scalar(column, {"table": root.oid, "key": recorded}):
         renamed = f"the changes of table {shown!r} are recorded by column {recorded!r}, which no longer exists"
-        cure = "Call `follow` with the new key in a migration"
-        found = replace(found, has_key=False, warning=f"{renamed}, so each change makes nodes read all rows. {cure}")
+        hint = "Call `follow` with the new key in a migration"
+        found = replace(found, has_key=False, warning=f"{renamed}, so each change makes nodes read all rows. {hint}")
     return _check_records(found, connection)
 
 
 def _check_tables(found: Recording, tables: Sequence[Any], triggers: Sequence[Any]) -> Recording:
     """Add the partitions, children and roles whose changes fire no trigger."""
     by_table: dict[int, list[Any]] = {}
-    for each in triggers:
-        by_table.setdefault(each.tgrelid, []).append(each)
+    for trigger in triggers:
+        by_table.setdefault(trigger.tgrelid, []).append(trigger)
     for table in tables:
-        for_rows = [each for each in by_table.get(table.oid, ()) if each.is_for_rows]
-        for_statements = [each for each in by_table.get(table.oid, ()) if not each.is_for_rows]
+        for_rows = [trigger for trigger in by_table.get(table.oid, ()) if trigger.is_for_rows]
+        for_statements = [trigger for trigger in by_table.get(table.oid, ()) if not trigger.is_for_rows]
         if table.kind == "f":
             gap = f"the rows of foreign table {table.name} change elsewhere. Set `every` without `follows`"
             return replace(found, gap=gap)
@@ -167,7 +167,7 @@ def _check_tables(found: Recording, tables: Sequence[Any], triggers: Sequence[An
         if not by_statements and not any(map(_fires_for_clients, for_rows)):
             gap = f"changes of table {table.name} are missed, because of partitions or inheritance. {_UPGRADE}"
             found = replace(found, gap=found.gap or gap, needs_upgrade=True)
-        elif not any(each.mode in _IN_REPLICA for each in for_rows):
+        elif not any(trigger.mode in _IN_REPLICA for trigger in for_rows):
             missed = f"changes of table {table.name} are missed if `session_replication_role` is `replica`"
             if table.is_subscribed:
                 found = replace(found, gap=found.gap or f"{missed}, as it is for its subscription. {_UPGRADE}")
@@ -184,9 +184,9 @@ def _check_records(found: Recording, connection: Connection) -> Recording:
     records = connection.execute(text(_RECORDS)).all()
     if len(records) < 2:
         return replace(found, gap=f"a table of the schema app_framework is missing. {_UPGRADE}", needs_upgrade=True)
-    if not all(each.is_readable for each in records):
+    if not all(record.is_readable for record in records):
         return replace(found, gap=f"the records of changes cannot be read. The user needs {GRANTS}")
-    if not all(each.is_writable for each in records):
+    if not all(record.is_writable for record in records):
         gap = f"the owner of app_framework.{FUNCTION} needs `GRANT INSERT ON ALL TABLES IN SCHEMA app_framework`"
         return replace(found, gap=f"records of changes cannot be written: {gap}")
     return replace(found, is_readable=True)

@@ -36,7 +36,7 @@ _logger = logging.getLogger(__name__)
 
 REMOVED_EVERY_S = 3_600.0
 COMPARED_AGAIN_S = 300.0
-"""The longest pause after a comparison that has failed."""
+"""The longest backoff after a comparison that has failed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class FollowSettings:
     """The settings of a table that follows."""
 
     table: str  # the followed table, as `follows` names it
-    keep_s: float  # the time for which records are kept
+    keep_s: float  # the time for which records are retained
     compare_every_s: float  # the time between two comparisons with the source; 0 for none
 
 
@@ -63,7 +63,7 @@ class FollowingFeed(SqlTableFeed):
     Args:
         table: the name of the table.
         query: the query.
-        every_s: the pause between two looks at the database.
+        every_s: the interval between two polls of the database.
         database: the analytic database.
         settings: the followed table, and the intervals.
     """
@@ -81,7 +81,7 @@ class FollowingFeed(SqlTableFeed):
         self._next_removal_s = 0.0
         self._next_comparison_s = 0.0
         self._failed_comparison = ""
-        self._may_read_all = True  # whether a failure to read the changed rows is answered by reading all
+        self._may_read_all = True  # whether a failure to read the changed rows is handled by reading all
 
     @override
     def _continue(self, position: Mapping[str, Any]) -> bool:
@@ -107,7 +107,7 @@ class FollowingFeed(SqlTableFeed):
         try:
             self._look()
         except Exception:
-            if self._failed_comparison:  # perhaps for the same reason, so it is repeated as soon as this works
+            if self._failed_comparison:  # perhaps for the same reason, so it is retried as soon as this works
                 self._next_comparison_s = 0.0
             raise
         if self._settings.compare_every_s and time.monotonic() >= self._next_comparison_s:

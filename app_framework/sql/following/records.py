@@ -63,7 +63,11 @@ def add_running(connection: Connection, position: CopiedChanges, earlier: Copied
         _, examined, known = _parse(earlier.snapshot)
         first = max(oldest, examined)
     end = min(end, first + EXAMINED_MAX)
-    candidates = {"running": [each for each in known if each >= oldest], "first": first, "last": end - 1}
+    candidates = {
+        "running": [transaction_id for transaction_id in known if transaction_id >= oldest],
+        "first": first,
+        "last": end - 1,
+    }
     running = [*connection.scalars(text(_RUNNING), candidates)]
     if len(running) > RUNNING_MAX:
         end = running.pop()
@@ -120,4 +124,4 @@ def _parse(snapshot: str) -> tuple[int, int, list[int]]:
     (10, 20, [10, 14])
     """
     oldest, end, running = snapshot.split(":")
-    return int(oldest), int(end), [int(each) for each in running.split(",") if each]
+    return int(oldest), int(end), [int(transaction_id) for transaction_id in running.split(",") if transaction_id]

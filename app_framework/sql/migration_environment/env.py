@@ -37,10 +37,14 @@ def _drop_indexes_with_tables(_context: object, _revision: object, scripts: list
     """Let indexes go with their table, because MySQL refuses to drop one that a foreign key uses."""
     for script in scripts:
         for steps in (*script.upgrade_ops_list, *script.downgrade_ops_list):
-            dropped = {(each.schema, each.table_name) for each in steps.ops if isinstance(each, ops.DropTableOp)}
-            for each in steps.ops:
-                if isinstance(each, ops.ModifyTableOps) and (each.schema, each.table_name) in dropped:
-                    each.ops = [step for step in each.ops if not isinstance(step, ops.DropIndexOp)]
+            dropped = {
+                (operation.schema, operation.table_name)
+                for operation in steps.ops
+                if isinstance(operation, ops.DropTableOp)
+            }
+            for operation in steps.ops:
+                if isinstance(operation, ops.ModifyTableOps) and (operation.schema, operation.table_name) in dropped:
+                    operation.ops = [step for step in operation.ops if not isinstance(step, ops.DropIndexOp)]
 
 
 if __name__ == "env_py":  # the name that Alembic gives to it

@@ -53,7 +53,7 @@ class AppliedMigrations:
             sa.Column("parents", sa.Text, nullable=False),
         )
         self._is_ours = self._table.c.version_table == self._series
-        self._declared = {each.revision: list(each._all_down_revisions) for each in scripts}
+        self._declared = {script.revision: list(script._all_down_revisions) for script in scripts}
         self._recorded = self._read()
         parents = self._declared | self._recorded
         self.done = _add_ancestors(heads, parents)
@@ -73,9 +73,9 @@ class AppliedMigrations:
     def list_moved(self) -> dict[str, list[str]]:
         """Return the former parents of the migrations that now follow a skipped one."""
         return {
-            each: parents
-            for each, parents in self._recorded.items()
-            if each in self.done and self.skipped.intersection(self._declared.get(each, ()))
+            revision: parents
+            for revision, parents in self._recorded.items()
+            if revision in self.done and self.skipped.intersection(self._declared.get(revision, ()))
         }
 
     def record(self) -> None:
@@ -93,7 +93,7 @@ class AppliedMigrations:
             if undone := self._recorded.keys() - self.done:
                 connection.execute(table.delete().where(self._is_ours, table.c.revision.in_(undone)))
             if new := sorted(self.done - self._recorded.keys()):
-                rows = [{"revision": each, "parents": json.dumps(self._declared[each])} for each in new]
+                rows = [{"revision": revision, "parents": json.dumps(self._declared[revision])} for revision in new]
                 connection.execute(table.insert().values(version_table=self._series), rows)
 
     def forget(self) -> None:
@@ -128,7 +128,7 @@ def _add_ancestors(revisions: Iterable[str], parents: Mapping[str, Sequence[str]
     found = set[str]()
     waiting = list(revisions)
     while waiting:
-        if (each := waiting.pop()) not in found:
-            found.add(each)
-            waiting += parents.get(each, ())
+        if (ancestor := waiting.pop()) not in found:
+            found.add(ancestor)
+            waiting += parents.get(ancestor, ())
     return found

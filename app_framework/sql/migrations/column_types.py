@@ -114,13 +114,17 @@ def _spell(sql: str) -> str:
 
 
 def _write_type(given: TypeEngine[Any]) -> str:
-    on_postgresql, on_sqlite = (_write_resolved(given, each) for each in DIALECTS)
-    plain = resolve_type(given, SQLITE)
+    on_postgresql, on_sqlite = (_write_resolved(given, dialect) for dialect in DIALECTS)
+    sqlite_type = resolve_type(given, SQLITE)
     if not _compile(given, SQLITE) or on_postgresql == on_sqlite:
         return on_postgresql
     if not _compile(given, POSTGRESQL):
         return on_sqlite
-    is_enough = not plain._variant_mapping and ColumnType.of(plain) == ColumnType.of(given) and on_sqlite[:3] == "sa."
+    is_enough = (
+        not sqlite_type._variant_mapping
+        and ColumnType.of(sqlite_type) == ColumnType.of(given)
+        and on_sqlite[:3] == "sa."
+    )
     return on_sqlite if is_enough else f'{on_sqlite}.with_variant({on_postgresql}, "postgresql")'
 
 
@@ -135,11 +139,13 @@ def _write_resolved(given: TypeEngine[Any], dialect: str) -> str:
         dimensions = f", dimensions={resolved.dimensions}" if resolved.dimensions else ""
         return f"sa.ARRAY({_write_resolved(resolved.item_type, dialect)}{dimensions})"
     sql = _compile(given, dialect)
-    for kind in type(resolved).__mro__:
-        module = next((name for name, each in _MODULES.items() if vars(each).get(kind.__name__) is kind), None)
-        if module is None or kind is TypeDecorator or not issubclass(kind, TypeEngine):
+    for base in type(resolved).__mro__:
+        module = next(
+            (name for name, namespace in _MODULES.items() if vars(namespace).get(base.__name__) is base), None
+        )
+        if module is None or base is TypeDecorator or not issubclass(base, TypeEngine):
             continue
-        public = kind() if issubclass(kind, sa.JSON | sa.Boolean) else resolved.adapt(kind)
+        public = base() if issubclass(base, sa.JSON | sa.Boolean) else resolved.adapt(base)
         if _compile(public, dialect) == sql:
             code = re.sub(r"\b(astext|text)_type=Text\(\)", "", repr(public))
             if isinstance(public, postgresql.DOMAIN):

@@ -43,9 +43,9 @@ def describe_models(models: Sequence[sa.MetaData]) -> list[TableStructure]:
     Raises:
         MigrationError: when a foreign key refers to a table that has no model.
     """
-    tables = (each for metadata in dict.fromkeys(models) for each in metadata.tables.values())
+    tables = (table for metadata in dict.fromkeys(models) for table in metadata.tables.values())
     try:
-        return [describe_table(each) for each in tables if not getattr(each, "is_view", False)]
+        return [describe_table(table) for table in tables if not getattr(table, "is_view", False)]
     except NoReferenceError as error:
         raise MigrationError(f"{error}. Import the module with the model of that table") from error
 
@@ -75,13 +75,13 @@ class Comparison:
             if (other := wanted.setdefault(self._locate(table.key), table)) is not table:
                 reason = ", because SQLite has no schemas" if other.key != table.key and self._dialect == SQLITE else ""
                 raise MigrationError(f"the models {other} and {table} are the same table{reason}. Rename one of them")
-        known = {self._locate(each.key): each for each in declared}
+        known = {self._locate(table.key): table for table in declared}
         schemas = {None, *(schema for schema, _ in wanted)}
         tables, others = reflect_tables(connection, schemas | {schema for schema, _ in known}, set(wanted))
-        self._names = {key: each.key for key, each in (known | wanted).items()}
-        self.existing = [each for each in tables if each.schema in schemas or each.key in known]
-        left_alone = {self._locate(each) for each in others}
-        self.wanted = [each for key, each in wanted.items() if key not in left_alone]
+        self._names = {key: table.key for key, table in (known | wanted).items()}
+        self.existing = [table for table in tables if table.schema in schemas or table.key in known]
+        left_alone = {self._locate(other_key) for other_key in others}
+        self.wanted = [table for key, table in wanted.items() if key not in left_alone]
         for table in self.existing:
             key = self._locate(table.key)
             self._reconcile(table, known.get(key) or TableStructure(*key), wanted.get(key))
@@ -105,8 +105,10 @@ class Comparison:
         for at, found in enumerate(table.constraints):
             if found.target is not None:
                 found.target = self._names.get(self._locate(found.target), found.target)
-            earlier = next((each for each in declared.constraints if self._agree(table, found, each)), None)
-            wanted = next((each for each in unmatched if self._agree(table, found, each)), None)
+            earlier = next(
+                (constraint for constraint in declared.constraints if self._agree(table, found, constraint)), None
+            )
+            wanted = next((candidate for candidate in unmatched if self._agree(table, found, candidate)), None)
             if wanted is not None and not (self._on_both and earlier and earlier.options != wanted.options):
                 unmatched.remove(wanted)
                 wanted.name = found.name
@@ -118,7 +120,9 @@ class Comparison:
                 None,
                 self._dialect,
             ):  # only the migrations know whether the other database has it
-                earlier = next((each for each in declared.constraints if each.name == wanted.name), None)
+                earlier = next(
+                    (constraint for constraint in declared.constraints if constraint.name == wanted.name), None
+                )
                 is_same = earlier and (earlier.expressions, earlier.options) == (wanted.expressions, wanted.options)
                 if is_same or not self._on_both:
                     table.constraints.append(wanted)
@@ -149,7 +153,7 @@ class Comparison:
             return True
         is_raw = isinstance(resolve_type(other.type, self._dialect), sa.types.UserDefinedType)
         if self._dialect == POSTGRESQL and is_raw:  # the server knows the other spellings of a type
-            first, second = (each.type.compile(DIALECTS[POSTGRESQL]) for each in (found, other))
+            first, second = (side.type.compile(DIALECTS[POSTGRESQL]) for side in (found, other))
             return self._have_same_plan(None, f"NULL::{first}", f"NULL::{second}")
         enum = find_enum(found.type)
         wanted = find_enum(other.type)
@@ -177,13 +181,13 @@ class Comparison:
         if found.kind == "exclude":
             return True
         compared = _COMPARED_OF_KEYS if found.kind == "foreignkey" else _COMPARED[self._dialect]
-        if any(found.options.get(each) != other.options.get(each) for each in compared):
+        if any(found.options.get(option) != other.options.get(option) for option in compared):
             return False
         if not found.expressions:
-            targets = {each.target and self._locate(each.target) for each in (found, other)}
+            targets = {side.target and self._locate(side.target) for side in (found, other)}
             return len(targets) == 1 and (found.columns, found.target_columns) == (other.columns, other.target_columns)
-        conditions = (each.options.get(f"{self._dialect}_where") for each in (found, other))
-        first, second = (PortableSql(each, each) if each else None for each in conditions)
+        conditions = (side.options.get(f"{self._dialect}_where") for side in (found, other))
+        first, second = (PortableSql(condition, condition) if condition else None for condition in conditions)
         return (
             len(found.expressions) == len(other.expressions)
             and self._are_same(table, first, second)
@@ -193,8 +197,8 @@ class Comparison:
     def _sort_alike(self, table: TableStructure, *elements: PortableSql) -> bool:
         expressions = []
         orders = set()
-        for each in elements:
-            parts = _ORDER.fullmatch(each.text(self._dialect))
+        for element in elements:
+            parts = _ORDER.fullmatch(element.text(self._dialect))
             assert parts is not None
             is_descending = (parts[2] or "").upper() == "DESC"
             orders.add((is_descending, parts[3].upper() == "FIRST" if parts[3] else is_descending))
@@ -204,7 +208,7 @@ class Comparison:
     def _are_same(
         self, table: TableStructure, found: PortableSql | None, other: PortableSql | None, frame: str = "({})"
     ) -> bool:
-        first, second = (each.text(self._dialect) if each else "" for each in (found, other))
+        first, second = (side.text(self._dialect) if side else "" for side in (found, other))
         if normalize_sql(first) == normalize_sql(second):
             return True
         if not first or not second:
@@ -215,7 +219,7 @@ class Comparison:
                 and bool(re.fullmatch(r"-?[\d.]+", a := first.strip("()'")))
                 and a == second.strip("()'")
             )
-        return self._have_same_plan(table, *(frame.replace("{}", each, 1) for each in (first, second)))
+        return self._have_same_plan(table, *(frame.replace("{}", sql, 1) for sql in (first, second)))
 
     def _have_same_plan(self, table: TableStructure | None, *expressions: str) -> bool:
         """Let PostgreSQL print expressions in its own spelling. It runs neither of them."""

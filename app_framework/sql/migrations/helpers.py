@@ -50,7 +50,7 @@ def refuse_rounding(
         else:
             changes = "0" if digits is None else f"typeof({name}) = 'real' AND round({name}, {digits}) <> {name}"
     else:
-        before, after = (each.compile(DIALECTS[POSTGRESQL]) for each in (old, new))
+        before, after = (type_.compile(DIALECTS[POSTGRESQL]) for type_ in (old, new))
         changes = f"{name}::{after}::{before} <> {name}"
         source = quote(schema, table)
     query = f"SELECT {name} FROM {source} WHERE {changes} LIMIT 1"  # noqa: S608 - the names are quoted

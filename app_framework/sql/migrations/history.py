@@ -98,9 +98,9 @@ def _read_operations(script: Script) -> Iterator[tuple[Any, str | None]]:
                         yield made[0], dialect
 
     with contextlib.suppress(OSError, SyntaxError):
-        for each in ast.parse(Path(script.path).read_bytes()).body:
-            if isinstance(each, ast.FunctionDef) and each.name == "upgrade":
-                yield from visit(each.body, None, None)
+        for node in ast.parse(Path(script.path).read_bytes()).body:
+            if isinstance(node, ast.FunctionDef) and node.name == "upgrade":
+                yield from visit(node.body, None, None)
 
 
 def _apply(operation: Any, dialect: str | None, tables: dict[tuple[str | None, str], TableStructure]) -> None:
@@ -125,7 +125,7 @@ def _apply(operation: Any, dialect: str | None, tables: dict[tuple[str | None, s
             _alter_column(operation, table)
         case ops.DropIndexOp() | ops.DropConstraintOp():
             name = operation.index_name if isinstance(operation, ops.DropIndexOp) else operation.constraint_name
-            table.constraints = [each for each in table.constraints if each.name != name]
+            table.constraints = [existing for existing in table.constraints if existing.name != name]
         case _:
             part = operation.to_index() if isinstance(operation, ops.CreateIndexOp) else operation.to_constraint()
             if (constraint := describe_constraint(part, table.columns)) is not None:

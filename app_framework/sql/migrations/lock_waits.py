@@ -1,7 +1,7 @@
 """Lets migrations wait for locks only briefly, because all other statements on a table queue up behind them.
 
 On PostgreSQL, a blocked run is rolled back, which frees its other locks, and begins again later. Once it has committed
-something, as each step on MySQL does, only the blocked statement is repeated.
+something, as each step on MySQL does, only the blocked statement is retried.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class LockWaits:
     """The waits of one command, over all its runs.
 
     Attributes:
-        restart_in_s: the pause before the next run, if this one was blocked and rolled back.
+        restart_in_s: the backoff before the next run, if this one was blocked and rolled back.
         is_cancelled: ends the waiting.
     """
 
@@ -182,7 +182,7 @@ class LockWaits:
         return True
 
     def _back_off(self, connection: Connection, statement: str, began_s: float) -> None:
-        """Wait before the statement is repeated, or end the run."""
+        """Wait before the statement is retried, or end the run."""
         took_s = time.monotonic() - began_s
         blockers = _describe_blockers(connection, statement)
         self._timeout_ms = VACUUM_TIMEOUT_MS if "autovacuum" in blockers else LOCK_TIMEOUT_MS
@@ -198,18 +198,18 @@ class LockWaits:
             self._logged_s = time.monotonic()
             _logger.warning("%s. Trying again for up to %.0f s (%s)", problem, self._limit_s - self._waited_s, limit)
         # The application gets more time with its tables than the attempt has taken from it.
-        pause_s = min(
+        backoff_s = min(
             max(BACKOFF_S_MIN, min(self._waited_s, BACKOFF_S_MAX), 2 * took_s), self._limit_s - self._waited_s
         )
-        self._waited_s += took_s + pause_s
+        self._waited_s += took_s + backoff_s
         if not self._has_committed:
             self._failure = failure
-            self.restart_in_s = pause_s
+            self.restart_in_s = backoff_s
             raise failure
         if connection.dialect.is_async:
-            await_only(asyncio.sleep(pause_s))
+            await_only(asyncio.sleep(backoff_s))
         else:
-            self.is_cancelled.wait(pause_s)
+            self.is_cancelled.wait(backoff_s)
 
 
 def _intercept(method: str, cursor: object, statement: str, *others: Any) -> bool:
@@ -230,7 +230,7 @@ def _describe_blockers(connection: Connection, statement: str) -> str:
             holders = _run(connection, _MYSQL_HOLDERS)
         except connection.dialect.loaded_dbapi.Error:  # it needs the privilege PROCESS
             holders = []
-    named = [each for each in holders if each[0] and re.search(rf"(?i)\b{re.escape(each[0])}\b", statement)]
+    named = [holder for holder in holders if holder[0] and re.search(rf"(?i)\b{re.escape(holder[0])}\b", statement)]
     shown = ", ".join(list(dict.fromkeys(text for _, text in named or holders))[:BLOCKERS_SHOWN_MAX])
     return shown if named else f"another transaction{shown and f', probably {shown}'}"
 
@@ -238,6 +238,6 @@ def _describe_blockers(connection: Connection, statement: str) -> str:
 def _run(connection: Connection, *statements: str) -> Sequence[Any]:
     """Send statements without the events of SQLAlchemy, and return the rows of the last."""
     with closing(connection.connection.cursor()) as cursor:
-        for each in statements:
-            cursor.execute(each)
+        for statement in statements:
+            cursor.execute(statement)
         return cursor.fetchall() if statements and cursor.description else []

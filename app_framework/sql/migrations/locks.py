@@ -31,7 +31,7 @@ LOCKS = {
 That of PostgreSQL ends with its transaction. A pooler such as PgBouncer would keep the lock of a session for ever.
 """
 LOCK_AGAIN_S = 0.2
-"""The pause between two attempts. Waiting inside of a statement would block `CREATE INDEX CONCURRENTLY`."""
+"""The delay between two attempts. Waiting inside of a statement would block `CREATE INDEX CONCURRENTLY`."""
 
 
 @contextmanager

@@ -154,12 +154,12 @@ class _Guard:
         }
 
     def _is_called_by_script(self) -> bool:
-        """Tell the script's code, also in threads that it has started, from the rest of the process."""
+        """Distinguish the script's code, also in threads that it has started, from the rest of the process."""
         files = (Path(frame.f_code.co_filename) for frame, _ in traceback.walk_stack(None))
-        return _is_inside.get() or any(each.is_relative_to(self._environment.path.parent) for each in files)
+        return _is_inside.get() or any(file.is_relative_to(self._environment.path.parent) for file in files)
 
     def _refuse_database(self, connection: Connection) -> NoReturn:
-        theirs, ours = (each.engine.url.set(query={}) for each in (connection, self._connection))
+        theirs, ours = (side.engine.url.set(query={}) for side in (connection, self._connection))
         self._refuse(
             f"the project's env.py would change {theirs}, but {self._environment.section}.url is {ours}. {ADVICE}"
         )

@@ -28,9 +28,9 @@ class MigrationPlan:
         self.differences: list[str] = []
         self.warnings: list[str] = []
         self._steps: list[str] = []
-        self._before = {each.key: each for each in before}
-        self._after = {each.key: each for each in after}
-        self._common_tables = [(self._before[key], each) for key, each in self._after.items() if key in self._before]
+        self._before = {table.key: table for table in before}
+        self._after = {table.key: table for table in after}
+        self._common_tables = [(self._before[key], table) for key, table in self._after.items() if key in self._before]
         self._create_namespaces()
         self._drop_constraints()
         self._alter_columns()  # first, because new columns may use the new values of an enum
@@ -39,14 +39,14 @@ class MigrationPlan:
             self._replace_columns(old, new)
         self._drop_tables()
         later += [
-            (new, each)
+            (new, constraint)
             for old, new in self._common_tables
-            for each in new.constraints
-            if self._is_replaced(each, new, old)
+            for constraint in new.constraints
+            if self._is_replaced(constraint, new, old)
         ]
-        for table, each in sorted(later, key=lambda pair: pair[1].kind == "foreignkey"):
-            is_new = table.key in self._before and each not in self._before[table.key].constraints
-            self._add(code.write_addition(table, each), f"add {_describe(table, each)}" if is_new else None)
+        for table, constraint in sorted(later, key=lambda pair: pair[1].kind == "foreignkey"):
+            is_new = table.key in self._before and constraint not in self._before[table.key].constraints
+            self._add(code.write_addition(table, constraint), f"add {_describe(table, constraint)}" if is_new else None)
         for name in sorted(_list_enums(before) - _list_enums(after)):
             self._add(code.write_sql(_write_enum_removal(name)))
 
@@ -68,20 +68,22 @@ class MigrationPlan:
 
     def _drop_constraints(self) -> None:
         dropped = [
-            (old, each)
+            (old, constraint)
             for old, new in self._common_tables
-            for each in old.constraints
-            if self._is_replaced(each, old, new)
+            for constraint in old.constraints
+            if self._is_replaced(constraint, old, new)
         ]
-        for table, each in sorted(dropped, key=lambda pair: pair[1].kind != "foreignkey"):
-            is_gone = each not in self._after[table.key].constraints
-            self._add(code.write_removal(table, each), f"remove {_describe(table, each)}" if is_gone else None)
+        for table, constraint in sorted(dropped, key=lambda pair: pair[1].kind != "foreignkey"):
+            is_gone = constraint not in self._after[table.key].constraints
+            self._add(
+                code.write_removal(table, constraint), f"remove {_describe(table, constraint)}" if is_gone else None
+            )
 
     def _is_replaced(self, constraint: ConstraintSchema, table: TableStructure, other: TableStructure) -> bool:
         """Return whether the other version of a table lacks a constraint, or a change needs it out of the way."""
         if constraint not in other.constraints:
             return True
-        texts = [*(each.sqlite for each in constraint.expressions), *map(quote, constraint.columns)]
+        texts = [*(expression.sqlite for expression in constraint.expressions), *map(quote, constraint.columns)]
         used = find_columns(" , ".join([*texts, constraint.options.get("postgresql_where", "")]), table.columns)
         pairs = [(table.columns[name], other.columns[name]) for name in used if name in other.columns]
         if any(_is_regenerated(*pair) for pair in pairs):
@@ -91,25 +93,28 @@ class MigrationPlan:
             return is_retyped and (constraint.kind == "check" or "postgresql_where" in constraint.options)
         old = self._before[constraint.target]
         new = self._after[constraint.target]
-        keys = [[each for each in side.constraints if _is_key(each, constraint.target_columns)] for side in (old, new)]
+        keys = [
+            [candidate for candidate in side.constraints if _is_key(candidate, constraint.target_columns)]
+            for side in (old, new)
+        ]
         return is_retyped or keys[0] != keys[1]
 
     def _create_tables(self) -> list[tuple[TableStructure, ConstraintSchema]]:
         """Create the new tables, and return the constraints that have to wait."""
         later = []
         created = set()
-        for table in _sort([each for key, each in self._after.items() if key not in self._before]):
+        for table in _sort([table for key, table in self._after.items() if key not in self._before]):
             created.add(table.key)
-            parts = [code.write_column(each) for each in table.columns.values()]
-            for each in table.constraints:
+            parts = [code.write_column(column) for column in table.columns.values()]
+            for constraint in table.constraints:
                 if (
-                    each.kind == "index"
-                    or each.dialect
-                    or not (each.target in (None, *created) or self._is_stable(each))
+                    constraint.kind == "index"
+                    or constraint.dialect
+                    or not (constraint.target in (None, *created) or self._is_stable(constraint))
                 ):
-                    later.append((table, each))
+                    later.append((table, constraint))
                 else:
-                    parts.append(code.write_constraint(each))
+                    parts.append(code.write_constraint(constraint))
             options = {key: repr(value) for key, value in table.options.items()}
             comment = code.write_optional(table.comment)
             self._add(
@@ -123,18 +128,20 @@ class MigrationPlan:
             return False
         old = self._before[key.target]
         new = self._after[key.target]
-        has_key = any(_is_key(each, key.target_columns) and each in new.constraints for each in old.constraints)
-        return has_key and all(old.columns[each].type == new.columns[each].type for each in key.target_columns)
+        has_key = any(
+            _is_key(constraint, key.target_columns) and constraint in new.constraints for constraint in old.constraints
+        )
+        return has_key and all(old.columns[name].type == new.columns[name].type for name in key.target_columns)
 
     def _drop_tables(self) -> None:
-        tables = _sort([each for key, each in self._before.items() if key not in self._after])
+        tables = _sort([table for key, table in self._before.items() if key not in self._after])
         steps = []
         for at, table in enumerate(tables):
-            for each in table.constraints:
-                target = self._after.get(each.target) if each.target else None
-                is_cycle = each.target in [other.key for other in tables[at + 1 :]]
-                if is_cycle or (target is not None and not self._is_stable(each)):
-                    steps.append(code.write_removal(table, each))
+            for constraint in table.constraints:
+                target = self._after.get(constraint.target) if constraint.target else None
+                is_cycle = constraint.target in [other.key for other in tables[at + 1 :]]
+                if is_cycle or (target is not None and not self._is_stable(constraint)):
+                    steps.append(code.write_removal(table, constraint))
         self._steps[:0] = steps
         for table in reversed(tables):
             self._add(code.write_operation("drop_table", table), f"remove table {table}")
@@ -153,8 +160,8 @@ class MigrationPlan:
         for table, before, after in altered:
             if _loses_default(before, after):
                 self._add(code.write_operation("alter_column", table, repr(after.name), server_default="None"))
-        for each in altered:
-            self._alter_column(*each)
+        for change in altered:
+            self._alter_column(*change)
 
     def _replace_columns(self, old: TableStructure, new: TableStructure) -> None:
         for name, column in sorted(new.columns.items(), key=lambda pair: pair[1].computed is not None):
@@ -163,7 +170,7 @@ class MigrationPlan:
         for name, column in old.columns.items():
             if name not in new.columns and column.computed is None:
                 self._drop_column(old, column)
-                if added := [each for each in new.columns if each not in old.columns]:
+                if added := [column_name for column_name in new.columns if column_name not in old.columns]:
                     rename = code.write_operation("alter_column", new, repr(name), new_column_name=repr(added[0]))
                     self.warnings.append(f"If {old}.{name} was renamed, write this instead: {' '.join(rename.split())}")
 
@@ -219,14 +226,14 @@ class MigrationPlan:
 
 def _sort(tables: list[TableStructure]) -> list[TableStructure]:
     """Put each table after those that it refers to, except in cycles."""
-    waiting = {each.key: each for each in tables}
+    waiting = {table.key: table for table in tables}
     ordered = []
 
     def visit(table: TableStructure) -> None:
         del waiting[table.key]
-        for each in table.constraints:
-            if each.target in waiting:
-                visit(waiting[each.target])
+        for constraint in table.constraints:
+            if constraint.target in waiting:
+                visit(waiting[constraint.target])
         ordered.append(table)
 
     while waiting:
@@ -240,7 +247,7 @@ def _describe(table: TableStructure, constraint: ConstraintSchema) -> str:
 
 def _is_key(constraint: ConstraintSchema, columns: Sequence[str]) -> bool:
     if constraint.kind == "index":
-        elements = {each.sqlite for each in constraint.expressions}
+        elements = {expression.sqlite for expression in constraint.expressions}
         return "unique" in constraint.options and elements == set(map(quote, columns))
     return constraint.kind in ("primary", "unique") and set(constraint.columns) == set(columns)
 
@@ -261,7 +268,7 @@ def _spell(column: ColumnSchema) -> str:
 
 
 def _may_round(old: ColumnSchema, new: ColumnSchema) -> bool:
-    before, after = (resolve_type(each.type.type, POSTGRESQL) for each in (old, new))
+    before, after = (resolve_type(column.type.type, POSTGRESQL) for column in (old, new))
     if isinstance(before, _NUMBERS) and isinstance(after, _NUMBERS):
         return not (isinstance(before, sa.Integer) and isinstance(after, sa.Integer))
     return isinstance(before, sa.DateTime) and isinstance(after, sa.Date)
@@ -269,7 +276,7 @@ def _may_round(old: ColumnSchema, new: ColumnSchema) -> bool:
 
 def _list_enums(tables: Sequence[TableStructure]) -> set[str]:
     enums = (find_enum(column.type.type) for table in tables for column in table.columns.values())
-    return {quote(each.schema, each.name) for each in enums if each is not None}
+    return {quote(enum.schema, enum.name) for enum in enums if enum is not None}
 
 
 def _write_enum_removal(name: str) -> str:
@@ -278,11 +285,15 @@ def _write_enum_removal(name: str) -> str:
 
 def _list_namespaces(tables: Sequence[TableStructure]) -> Iterator[str]:
     """Return the statements that create the schemas and sequences of some tables."""
-    columns = [each for table in tables for each in table.columns.values()]
-    sequences = [each for each in map(code.find_sequence, columns) if each is not None and not each.optional]
-    enums = [each for column in columns if (each := find_enum(column.type.type)) is not None]
+    columns = [column for table in tables for column in table.columns.values()]
+    sequences = [
+        sequence for sequence in map(code.find_sequence, columns) if sequence is not None and not sequence.optional
+    ]
+    enums = [enum for column in columns if (enum := find_enum(column.type.type)) is not None]
     for schema in (
-        [each.schema for each in tables] + [each.schema for each in sequences] + [each.schema for each in enums]
+        [table.schema for table in tables]
+        + [sequence.schema for sequence in sequences]
+        + [enum_type.schema for enum_type in enums]
     ):
         if schema not in (None, "public"):  # IF NOT EXISTS needs the right to create schemas even if it exists
             creation = f"CREATE SCHEMA {quote(schema)}"

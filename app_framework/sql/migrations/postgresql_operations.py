@@ -73,7 +73,7 @@ class PostgresqlOperations(PostgresqlImpl):
 
     def create_table(self, table: Table, **kw: Any) -> None:
         """Create a table, and those of its enum types that no other table has created."""
-        if not any(find_enum(each.type) for each in table.columns):
+        if not any(find_enum(column.type) for column in table.columns):
             super().create_table(table, **kw)
             return
         for column in table.columns:
@@ -136,14 +136,14 @@ class PostgresqlOperations(PostgresqlImpl):
 
     def _change_enum(self, before: Enum, after: Enum) -> None:
         name = quote(after.schema, after.name)
-        if self.replaces_enums or [each for each in after.enums if each in before.enums] != list(before.enums):
+        if self.replaces_enums or [label for label in after.enums if label in before.enums] != list(before.enums):
             values = f"ARRAY[{', '.join(map(quote_value, after.enums))}]::text[]"
             creation = quote_value(_write_creation(after))
             self._run(_REPLACE_ENUM.format(type=quote_value(name), values=values, creation=creation))
             return
         for at, value in enumerate(after.enums):
             if value not in before.enums:
-                following = next((each for each in after.enums[at:] if each in before.enums), None)
+                following = next((label for label in after.enums[at:] if label in before.enums), None)
                 place = "" if following is None else f" BEFORE {quote_value(following)}"
                 self._run(f"ALTER TYPE {name} ADD VALUE IF NOT EXISTS {quote_value(value)}{place}")
 

@@ -48,7 +48,7 @@ def write_call(function: str, *arguments: str, **named: str | None) -> str:
     line = f"{function}({', '.join(items)})"
     if len(line) <= LINE_MAX and "\n" not in line:
         return line
-    return "\n".join([f"{function}(", *(indent(f"{each},") for each in items), ")"])
+    return "\n".join([f"{function}(", *(indent(f"{item},") for item in items), ")"])
 
 
 def write_operation(name: str, table: TableStructure, *arguments: str, **named: str | None) -> str:
@@ -79,7 +79,7 @@ def indent(code: str) -> str:
 def write_imports(code: str) -> str:
     """Return the imports that some code needs besides `sa` and `op`."""
     lines = [line for pattern, line in _IMPORTS.items() if re.search(pattern, code)]
-    if helpers := [each for each in _HELPERS if f"{each}(" in code]:
+    if helpers := [helper for helper in _HELPERS if f"{helper}(" in code]:
         lines += ["", f"from app_framework.sql.migrations import {', '.join(helpers)}"]
     return "".join(f"{line}\n" for line in lines)
 
@@ -127,7 +127,7 @@ def find_sequence(column: ColumnSchema) -> sa.Sequence | None:
     """Return the sequence that the model of a column takes its values from."""
     source = column.source
     given = () if source is None else (source.default, getattr(getattr(source.server_default, "arg", 0), "sequence", 0))
-    return next((each for each in given if isinstance(each, sa.Sequence)), None)
+    return next((default for default in given if isinstance(default, sa.Sequence)), None)
 
 
 def write_constraint(constraint: ConstraintSchema) -> str:
@@ -136,7 +136,7 @@ def write_constraint(constraint: ConstraintSchema) -> str:
     if constraint.kind == "check":
         return write_call("sa.CheckConstraint", write_expression(constraint.expressions[0]), **named)
     if constraint.target is not None:
-        targets = [".".join(filter(None, (*constraint.target, each))) for each in constraint.target_columns]
+        targets = [".".join(filter(None, (*constraint.target, column))) for column in constraint.target_columns]
         return write_call("sa.ForeignKeyConstraint", repr(list(constraint.columns)), repr(targets), **named)
     function = "sa.PrimaryKeyConstraint" if constraint.kind == "primary" else "sa.UniqueConstraint"
     return write_call(function, *map(repr, constraint.columns), **named)
@@ -154,7 +154,7 @@ def write_addition(table: TableStructure, constraint: ConstraintSchema) -> str:
         named |= {"source_schema": named.pop("schema"), "referent_schema": write_optional(constraint.target[0])}
         arguments += [repr(constraint.target[1]), columns, repr(list(constraint.target_columns))]
     elif constraint.kind == "index":
-        arguments.append(f"[{', '.join(write_expression(each) for each in constraint.expressions)}]")
+        arguments.append(f"[{', '.join(write_expression(expression) for expression in constraint.expressions)}]")
     else:
         arguments.append(write_expression(constraint.expressions[0]) if constraint.kind == "check" else columns)
     operation = {"foreignkey": "foreign_key", "primary": "primary_key", "index": "index"}.get(constraint.kind)
@@ -191,7 +191,7 @@ def write_initial_value(column: ColumnSchema) -> str | None:
         if function not in (list, dict, str, int):
             is_random = isinstance(kind, sa.Uuid) and function is uuid.uuid4
             moment = {sa.DateTime: NOW.code, sa.Date: "sa.func.current_date()"}
-            code = next((code for each, code in moment.items() if isinstance(kind, each)), None)
+            code = next((code for time_type, code in moment.items() if isinstance(kind, time_type)), None)
             return write_default(RANDOM_UUID) if is_random else code
         value = function()
     return _write_value(value, column.type.type)
@@ -200,14 +200,14 @@ def write_initial_value(column: ColumnSchema) -> str | None:
 def _write_value(value: Any, kind: sa.types.TypeEngine[Any]) -> str | None:
     stored = set()
     for dialect in DIALECTS.values():
-        each = kind
+        resolved = kind
         converted = value
-        while isinstance(each, sa.TypeDecorator) and not isinstance(each, sa.Interval):
-            if type(each).process_bind_param is not sa.TypeDecorator.process_bind_param:
-                converted = each.process_bind_param(converted, dialect)
-            each = each.load_dialect_impl(dialect)
-        if isinstance(each, sa.Enum):
-            converted = each._db_value_for_elem(converted)  # type: ignore[no-untyped-call]
+        while isinstance(resolved, sa.TypeDecorator) and not isinstance(resolved, sa.Interval):
+            if type(resolved).process_bind_param is not sa.TypeDecorator.process_bind_param:
+                converted = resolved.process_bind_param(converted, dialect)
+            resolved = resolved.load_dialect_impl(dialect)
+        if isinstance(resolved, sa.Enum):
+            converted = resolved._db_value_for_elem(converted)  # type: ignore[no-untyped-call]
         stored.add(repr(converted) if _is_literal(converted) else None)
     return stored.pop() if len(stored) == 1 else None
 

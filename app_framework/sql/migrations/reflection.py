@@ -83,7 +83,9 @@ def reflect_tables(
                         others.add((schema, name))
                     elif (schema, name) not in others:
                         tables.append(TableStructure(schema, name))
-                _reflect_postgresql(connection, schema, {each.name: each for each in tables if each.schema == schema})
+                _reflect_postgresql(
+                    connection, schema, {table.name: table for table in tables if table.schema == schema}
+                )
     return sorted(tables, key=str), others
 
 
@@ -96,7 +98,7 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
     def read(method: Any) -> Iterator[tuple[TableStructure, Any]]:
         for (_, name), found in method(schema=schema, filter_names=list(tables)).items():
             listed = found if isinstance(found, list) else [found]
-            yield from ((tables[name], each) for each in listed)
+            yield from ((tables[name], item) for item in listed)
 
     types = {(table, column): rest for table, column, *rest in connection.execute(sa.text(_TYPES), chosen)}
     for table, found in read(inspector.get_multi_columns):
@@ -131,13 +133,13 @@ def _reflect_postgresql(connection: sa.Connection, schema: str | None, tables: d
     for owner, name, kind, is_inherited, deferrable, deferred, sql in connection.execute(sa.text(_CONSTRAINTS), chosen):
         constraints = tables[owner].constraints if owner in tables else []
         if is_inherited:  # a foreign key to a partitioned table has a copy for each partition
-            constraints[:] = [each for each in constraints if each.name != name]
+            constraints[:] = [constraint for constraint in constraints if constraint.name != name]
         elif kind == "x":
             constraints.append(ConstraintSchema("exclude", name, (), (PortableSql(sql, ""),), dialect=POSTGRESQL))
         elif kind in "pu":
-            for each in constraints:
-                if each.name == name:
-                    each.options |= read_options({"deferrable": deferrable, "initially": deferred and "DEFERRED"})
+            for constraint in constraints:
+                if constraint.name == name:
+                    constraint.options |= read_options({"deferrable": deferrable, "initially": deferred and "DEFERRED"})
 
 
 def _make_column(found: Any, kind: sa.types.TypeEngine[Any], default: str | None, computed: str | None) -> ColumnSchema:
@@ -166,17 +168,22 @@ def _make_index(found: Any) -> ConstraintSchema:
 
 def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str]]) -> Iterator[TableStructure]:
     catalog = connection.exec_driver_sql("SELECT type, name, tbl_name, sql FROM sqlite_master WHERE sql NOT NULL").all()
-    virtual = [each.name for each in catalog if each.sql.startswith("CREATE VIRTUAL")]
+    virtual = [row.name for row in catalog if row.sql.startswith("CREATE VIRTUAL")]
     shadows = "data|idx|content|docsize|config|segments|segdir|stat|node|parent|rowid"
-    internal = re.compile("|".join(["sqlite_.*", *(f"{re.escape(each)}(_({shadows}))?" for each in virtual)]))
-    others.update((None, each.name) for each in catalog if each.type == "view" or internal.fullmatch(each.name))
+    internal = re.compile("|".join(["sqlite_.*", *(f"{re.escape(name)}(_({shadows}))?" for name in virtual)]))
+    others.update((None, row.name) for row in catalog if row.type == "view" or internal.fullmatch(row.name))
     inspector = sa.inspect(connection)
     for entry in catalog:
         if entry.type != "table" or (None, entry.name) in others:
             continue
         table = TableStructure(None, entry.name)
         definition = TableDefinition.parse(entry.name, entry.sql)
-        keys = [name for each in definition.list_constraints() if each.kind == "primary" for name in each.columns]
+        keys = [
+            name
+            for constraint in definition.list_constraints()
+            if constraint.kind == "primary"
+            for name in constraint.columns
+        ]
         for found, column in zip(inspector.get_columns(entry.name), definition.columns, strict=True):
             computed = column.find("GENERATED", "AS")
             collation = column.find("COLLATE")
@@ -188,9 +195,9 @@ def _reflect_sqlite(connection: sa.Connection, others: set[tuple[str | None, str
             table.columns[column.name] = _make_column(
                 found, kind, found["default"], strip_parentheses(computed.group) if computed else None
             )
-        table.constraints = [_read_constraint(each, inspector) for each in definition.list_constraints()]
+        table.constraints = [_read_constraint(constraint, inspector) for constraint in definition.list_constraints()]
         table.constraints += [
-            _read_index(each.name, each.sql) for each in catalog if each.type == "index" and each.tbl_name == entry.name
+            _read_index(row.name, row.sql) for row in catalog if row.type == "index" and row.tbl_name == entry.name
         ]
         yield table
 
@@ -200,7 +207,7 @@ def _read_constraint(clause: Clause, inspector: sa.Inspector) -> ConstraintSchem
     if clause.kind == "check":
         constraint.expressions = (PortableSql.of(strip_parentheses(clause.group)),)
     elif clause.kind == "foreignkey":
-        target, *rest = clause.terms[[each.upper() for each in clause.terms].index("REFERENCES") + 1 :]
+        target, *rest = clause.terms[[term.upper() for term in clause.terms].index("REFERENCES") + 1 :]
         constraint.target = None, unquote(target)
         if rest and rest[0].startswith("("):
             constraint.target_columns = tuple(map(unquote, split_list(rest.pop(0))))
@@ -215,11 +222,13 @@ def _read_constraint(clause: Clause, inspector: sa.Inspector) -> ConstraintSchem
 
 def _read_index(name: str, sql: str) -> ConstraintSchema:
     terms = split_terms(sql)
-    group = next(each for each in terms if each.startswith("("))
+    group = next(term for term in terms if term.startswith("("))
     condition = re.sub(r"^\s*WHERE", "", sql.partition(group)[2], flags=re.IGNORECASE).strip()
     elements = tuple(
-        describe_element(unquote(each)) if len(split_terms(each)) == 1 and each[0] != "(" else PortableSql.of(each)
-        for each in split_list(group)
+        describe_element(unquote(element))
+        if len(split_terms(element)) == 1 and element[0] != "("
+        else PortableSql.of(element)
+        for element in split_list(group)
     )
     options = read_options({"unique": terms[1].upper() == "UNIQUE", "sqlite_where": condition or None})
     return ConstraintSchema("index", name, (), elements, options=options)

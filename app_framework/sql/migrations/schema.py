@@ -38,7 +38,7 @@ _FUNCTIONS = {
     "gen_random_uuid()": RANDOM_UUID,
     RANDOM_UUID.sqlite: RANDOM_UUID,
 }
-_COMPILERS = {name: each.ddl_compiler(each, None) for name, each in DIALECTS.items()}  # type: ignore[arg-type]
+_COMPILERS = {name: dialect.ddl_compiler(dialect, None) for name, dialect in DIALECTS.items()}  # type: ignore[arg-type]
 
 
 @dataclass(slots=True)
@@ -92,17 +92,19 @@ class TableStructure:
 
 def describe_table(table: sa.Table) -> TableStructure:
     """Return the schema of a table of SQLAlchemy."""
-    columns = {str(each.name): describe_column(each) for each in table.columns if not each.system}
+    columns = {str(column.name): describe_column(column) for column in table.columns if not column.system}
     described = TableStructure(table.schema and str(table.schema), str(table.name), columns, comment=table.comment)
     described.options = read_options(table.dialect_kwargs)
-    parts: list[Any] = [each for column in table.columns for each in column.constraints]
-    parts += sorted(table.constraints, key=lambda each: each._creation_order)
-    for part in (*dict.fromkeys(parts), *sorted(table.indexes, key=lambda each: str(each.name))):
+    parts: list[Any] = [table_constraint for column in table.columns for table_constraint in column.constraints]
+    parts += sorted(table.constraints, key=lambda table_constraint: table_constraint._creation_order)
+    for part in (*dict.fromkeys(parts), *sorted(table.indexes, key=lambda index: str(index.name))):
         if (constraint := describe_constraint(part, columns)) is not None:
             described.constraints.append(constraint)
-    for each in described.constraints:
+    for table_constraint in described.constraints:
         taken = (other.name for other in described.constraints)
-        each.name = each.name or choose_name(described.name, each.kind, each.columns, taken)
+        table_constraint.name = table_constraint.name or choose_name(
+            described.name, table_constraint.kind, table_constraint.columns, taken
+        )
     return described
 
 
@@ -141,7 +143,7 @@ def describe_default(
 def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) -> ConstraintSchema | None:
     """Return the schema of a constraint or index, or None if neither database has it."""
     dialects = [name for name in DIALECTS if _exists_on(part, name)]
-    columns = tuple(str(each.name) for each in getattr(part, "columns", ()))
+    columns = tuple(str(column.name) for column in getattr(part, "columns", ()))
     name = part.name is not None and DIALECTS[POSTGRESQL].identifier_preparer.format_constraint(part, False)
     options = {key: getattr(part, key, None) for key in ("ondelete", "onupdate", "deferrable", "initially", "match")}
     described = ConstraintSchema("", str(name or ""), columns, options=read_options({**options, **part.dialect_kwargs}))
@@ -151,7 +153,7 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         described.kind = "index"
         described.columns = ()
         classes = described.options.get("postgresql_ops", {})
-        described.expressions = tuple(describe_element(each, classes) for each in part.expressions)
+        described.expressions = tuple(describe_element(expression, classes) for expression in part.expressions)
         described.options |= {"unique": True} if part.unique else {}
     elif isinstance(part, sa.CheckConstraint):
         described.kind = "check"
@@ -162,8 +164,8 @@ def describe_constraint(part: sa.Constraint | sa.Index, names: Iterable[str]) ->
         described.is_named = False
         target = part.referred_table
         described.target = target.schema and str(target.schema), str(target.name)
-        described.columns = tuple(str(each.parent.name) for each in part.elements)
-        described.target_columns = tuple(str(each.column.name) for each in part.elements)
+        described.columns = tuple(str(element.parent.name) for element in part.elements)
+        described.target_columns = tuple(str(element.column.name) for element in part.elements)
     elif isinstance(part, ExcludeConstraint):
         sql = re.sub(r"^CONSTRAINT .*? (?=EXCLUDE )", "", _COMPILERS[POSTGRESQL].process(part))
         described.kind = "exclude"
@@ -197,7 +199,7 @@ def read_options(given: Any) -> dict[str, Any]:
                 PortableSql.of(value).text(SQLITE if key.startswith(SQLITE) else POSTGRESQL)
             )
         elif value and key.endswith("_include"):
-            options[key] = [str(getattr(each, "name", each)) for each in value]
+            options[key] = [str(getattr(column, "name", column)) for column in value]
         elif value and key in ("ondelete", "onupdate", "initially", "match", "postgresql_using"):
             if value.upper() not in ("NO ACTION", "IMMEDIATE", "SIMPLE", "BTREE"):
                 options[key] = value.lower() if key == "postgresql_using" else value.upper()

@@ -42,7 +42,7 @@ class PortableSql:
     @classmethod
     def of(cls, element: ClauseElement | str) -> PortableSql:
         """Return the expression for an element of SQLAlchemy, or for a text."""
-        texts = [element if isinstance(element, str) else _compile(element, each) for each in DIALECTS.values()]
+        texts = [element if isinstance(element, str) else _compile(element, dialect) for dialect in DIALECTS.values()]
         return cls(texts[0], _CAST.sub(lambda found: found[1] or "", texts[1]))
 
     def text(self, dialect: str) -> str:
@@ -102,21 +102,21 @@ def strip_parentheses(sql: str) -> str:
 
 def normalize_sql(sql: str) -> tuple[str, ...]:
     """Return the tokens of an expression without the differences of case, spaces, quotes and outer parentheses."""
-    tokens = (each for each in _TOKEN.findall(strip_parentheses(sql)) if not each.startswith(("--", "/*")))
-    words = (each if each.startswith("'") else unquote(each).lower() for each in tokens)
-    return tuple({"true": "1", "false": "0"}.get(each, each) for each in words)
+    tokens = (token for token in _TOKEN.findall(strip_parentheses(sql)) if not token.startswith(("--", "/*")))
+    words = (token if token.startswith("'") else unquote(token).lower() for token in tokens)
+    return tuple({"true": "1", "false": "0"}.get(word, word) for word in words)
 
 
 def find_columns(sql: str, columns: Iterable[str]) -> tuple[str, ...]:
     """Return the columns that an expression reads."""
     tokens = normalize_sql(sql)
-    names = {each for each, after in zip(tokens, (*tokens[1:], ""), strict=False) if after != "("}
-    return tuple(each for each in columns if each.lower() in names)
+    names = {token for token, after in zip(tokens, (*tokens[1:], ""), strict=False) if after != "("}
+    return tuple(column for column in columns if column.lower() in names)
 
 
 def quote(*names: str | None) -> str:
     """Return a name in quotes, with its schema if it has one."""
-    return ".".join('"' + each.replace('"', '""') + '"' for each in names if each)
+    return ".".join('"' + name.replace('"', '""') + '"' for name in names if name)
 
 
 def unquote(name: str) -> str:
@@ -152,7 +152,7 @@ def choose_name(table: str, kind: str, columns: Sequence[str], taken: Iterable[s
         second = "_".join(columns if has_columns else ()).encode()
         while len(first) + len(second) > NAME_MAX - len(label) - (2 if second else 1):
             first, second = (first[:-1], second) if len(first) > len(second) else (first, second[:-1])
-        name = "_".join([*(each.decode(errors="ignore") for each in (first, second) if each), label])
+        name = "_".join([*(part.decode(errors="ignore") for part in (first, second) if part), label])
         if name not in used:
             return name
         number += 1

@@ -44,7 +44,7 @@ class Clause:
     @property
     def group(self) -> str:
         """The first term in parentheses."""
-        return next((each for each in self.terms if each.startswith("(")), "()")
+        return next((term for term in self.terms if term.startswith("(")), "()")
 
     def __str__(self) -> str:
         name = f"CONSTRAINT {quote(self.name)}" if self.name else ""
@@ -66,20 +66,20 @@ class ColumnDefinition:
         name, *terms = split_terms(sql)
         begins = [at for at in range(len(terms)) if _begins_clause(terms, at)]
         parts = [terms[begin:end] for begin, end in zip(begins, [*begins[1:], None], strict=False)]
-        return cls(unquote(name), _join(terms[: begins[0] if begins else None]), [_read_clause(each) for each in parts])
+        return cls(unquote(name), _join(terms[: begins[0] if begins else None]), [_read_clause(part) for part in parts])
 
     def find(self, *keywords: str) -> Clause | None:
         """Return the first clause that begins with one of some words."""
-        return next((each for each in self.clauses if each.keyword in keywords), None)
+        return next((clause for clause in self.clauses if clause.keyword in keywords), None)
 
     def replace(self, keywords: tuple[str, ...], sql: str | None) -> None:
         """Remove the clauses that begin with one of some words, and add another one."""
-        self.clauses = [each for each in self.clauses if each.keyword not in keywords]
+        self.clauses = [clause for clause in self.clauses if clause.keyword not in keywords]
         if sql:
             self.clauses.append(Clause(split_terms(sql)))
 
     def __str__(self) -> str:
-        return " ".join(each for each in (quote(self.name), self.type, *map(str, self.clauses)) if each)
+        return " ".join(part for part in (quote(self.name), self.type, *map(str, self.clauses)) if part)
 
 
 @dataclass(slots=True)
@@ -94,49 +94,49 @@ class TableDefinition:
     @classmethod
     def parse(cls, name: str, sql: str) -> TableDefinition:
         """Read a `CREATE TABLE` statement. Constraints without a name get the one that PostgreSQL gives them."""
-        implied = {unquote(each.removeprefix("CONSTRAINT ")) for each in _IMPLIED_NAME.findall(sql)}
+        implied = {unquote(match.removeprefix("CONSTRAINT ")) for match in _IMPLIED_NAME.findall(sql)}
         terms = split_terms(_IMPLIED_NAME.sub(r"\1", sql))
-        body = next(at for at, each in enumerate(terms) if each.startswith("("))
+        body = next(at for at, term in enumerate(terms) if term.startswith("("))
         table = cls(name, " ".join(terms[body + 1 :]))
         for item in split_list(terms[body]):
             if split_terms(item)[0].upper() in (*_KINDS, "CONSTRAINT"):
                 table.add_constraint(item)
             else:
                 table.columns.append(ColumnDefinition.parse(item))
-        names = [each.name for each in table.columns]
+        names = [column.name for column in table.columns]
         for column in table.columns:
             for clause in column.clauses:
                 clause.columns = find_columns(clause.group, names) if clause.kind == "check" else (column.name,)
         for clause in (everything := table.list_constraints()):
             clause.is_name_implied = clause.name is None or clause.name in implied
             if clause.name is None:
-                clause.name = choose_name(name, clause.kind or "", clause.columns, (each.name for each in everything))
+                clause.name = choose_name(name, clause.kind or "", clause.columns, (other.name for other in everything))
         return table
 
     def add_constraint(self, sql: str) -> None:
         """Add a constraint of the table."""
         clause = _read_clause(split_terms(sql))
-        names = {each.name.lower(): each.name for each in self.columns}
+        names = {column.name.lower(): column.name for column in self.columns}
         if clause.kind == "check":
             clause.columns = find_columns(clause.group, names.values())
         else:
-            written = (unquote(split_terms(each)[0]) for each in split_list(clause.group))
-            clause.columns = tuple(names.get(each.lower(), each) for each in written)
+            written = (unquote(split_terms(element)[0]) for element in split_list(clause.group))
+            clause.columns = tuple(names.get(name.lower(), name) for name in written)
         self.constraints.append(clause)
 
     def list_constraints(self) -> list[Clause]:
         """Return the constraints of the columns and of the table."""
-        return [each for column in self.columns for each in column.clauses if each.kind] + self.constraints
+        return [clause for column in self.columns for clause in column.clauses if clause.kind] + self.constraints
 
     def remove_constraint(self, clause: Clause) -> None:
         """Remove a constraint, wherever it is written."""
-        for clauses in (self.constraints, *(each.clauses for each in self.columns)):
+        for clauses in (self.constraints, *(column.clauses for column in self.columns)):
             if clause in clauses:
                 clauses.remove(clause)
 
     def find_column(self, name: str) -> ColumnDefinition | None:
         """Return a column. SQLite ignores the case of names."""
-        return next((each for each in self.columns if each.name.lower() == name.lower()), None)
+        return next((column for column in self.columns if column.name.lower() == name.lower()), None)
 
     def write_statement(self, name: str) -> str:
         """Return the statement that creates the table under a name that is already quoted."""
@@ -146,7 +146,7 @@ class TableDefinition:
 
 def _begins_clause(terms: list[str], at: int) -> bool:
     second_last, last, word, following = (
-        terms[each].upper() if 0 <= each < len(terms) else "" for each in range(at - 2, at + 2)
+        terms[position].upper() if 0 <= position < len(terms) else "" for position in range(at - 2, at + 2)
     )
     continues = last in ("SET", "NOT", "DEFAULT", "ALWAYS", "CONSTRAINT") and (second_last, last) != ("SET", "DEFAULT")
     return word in _CLAUSES and not continues and second_last != "CONSTRAINT" and following != "DEFERRABLE"

@@ -66,9 +66,12 @@ class SqliteOperations(SQLiteImpl):
 
     def prep_table_for_batch(self, batch_impl: Any, table: Table) -> None:
         """Remember the triggers and indexes that Alembic does not know, before it rebuilds a table."""
-        known = {each.name for each in table.indexes}
+        known = {index.name for index in table.indexes}
         dependents = self._read_dependents(table.name, table.schema)
-        self._replaced = table.name, [each for each in dependents if each.type == "trigger" or each.name not in known]
+        self._replaced = (
+            table.name,
+            [dependent for dependent in dependents if dependent.type == "trigger" or dependent.name not in known],
+        )
 
     def create_table(self, table: Table, **kw: Any) -> None:
         """Create a table."""
@@ -108,10 +111,10 @@ class SqliteOperations(SQLiteImpl):
 
     def drop_column(self, table_name: str, column: Column[Any], *, schema: str | None = None, **kw: Any) -> None:
         """Drop a column together with its constraints and indexes, as PostgreSQL does."""
-        for each in self._read_dependents(table_name, schema):
-            indexed = each.sql[each.sql.find("(") :]
-            if each.type == "index" and find_columns(indexed, [column.name]):
-                self._run(f"DROP INDEX {quote(self._find_file(schema), each.name)}")
+        for dependent in self._read_dependents(table_name, schema):
+            indexed = dependent.sql[dependent.sql.find("(") :]
+            if dependent.type == "index" and find_columns(indexed, [column.name]):
+                self._run(f"DROP INDEX {quote(self._find_file(schema), dependent.name)}")
         with self._rebuild(table_name, schema) as (table, values):
             dropped = _require_column(table, column.name)
             table.columns.remove(dropped)
@@ -153,14 +156,16 @@ class SqliteOperations(SQLiteImpl):
             table.add_constraint(_DDL.process(const))
 
     def drop_constraint(self, const: Constraint, **kw: Any) -> None:
-        """Drop a constraint. One without a name answers to the name that it has on PostgreSQL."""
+        """Drop a constraint. One without a name is found by the name that it has on PostgreSQL."""
         owner = self._place(const.table)
         is_of_type = getattr(const, "_type_bound", False)
         for clause in self._read_table(owner.name, owner.schema).list_constraints():
             is_same = is_of_type and clause.kind == "check" and clause.is_name_implied
             if clause.name == const.name or (is_same and _DDL.process(const).endswith(clause.group)):
                 with self._rebuild(owner.name, owner.schema) as (table, _):
-                    table.remove_constraint(next(each for each in table.list_constraints() if each.name == clause.name))
+                    table.remove_constraint(
+                        next(constraint for constraint in table.list_constraints() if constraint.name == clause.name)
+                    )
                 return
         if not is_of_type and not kw.get("if_exists"):
             raise MigrationError(f"table {owner.name} has no constraint {const.name!r}")
@@ -182,12 +187,12 @@ class SqliteOperations(SQLiteImpl):
         """Replace a table by a copy. The caller changes its definition, and the SQL of the values of each column."""
         file = self._find_file(schema)
         table = self._read_table(name, schema)
-        values = {each.name: quote(each.name) for each in table.columns if not each.find("GENERATED", "AS")}
+        values = {column.name: quote(column.name) for column in table.columns if not column.find("GENERATED", "AS")}
         yield table, values
         dependents = self._read_dependents(name, schema)
         self._run(table.write_statement(quote(file, _COPY)))
         keys = self._query(f"SELECT upper(type) FROM pragma_table_info('{_COPY}') WHERE pk")
-        if [each[0] for each in keys] != ["INTEGER"] and "ROWID" not in table.options.upper():
+        if [row[0] for row in keys] != ["INTEGER"] and "ROWID" not in table.options.upper():
             values.setdefault("_rowid_", "_rowid_")  # full-text indexes refer to rows by it
         self._run(  # OR ABORT: a constraint with ON CONFLICT REPLACE would drop rows
             f"INSERT OR ABORT INTO {quote(file, _COPY)} ({', '.join(map(quote, values))}) "
@@ -207,9 +212,9 @@ class SqliteOperations(SQLiteImpl):
         self._run("PRAGMA legacy_alter_table = ON")  # otherwise SQLite refuses, because views miss their table
         self._run(f"ALTER TABLE {quote(file, copy)} RENAME TO {quote(name)}")
         self._run("PRAGMA legacy_alter_table = OFF")
-        for each in dependents:
+        for dependent in dependents:
             place = f"{quote(file)}." if file else ""
-            self._run(re.sub(r"^CREATE (UNIQUE )?(INDEX|TRIGGER) ", lambda found: found[0] + place, each.sql))  # noqa: B023
+            self._run(re.sub(r"^CREATE (UNIQUE )?(INDEX|TRIGGER) ", lambda found: found[0] + place, dependent.sql))  # noqa: B023
 
     def _keep_implied_names(self, name: str, schema: str | None) -> None:
         """Write the implied names of constraints down before a rename, because PostgreSQL keeps them, too."""
@@ -251,10 +256,10 @@ class SqliteOperations(SQLiteImpl):
         return TableDefinition.parse(name, sql)
 
     def _read_statement(self, name: str, schema: str | None) -> str:
-        return next((each.sql for each in self._read_catalog(name, schema) if each.type == "table"), "")
+        return next((row.sql for row in self._read_catalog(name, schema) if row.type == "table"), "")
 
     def _read_dependents(self, name: str, schema: str | None) -> list[Row[Any]]:
-        return [each for each in self._read_catalog(name, schema) if each.type != "table"]
+        return [row for row in self._read_catalog(name, schema) if row.type != "table"]
 
     def _read_catalog(self, name: str, schema: str | None) -> list[Row[Any]]:
         return self._query(
@@ -264,13 +269,13 @@ class SqliteOperations(SQLiteImpl):
 
     def _find_file(self, schema: str | None) -> str | None:
         """Return a schema if it is an attached file."""
-        return schema if schema and schema in [each.name for each in self._query("PRAGMA database_list")] else None
+        return schema if schema and schema in [row.name for row in self._query("PRAGMA database_list")] else None
 
     def _place(self, table: Any) -> Table:
         """Move the table of an operation, and the tables that it refers to, out of their schemas."""
         assert isinstance(table, Table)
-        for each in table.metadata.tables.values():
-            each.schema = self._find_file(each.schema)
+        for related in table.metadata.tables.values():
+            related.schema = self._find_file(related.schema)
         return table
 
     def _query(self, sql: str) -> list[Row[Any]]:

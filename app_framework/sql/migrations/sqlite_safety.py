@@ -64,7 +64,7 @@ def record_statements(connection: Connection, migrate: Callable[[Connection], No
         copy.connection.set_trace_callback(record)
         copy.begin()
         migrate(copy)
-    return "".join(f"{each};\n\n" for each in (*statements, "PRAGMA foreign_key_check", "COMMIT"))
+    return "".join(f"{statement};\n\n" for statement in (*statements, "PRAGMA foreign_key_check", "COMMIT"))
 
 
 def _find_damage(connection: Connection) -> Counter[str]:
@@ -84,11 +84,12 @@ def _find_damage(connection: Connection) -> Counter[str]:
                 if name in with_triggers:  # SQLite compiles triggers together with the statements that fire them
                     subject = f"a trigger of {name}"
                     columns = [
-                        quote(each) for (each,) in _query(connection, "SELECT name FROM pragma_table_info(?)", name)
+                        quote(column) for (column,) in _query(connection, "SELECT name FROM pragma_table_info(?)", name)
                     ]
                     _query(connection, f"EXPLAIN INSERT INTO {table} DEFAULT VALUES")
                     _query(
-                        connection, f"EXPLAIN UPDATE {table} SET {', '.join(f'{each} = {each}' for each in columns)}"
+                        connection,
+                        f"EXPLAIN UPDATE {table} SET {', '.join(f'{column} = {column}' for column in columns)}",
                     )
                     _query(connection, f"EXPLAIN DELETE FROM {table}")
         except sqlite3.OperationalError as error:
