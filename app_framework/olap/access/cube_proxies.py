@@ -133,8 +133,10 @@ def hide_branches(closed: ClosedBranches, result: object) -> None:
 
 def _hide_in_problems(closed: ClosedBranches, problems: Iterable[QueryProblem]) -> tuple[QueryProblem, ...]:
     return tuple(
-        replace(each, near=_list_open(closed, each.near) or (MASTER,)) if each.code == UNKNOWN_BRANCH else each
-        for each in problems
+        replace(problem, near=_list_open(closed, problem.near) or (MASTER,))
+        if problem.code == UNKNOWN_BRANCH
+        else problem
+        for problem in problems
     )
 
 

@@ -33,14 +33,14 @@ def check_deletion(
         table: the table.
         columns: the filtered columns. One that does not exist is refused like a closed one.
     """
-    whole = [each.unrestricted() for each in managers]
+    whole = [manager.unrestricted() for manager in managers]
     if not may("GET", _ROWS_PATH.format(table)):
         reason = explain_closed(table)
-    elif any(_hides_names(each, principal, table) for each in whole):
+    elif any(_hides_names(manager, principal, table) for manager in whole):
         reason = "security.cube-rules hide some of its columns from you"
     else:
         return
-    shown = {column for each in whole for column in _list_shown(each, principal, may, table)}
+    shown = {column for manager in whole for column in _list_shown(manager, principal, may, table)}
     check_filtered_columns(table, columns, shown, reason)
 
 
@@ -66,7 +66,7 @@ def _hides_names(manager: Manager, principal: Principal | None, table: str) -> b
     hiding = (cube for cube in rules.by_cube if (part := rules.part(cube, principal)) and part.hide)
     return any(
         table in manager._tables_behind(cube)
-        or any(each._list_used_columns(cube, table) is not None for each in manager._sources)
+        or any(source._list_used_columns(cube, table) is not None for source in manager._sources)
         for cube in hiding
     )
 
@@ -81,13 +81,13 @@ def _list_shown(
         if (cube := manager._find_local(name)) is not None:
             model = readable_model(cube.model, part) if part.hide else cube.model
             closed = list_unused_columns(model, {table})
-            visible = {each.full_name for each in model.levels}
+            visible = {level.full_name for level in model.levels}
             hidden = {
-                key for each in cube.model.levels if each.full_name not in visible for key in each.expression.names
+                key for level in cube.model.levels if level.full_name not in visible for key in level.expression.names
             }
             for join in model.joins.joins.values():
                 if join.table.name == table and not join.flat:
-                    yield from (each for each in join.table.columns if (join.path, each) not in closed | hidden)
+                    yield from (column for column in join.table.columns if (join.path, column) not in closed | hidden)
         elif not part.hide:  # only its data cubes know the columns of hidden names
             for source in manager._sources:
                 yield from source._list_used_columns(name, table) or ()

@@ -80,7 +80,7 @@ class Concealed:
 
     def _dimension(self, dimension: Dimension) -> Dimension:
         hierarchies = (
-            # Without its own level, a node cannot be told from its children.
+            # Without its own level, a node cannot be distinguished from its children.
             replace(
                 hierarchy, levels=levels, tree=hierarchy.tree if levels == hierarchy.levels[: len(levels)] else None
             )
@@ -107,8 +107,10 @@ def revealing(model: CubeModel, parts: Set[str], measures: Set[str]) -> dict[str
         for definition in model.definition.measures:
             name = definition.name
             measure = model.measures[definition.name]
-            used = [f"uses measure {each!r}" for each in sorted(_named(measure) & hidden)]
-            used += [f"uses {kind} {each}" for kind, each in _members_used(model, measure, definition) if each in parts]
+            used = [f"uses measure {used_name!r}" for used_name in sorted(_named(measure) & hidden)]
+            used += [
+                f"uses {kind} {member}" for kind, member in _members_used(model, measure, definition) if member in parts
+            ]
             used += [f"has the values of measure {same[value]!r}" for value in [_computed(measure)] if value in same]
             if name not in hidden and used:
                 found[name] = used[0]
@@ -126,8 +128,8 @@ def alike(model: CubeModel) -> dict[str, tuple[str, ...]]:
     by_value: dict[object, list[str]] = {}
     for level in model.levels:
         by_value.setdefault(level.sql, []).append(level.full_name)
-    aggregates = {name: each for name, each in model.measures.items() if isinstance(each, AggregateMeasure)}
-    aggregates = {name: each for name, each in aggregates.items() if find_owner(name) == name}
+    aggregates = {name: measure for name, measure in model.measures.items() if isinstance(measure, AggregateMeasure)}
+    aggregates = {name: aggregate for name, aggregate in aggregates.items() if find_owner(name) == name}
     for name, measure in aggregates.items():
         by_value.setdefault(_computed(measure), []).append(name)
     found = {name: [other for other in same if other != name] for same in by_value.values() for name in same}
@@ -160,7 +162,11 @@ def _members_used(model: CubeModel, measure: Measure, written: MeasureDefinition
         levels = _returned(model, measure)
     elif isinstance(calculation, Ancestor):
         # Without a name, it uses all hierarchies. In a query cube, concealed ones are not among them.
-        yield from (("hierarchy", each.full_name) for each in calculation.hierarchies if "hierarchy" in written.options)
+        yield from (
+            ("hierarchy", hierarchy.full_name)
+            for hierarchy in calculation.hierarchies
+            if "hierarchy" in written.options
+        )
     elif isinstance(calculation, Rank | Siblings | Signed):
         yield from () if calculation.hierarchy is None else (("hierarchy", calculation.hierarchy.full_name),)
     elif calculation is not None and not isinstance(
@@ -175,7 +181,7 @@ def _returned(model: CubeModel, measure: AggregateMeasure) -> Sequence[Level]:
     """Return the levels whose members an aggregate may return, as the largest one."""
     if measure.aggregation.result(VARCHAR) != VARCHAR:
         return ()
-    read = (each for each in model.levels if each.expression.names & measure.columns)
+    read = (level for level in model.levels if level.expression.names & measure.columns)
     families = _TIMES if measure.type.family in _TIMES else {measure.type.family}
     return [level for level in read if level.type.family in families]
 

@@ -1,7 +1,7 @@
 """The part of a cube that somebody may read: some rows, without some levels and measures.
 
 The rule becomes a part of the model. All SQL of a cube takes its tables from the join tree of its model, so every
-read follows the rule, and a cube answers as if its database never had the other rows.
+read follows the rule, and a cube behaves as if its database never had the other rows.
 """
 
 # ruff: noqa: S608 - names and values are quoted
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 def rule_problems(
     rules: CubeRules, models: Sequence[CubeModel], others: Collection[str] = (), origins: Origins | None = None
 ) -> list[ModelProblem]:
-    """Return the mistakes in the cube rules of a node.
+    """Return the errors in the cube rules of a node.
 
     Args:
         rules: the rules.
@@ -94,7 +94,7 @@ def readable_model(
         model: the model of the whole cube.
         part: the readable part.
         path: the place of its rule in the configuration.
-        checks_hidden: whether mistakes in the hidden names are errors. Else, unknown ones are left out.
+        checks_hidden: whether invalid hidden names are errors. Else, unknown ones are left out.
 
     Raises:
         ModelError: the part names something that the cube does not have, or hides something that can be computed from
@@ -121,18 +121,22 @@ def readable_model(
 
 def _declared(dimensions: Iterable[DimensionDefinition], visible: CubeModel) -> Iterator[DimensionDefinition]:
     """Yield the declarations of dimensions with only the hierarchies and levels of a model."""
-    shown = {each.full_name for each in visible.hierarchies} | {each.full_name for each in visible.levels}
+    shown = {hierarchy.full_name for hierarchy in visible.hierarchies} | {level.full_name for level in visible.levels}
     for dimension in dimensions:
-        kept = [
+        hierarchies = [
             replace(
-                each,
-                levels=tuple(level for level in each.levels if f"{dimension.name}.{each.name}.{level.name}" in shown),
+                declared_hierarchy,
+                levels=tuple(
+                    level
+                    for level in declared_hierarchy.levels
+                    if f"{dimension.name}.{declared_hierarchy.name}.{level.name}" in shown
+                ),
             )
-            for each in dimension.hierarchies
-            if f"{dimension.name}.{each.name}" in shown
+            for declared_hierarchy in dimension.hierarchies
+            if f"{dimension.name}.{declared_hierarchy.name}" in shown
         ]
-        if kept:
-            yield replace(dimension, hierarchies=tuple(kept))
+        if hierarchies:
+            yield replace(dimension, hierarchies=tuple(hierarchies))
 
 
 def drillable_part(
@@ -163,7 +167,9 @@ def _named_columns(model: CubeModel, concealed: Concealed) -> JoinTree:
     """Return a tree with only the columns that visible levels and measures read, to look up names."""
     left = drillable(model, concealed)
     read = {name for level in left.levels for name in level.expression.names}
-    read |= {name for each in left.measures.values() if isinstance(each, AggregateMeasure) for name in each.columns}
+    read |= {
+        name for measure in left.measures.values() if isinstance(measure, AggregateMeasure) for name in measure.columns
+    }
     columns = {(path, name) for path, join in left.joins.joins.items() for name in join.table.columns}
     return without_columns(left.joins, columns - read)
 
@@ -205,7 +211,7 @@ class _PartReader:
             text = f"level {name!r} has the values of a measure, which depend on the rows that somebody may read."
             self._refuse("MEASURED_LEVEL", f"where.{name}", text, ())
         trees = [self._model.hierarchy_of(level).tree for level in levels_of(condition)] if condition else []
-        if any(each and each.is_named for each in trees):
+        if any(known_tree and known_tree.is_named for known_tree in trees):
             text = (
                 f"{name!r} has the names of nodes, which change when another node gets the same one. Declare the tree a"
                 " second time without `name`, and filter its keys."
@@ -221,8 +227,11 @@ class _PartReader:
         measures: set[str] = set()
         for name in names:
             named = model.find_hierarchies(name)
-            found = {each.full_name for each in named}
-            same = {level.sql for level in (*model.find_levels(name), *(one for each in named for one in each.levels))}
+            found = {hierarchy.full_name for hierarchy in named}
+            same = {
+                level.sql
+                for level in (*model.find_levels(name), *(level for hierarchy in named for level in hierarchy.levels))
+            }
             # A level with another name but the same members is hidden, too.
             alike = {level.full_name for level in model.levels if level.sql in same}
             hierarchies |= found
