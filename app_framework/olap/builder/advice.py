@@ -16,7 +16,7 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
         if why := why_cut(hierarchy.levels):
             yield f"hierarchy {hierarchy.full_name}: {why}"
     yield from _list_doubtful_calendars(model)
-    written = {each.name: each for each in model.definition.measures} if model.definition else {}
+    written = {definition.name: definition for definition in model.definition.measures} if model.definition else {}
     for name, running in written.items():
         measure = model.measures.get(name)
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
@@ -35,7 +35,9 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
 
 def list_ways(model: CubeModel) -> dict[str, Level]:
     """Return the levels along which measures move in time, by the names of these measures."""
-    steps = {name: each.calculation for name, each in model.measures.items() if isinstance(each, CalculatedMeasure)}
+    steps = {
+        name: measure.calculation for name, measure in model.measures.items() if isinstance(measure, CalculatedMeasure)
+    }
     return {name: step.level for name, step in steps.items() if isinstance(step, Cumulative | Closing | DateShift)}
 
 
@@ -62,7 +64,7 @@ def _find_share(model: CubeModel, name: str, way: Level) -> str:
         measure = model.measures[name]
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
         if isinstance(step, Ancestor) and (step.share or is_divided):
-            if all(way not in each.levels for each in step.hierarchies):
+            if all(way not in hierarchy.levels for hierarchy in step.hierarchies):
                 return name
         elif step is None or isinstance(step, Filtered):
             is_divided |= isinstance(measure, FormulaMeasure) and "/" in measure.text

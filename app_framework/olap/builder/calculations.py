@@ -75,7 +75,10 @@ class CalculationBuilder:
         self._database = database
         self._broken = _level_names(cube) - set(outline.level_names)
         self._broken |= {
-            name for each in outline.hierarchies if not each.levels for name in (each.name, each.full_name)
+            name
+            for hierarchy in outline.hierarchies
+            if not hierarchy.levels
+            for name in (hierarchy.name, hierarchy.full_name)
         }
         self._kinds: Mapping[str, Callable[[MeasureDefinition, Measure], Built | None]] = {
             "rank": self._rank,
@@ -141,12 +144,12 @@ class CalculationBuilder:
         share = definition.kind.endswith("share")
         named = definition.options.get("hierarchy")
         # Without a name, all hierarchies are rolled up whose members may be added up.
-        found = [each for each in self._outline.hierarchies if not each.slicing]
+        found = [hierarchy for hierarchy in self._outline.hierarchies if not hierarchy.slicing]
         if isinstance(named, str):
-            found = [each for each in [self._hierarchy(definition)] if each is not None]
+            found = [hierarchy for hierarchy in [self._hierarchy(definition)] if hierarchy is not None]
         elif isinstance(named, list | tuple):
             several = [self._hierarchy(definition, str(name), (i,)) for i, name in enumerate(named)]
-            found = [each for each in several if each is not None] if None not in several else []
+            found = [hierarchy for hierarchy in several if hierarchy is not None] if None not in several else []
         if named is not None and not found:
             return None
         for hierarchy in found:
@@ -173,7 +176,7 @@ class CalculationBuilder:
                 text = f"with `hierarchy`, shift moves along the finest level of each cell, so it has no `{excess}`."
                 self._refuse(definition, excess, "INVALID_PARTITION", text)
                 return None
-            if hierarchy is None or not hierarchy.levels:  # its levels have mistakes
+            if hierarchy is None or not hierarchy.levels:  # its levels have errors
                 return None
             level = hierarchy.levels[-1]
             ignored = self._ignored(definition)
@@ -210,7 +213,7 @@ class CalculationBuilder:
             # the calendar knows when such a period begins
             dated = level.day
             above = path[:-1][:1]
-        if window and all(_is_number_of_members(level, each) for each in window.periods):
+        if window and all(_is_number_of_members(level, period) for period in window.periods):
             above = path[:-1]
         elif window and self._refuses_times(definition, "window", dated, window.periods, above):
             return None
@@ -240,14 +243,20 @@ class CalculationBuilder:
         """Return the levels of the trees whose signs a measure follows."""
         parts = built_on([of.name], self._measures) if of.name in self._measures else ()
         signed = (part.calculation for part in parts if isinstance(part, CalculatedMeasure))
-        return [level for each in signed if isinstance(each, Signed) for tree in each.alike for level in tree.levels]
+        return [
+            level
+            for calculation in signed
+            if isinstance(calculation, Signed)
+            for tree in calculation.alike
+            for level in tree.levels
+        ]
 
     def _closing(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         level = self._level(definition)
         if level is None:
             return None
         levels = [self._level(definition, "per", str(name), (i,)) for i, name in enumerate(_names(definition, "per"))]
-        per = tuple(each for each in levels if each is not None)
+        per = tuple(other for other in levels if other is not None)
         kind = of.type
         if len(per) < len(levels):
             return None
@@ -266,7 +275,7 @@ class CalculationBuilder:
         return Closing(of.name, level, coarser, ignored, per, merged=merged, before=before), kind
 
     def _coarser(self, level: Level) -> tuple[Level, ...]:
-        """Return the levels above one that tell its members apart. A date needs none."""
+        """Return the levels above one that identify its members. A date needs none."""
         if level.type.family in TIMES:
             return ()
         above = self._above(level)
@@ -278,7 +287,7 @@ class CalculationBuilder:
     def _list_above(self, level: Level) -> tuple[Level, ...]:
         """Return the levels above one. Those that are not part of its calendar, such as a scenario, are left out."""
         above = self._outline.hierarchy_of(level).levels[: level.ordinal]
-        return tuple(each for each in above if each.date or not level.date)
+        return tuple(other for other in above if other.date or not level.date)
 
     def _date_shift(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         level = self._level(definition)
@@ -360,7 +369,7 @@ class CalculationBuilder:
         if level.part is None or level.part[0] not in ABOVE:
             return ()
         above = self._outline.hierarchy_of(level).levels[: level.ordinal]
-        found = {each.part[0]: each for each in above if each.part is not None and each.date == level.date}
+        found = {other.part[0]: other for other in above if other.part is not None and other.date == level.date}
         return tuple(found[name] for name in ABOVE[level.part[0]] if name in found)
 
     def _refuses_times(
@@ -379,7 +388,7 @@ class CalculationBuilder:
             return True
         part = level.part[0] if level.part is not None else ""
         if part in ABOVE and above is not None and len(above) == len(ABOVE[part]):
-            wrong = [each for each in periods if not _is_number_of(part, each)]
+            wrong = [period for period in periods if not _is_number_of(part, period)]
             if wrong:
                 text = f"level {level.name!r} has {part}s, and {wrong[0].text} is not a whole number of {part}s."
                 self._refuse(definition, key, "TYPE_MISMATCH", text)
@@ -388,7 +397,8 @@ class CalculationBuilder:
             text = f"{definition.kind} needs a level of dates or times; {level.name} is {level.type.name}."
             if level.role == "listed" and level.day is None:
                 text = (
-                    f"the table of level {level.name!r} does not show that {' and '.join(e.text for e in periods)} is "
+                    f"the table of level {level.name!r} does not show that "
+                    f"{' and '.join(period.text for period in periods)} is "
                     "a whole number of its members. Add its date as a level, or count members."
                 )
             self._refuse(definition, "level" if "level" in definition.options else key, "TYPE_MISMATCH", text)
@@ -412,8 +422,8 @@ class CalculationBuilder:
         path = definition.path[:-1]
         where = self._conditions((*path, "where"), cast("Mapping[object, object]", options.get("where", {})))
         listed = cast("Sequence[Mapping[object, object]]", options.get("any", ()))
-        alternatives = [self._conditions((*path, "any", i), each) for i, each in enumerate(listed)]
-        known = tuple(each for each in alternatives if each is not None)
+        alternatives = [self._conditions((*path, "any", i), alternative) for i, alternative in enumerate(listed)]
+        known = tuple(alternative for alternative in alternatives if alternative is not None)
         if where is None or len(known) < len(alternatives):
             return None
         return Filtered(of.name, (*where, AnyOf(known)) if known else where), of.type
@@ -421,7 +431,7 @@ class CalculationBuilder:
     def _conditions(self, path: ConfigurationPath, where: Mapping[object, object]) -> tuple[Condition, ...] | None:
         """Return the conditions of some filters, None if one has a problem."""
         found = [self._condition((*path, str(name)), str(name), body) for name, body in where.items()]
-        return None if None in found else tuple(each for each in found if each is not None)
+        return None if None in found else tuple(condition for condition in found if condition is not None)
 
     def _condition(self, path: ConfigurationPath, name: str, body: object) -> Condition | None:
         if name in self._broken:

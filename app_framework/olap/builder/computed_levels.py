@@ -69,7 +69,7 @@ class LevelComputer:
         self.problems = self._reader.problems
 
     def dimension(self, name: str, body: Mapping[str, object], path: ConfigurationPath) -> Dimension | None:
-        """Return a dimension with one level, None if its definition has a mistake."""
+        """Return a dimension with one level, None if its definition has an error."""
         text = body.get(EXPRESSION)
         if not isinstance(text, str) or len(body) > 1:
             self._reader.add(path, "INVALID_SHAPE", 'a level is written {"expression": "year - year % 10"}.')
@@ -106,14 +106,14 @@ class LevelComputer:
     def _add_to_calendar(self, level: Level, computed: Computed) -> Level:
         """Return a level as part of a calendar, if all levels that it reads are."""
         read = computed.of
-        dates = {each.date for each in read}
+        dates = {operand.date for operand in read}
         if len(dates) > 1 or "" in dates:
             return level
-        timed = [each for each in read if each.timed]
+        timed = [operand for operand in read if operand.timed]
         level = replace(level, date=min(dates), role="computed", timed=bool(timed))
-        if not timed or not all(each.of_day for each in read):
+        if not timed or not all(operand.of_day for operand in read):
             return level
-        of_day = computed.over(lambda each: each.of_day)
+        of_day = computed.over(lambda operand: operand.of_day)
         probed = probe_level(self._database, level, DataType.parse("timestamp"), [of_day])
         return replace(level, timed=probed.timed, _grain=probed._grain)
 
@@ -137,7 +137,9 @@ class LevelComputer:
         """Return a level whose members are the values that a measure aggregates. No aggregate has it."""
         measure = self._model.measures.get(name)
         if not isinstance(measure, AggregateMeasure) or not has_row_values(measure):
-            known = tuple(ROW + each.name for each in self._model.measures.values() if has_row_values(each))
+            known = tuple(
+                ROW + row_measure.name for row_measure in self._model.measures.values() if has_row_values(row_measure)
+            )
             raise UnresolvedNameError(f"{name!r} is not a measure over one column of numbers on this node", known[:3])
         (argument,) = measure.arguments
         expression = self._database.expressions.read(quote(name), lambda parts: Name(parts, parts))
@@ -163,7 +165,9 @@ def with_computed(model: CubeModel, dimensions: Sequence[Dimension]) -> CubeMode
     """
     measures = dict(model.measures)
     unavailable = dict(model.unavailable)
-    for level in (level for dimension in dimensions for each in dimension.hierarchies for level in each.levels):
+    for level in (
+        level for dimension in dimensions for hierarchy in dimension.hierarchies for level in hierarchy.levels
+    ):
         for name, measure in measures.items():
             if not isinstance(measure, CalculatedMeasure):
                 continue
@@ -186,9 +190,9 @@ def with_computed(model: CubeModel, dimensions: Sequence[Dimension]) -> CubeMode
 def _beside(calculation: AnyCalculation, level: Level) -> AnyCalculation | None:
     """Return a calculation in a query with a computed level, None if it would be wrong."""
     assert level.computed is not None
-    places = {place_of(each) for each in level.computed.of}
+    places = {place_of(operand) for operand in level.computed.of}
     if isinstance(calculation, Ancestor | At):
-        rolled = {(each.dimension, each.name) for each in calculation.hierarchies}
+        rolled = {(rolled_up.dimension, rolled_up.name) for rolled_up in calculation.hierarchies}
         if not places & rolled:
             return calculation
         if isinstance(calculation, At) or not places <= rolled or (calculation.parent and not calculation.in_order):
@@ -207,5 +211,5 @@ def _beside(calculation: AnyCalculation, level: Level) -> AnyCalculation | None:
         is_known = is_in_calendar(level, along) and (isinstance(calculation, DateShift) or decides(path, level))
         return calculation if is_known and not isinstance(calculation, Shift) else None
     if isinstance(calculation, Lookup):
-        return None if any(place_of(each) in places for each, _ in calculation.by) else calculation
+        return None if any(place_of(by_level) in places for by_level, _ in calculation.by) else calculation
     return calculation

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from app_framework.olap.builder.trees import BuiltTree
 
 RESERVED = "grouping"
-"""A name that levels and measures cannot have, because it is the last column of Arrow and CSV answers."""
+"""A name that levels and measures cannot have, because it is the last column of Arrow and CSV results."""
 
 COUNT = "count"
 DERIVED = ("sum", "avg")
@@ -80,7 +80,7 @@ class ModelBuilder:
         time_zone: the zone of times in filters that have none; by default UTC.
 
     Attributes:
-        problems: all mistakes in all cubes so far. Models must not be used if there are any.
+        problems: all errors in all cubes so far. Models must not be used if there are any.
     """
 
     def __init__(
@@ -126,7 +126,9 @@ class ModelBuilder:
         self._reader.time_zone = cube.time_zone
         rows, trees = self._with_trees(cube, self._rows_of(self._database.tables[cube.base]))
         built = _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees, roles).build()
-        reason = " ".join(["the rows of the calendar table do not allow it:", *(e.message for e in self.problems)])
+        reason = " ".join(
+            ["the rows of the calendar table do not allow it:", *(problem.message for problem in self.problems)]
+        )
         return replace(built, unavailable=dict.fromkeys(model.measures.keys() - built.measures.keys(), reason))
 
     def extended(self, model: CubeModel, measures: Sequence[MeasureDefinition]) -> CubeModel:
@@ -142,13 +144,13 @@ class ModelBuilder:
         joins = rows.tree
         trees = {}
         for dimension in cube.dimensions:
-            for each in dimension.hierarchies:
-                if each.tree is not None and not each.tree.is_flat:
+            for hierarchy in dimension.hierarchies:
+                if hierarchy.tree is not None and not hierarchy.tree.is_flat:
                     from app_framework.olap.builder.trees import TreeBuilder  # most cubes have none
 
-                    if built := TreeBuilder(dimension.name, each, each.tree, joins, self._reader).build():
+                    if built := TreeBuilder(dimension.name, hierarchy, hierarchy.tree, joins, self._reader).build():
                         joins = joins.plus(built.join)
-                        trees[dimension.name, each.name] = built
+                        trees[dimension.name, hierarchy.name] = built
         return RowReader(self._reader, joins) if trees else rows, trees
 
     def _rows_of(self, base: TableSchema) -> RowReader:
@@ -206,7 +208,7 @@ class _CubeBuilder:
         measures = Counter({*(measure.name for measure in self.cube.measures), *self.cube.refused})
         for alias, names in self.cube.aliases:
             path = (*self.cube.path, "aliases", alias)
-            for name in (each for each in names if each not in levels and each not in measures):
+            for name in (name for name in names if name not in levels and name not in measures):
                 text = f"cube {self.cube.name!r} has no level or measure {name!r}."
                 self.reader.add(path, "UNKNOWN_NAME", text, near_matches(name, [*levels, *measures]), word=name)
             if alias == RESERVED or not alias.strip():
@@ -233,7 +235,7 @@ class _CubeBuilder:
         return replace(outline, measures=MappingProxyType(self._measures(outline, {})), _roles=roles)
 
     def _draft(self, measured: Origins) -> tuple[CubeModel, bool]:
-        """Return the model with only these levels from measures, and whether it has no mistakes otherwise."""
+        """Return the model with only these levels from measures, and whether it has no errors otherwise."""
         reader = ExpressionReader(self.database, checks_rows=self.reader.checks_rows)
         draft = replace(self, reader=reader, rows=RowReader(reader, self._joins))
         draft._dimensions.measured = measured
@@ -245,11 +247,13 @@ class _CubeBuilder:
 
     def _materialization_policy(self, outline: CubeModel) -> MaterializationPolicy:
         aggregates = self.cube.aggregates
-        kept: list[tuple[Level, ...]] = []
+        declared: list[tuple[Level, ...]] = []
         for position, names in enumerate(aggregates.levels):
             found = [self._level(outline, name, (*aggregates.path, position, i)) for i, name in enumerate(names)]
-            kept.append(tuple(dict.fromkeys(each for level in found if level is not None for each in level.of_rows)))
-        return MaterializationPolicy(aggregates.automatic, tuple(kept))
+            declared.append(
+                tuple(dict.fromkeys(row_level for level in found if level is not None for row_level in level.of_rows))
+            )
+        return MaterializationPolicy(aggregates.automatic, tuple(declared))
 
     def _level(self, outline: CubeModel, name: str, path: ConfigurationPath) -> Level | None:
         def refuse(code: str, _: str, text: str, near: tuple[str, ...]) -> None:
@@ -268,7 +272,7 @@ class _CubeBuilder:
         new = [definition for definition in self.cube.measures if definition.name not in known]
         for definition in new:
             if definition.kind in self.aggregations and (aggregate := self._aggregate(definition)) is not None:
-                measures |= {each.name: each for each in self._with_signs(definition, aggregate, outline)}
+                measures |= {measure.name: measure for measure in self._with_signs(definition, aggregate, outline)}
         if any(definition.kind not in self.aggregations for definition in new):
             from app_framework.olap.builder.calculations import CalculationBuilder  # many cubes have only aggregates
             from app_framework.olap.builder.formula import FormulaBuilder
@@ -283,7 +287,7 @@ class _CubeBuilder:
                 path = (*definition.path[:-1], "format")
                 self.reader.check_format(definition.format, measures[definition.name].type, path)
         declared = {d.name: measures[d.name] for d in self.cube.measures if d.name in measures}
-        return declared | {name: each for name, each in measures.items() if find_owner(name) != name}
+        return declared | {name: measure for name, measure in measures.items() if find_owner(name) != name}
 
     def _with_signs(self, definition: MeasureDefinition, plain: AggregateMeasure, outline: CubeModel) -> list[Measure]:
         """Return an aggregate or, if it has `signs`, the measures of the signed sum."""
@@ -562,12 +566,12 @@ def _describe_tree(tree: TreeDefinition, built: BuiltTree | None) -> Tree:
 def _value_of(full_name: str, level: LevelDefinition, measured: Measured, kind: DataType) -> RowValue:
     """Return the members of a level from a measure, which a query joins to its rows."""
     sql = f"{table_of(full_name)}.{MEMBER}"
-    joins = frozenset(path for each in measured.per for path in each.joins)
+    joins = frozenset(path for per_level in measured.per for path in per_level.joins)
     return RowValue(Expression(level.text, sql, sql, frozenset()), sql, kind, joins)
 
 
 def _without_enum(value: RowValue) -> RowValue:
-    """Return an ENUM value as text, because the engine sorts ENUM as declared, and answers sort text by code point."""
+    """Return an ENUM value as text, because the engine sorts ENUM as declared, and results sort text by code point."""
     if not value.type.sql.upper().startswith("ENUM"):
         return value
     return replace(value, sql=f"CAST({value.sql} AS VARCHAR)", type=VARCHAR)

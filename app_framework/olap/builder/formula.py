@@ -90,7 +90,7 @@ class FormulaBuilder:
             built = self._calculations.applied(definition)
             return None if None in used else built
         of = self._named(definition, (FORMS[definition.kind].measure,), definition.argument)
-        # Report its other mistakes too. A number is accepted by every calculation, so it stands for the unknown
+        # Report its other errors too. A number is accepted by every calculation, so it stands for the unknown
         # measure.
         built = self._calculations.build(definition, of or _SOME_NUMBER)
         return built if of is not None else None

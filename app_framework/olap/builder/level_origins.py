@@ -26,7 +26,7 @@ class OriginFinder:
     """
 
     cube: CubeDefinition
-    # Returns the model with only some of the levels from measures, and whether it has no mistakes otherwise.
+    # Returns the model with only some of the levels from measures, and whether it has no errors otherwise.
     draft: Callable[[Origins], tuple[CubeModel, bool]]
     reader: ExpressionReader  # collects the problems
 
@@ -39,28 +39,28 @@ class OriginFinder:
             new = {level.path: origin for level in waiting if (origin := _origin(model, level)) is not None}
             if not new:
                 for level in waiting:
-                    self._refuse(model, level, {each.name for each in measured.values()}, is_right)
+                    self._refuse(model, level, {other.name for other in measured.values()}, is_right)
                 break
             known |= new
         return known
 
     def _refuse(self, model: CubeModel, level: LevelDefinition, measured: set[str], is_right: bool) -> None:
-        """Report why a level has no origin, unless the mistake is one of the measure, which is reported anyway."""
+        """Report why a level has no origin, unless the error is in the measure, which is reported anyway."""
         before = len(self.reader.problems)
         for i, name in enumerate(level.per):
             found = model.find_levels(name)
-            if name in measured or any(each.measured for each in found):
+            if name in measured or any(other.measured for other in found):
                 text = f"level {name!r} comes from a measure; `per` names levels of rows."
                 self.reader.add((*level.path, "per", i), "MEASURED_LEVEL", text)
             elif len(found) != 1:
                 text, near = unknown_level(model, name)
                 if found:
-                    near = tuple(each.full_name for each in found)
+                    near = tuple(other.full_name for other in found)
                     text = f"level {name!r} is ambiguous: it may be {', '.join(near)}."
                 self.reader.add((*level.path, "per", i), "UNKNOWN_LEVEL", text, near, word=name)
         path = (*level.path, "of")
         measure = model.measures.get(level.of)
-        names = {each.name for each in self.cube.measures}
+        names = {definition.name for definition in self.cube.measures}
         if measure is not None and len(self.reader.problems) == before:
             text = f"measure {level.of!r} is computed by a Python function; a level cannot have its values."
             self.reader.add(path, "MEASURED_LEVEL", text)
@@ -79,7 +79,11 @@ def _origin(model: CubeModel, level: LevelDefinition) -> tuple[Measured, DataTyp
     per = [model.find_levels(name) for name in level.per]
     if measure is None or any(len(found) != 1 or found[0].measured is not None for found in per):
         return None
-    used = (each.calculation for each in built_on([level.of], model.measures) if isinstance(each, CalculatedMeasure))
+    used = (
+        used_measure.calculation
+        for used_measure in built_on([level.of], model.measures)
+        if isinstance(used_measure, CalculatedMeasure)
+    )
     if any(isinstance(calculation, FunctionCall) for calculation in used):
         return None
     return Measured(level.of, tuple(dict.fromkeys(found[0] for found in per))), measure.type

@@ -14,7 +14,7 @@ from app_framework.olap.model.definition import CubeDefinition
 
 @dataclass(frozen=True, slots=True)
 class PartialCheck:
-    """Finds the mistakes that no further table could correct."""
+    """Finds the errors that no further table could correct."""
 
     cubes: Sequence[CubeDefinition]
 
@@ -22,13 +22,13 @@ class PartialCheck:
         """Check the cubes that cannot read any of the uncertain tables.
 
         Raises:
-            ModelError: they have mistakes.
+            ModelError: they have errors.
         """
         # Lookups, trees and formulas name tables in many ways. A cube that is left out needlessly is checked later.
         words = "|".join(re.escape(repr(name)[1:-1]) for name in uncertain)
         named = re.compile(rf"(?<!\w)({words})(?!\w)", re.IGNORECASE)
         builder = ModelBuilder(database)
-        builder.build([each for each in self.cubes if not named.search(_spell_out(each))])
+        builder.build([cube for cube in self.cubes if not named.search(_spell_out(cube))])
         if builder.problems:
             raise ModelError(builder.problems)
 

@@ -47,7 +47,7 @@ def _imported(definition: MeasureDefinition, reader: ExpressionReader) -> Callab
     for name in names.split("."):
         inner = getattr(found, name, None)
         if inner is None:
-            near = near_matches(name, [each for each in dir(found) if not each.startswith("_")])
+            near = near_matches(name, [attribute for attribute in dir(found) if not attribute.startswith("_")])
             text = f"module {module_name!r} has no {names!r}."
             reader.add(definition.path, "FUNCTION_MISSING", text, near)
             return None
@@ -83,7 +83,7 @@ def _normalize_code(constant: Any) -> Any:
 
 
 def _number_of(function: Callable[..., object]) -> int:
-    """Return a number for each function that holds values, so that cached answers of another one are not reused.
+    """Return a number for each function that holds values, so that cached results of another one are not reused.
 
     The values of closures, methods, callable objects and defaults have no general hash.
     """

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from app_framework.olap.query import CubeQuery
 
 MODELS_MAX = 100
-"""The number of models that are kept, each with the measures of other queries."""
+"""The number of models that are cached, each with the measures of other queries."""
 
 CALLS_MAX = 50
 """The most aggregations in the formulas of a query."""
@@ -72,7 +72,7 @@ class DefinedMeasures:
     )
 
     def model_for(self, query: CubeQuery) -> tuple[CubeModel, tuple[QueryProblem, ...]]:
-        """Return the model with the measures of a query, and the mistakes in them. With mistakes, it has none of them.
+        """Return the model with the measures of a query, and the errors in them. With errors, it has none of them.
 
         Models are cached, because clients repeat their queries.
         """
@@ -109,7 +109,7 @@ class DefinedMeasures:
             if same := known.get(name.casefold()):
                 text = f"cube {self.model.name!r} has {same!r} already; call this measure otherwise."
                 problems.append(ModelProblem(("define", part.owner), "DUPLICATE_NAME", text))
-        problems += (problem for each in read if each and (problem := self._refused(each)) is not None)
+        problems += (problem for declared in read if declared and (problem := self._refused(declared)) is not None)
         if problems:
             return self.model, problems
         builder = ModelBuilder(self.database, self.aggregations, without=GROWING, time_zone=time_zone)
@@ -119,13 +119,13 @@ class DefinedMeasures:
             found = [computer.dimension(name, body, ("define", name)) for name, body in levels.items()]
             if computer.problems:
                 return model, list(computer.problems)
-            model = with_computed(model, [each for each in found if each is not None])
-        model = builder.extended(model, [each for each in read if each is not None])
+            model = with_computed(model, [dimension for dimension in found if dimension is not None])
+        model = builder.extended(model, [declared for declared in read if declared is not None])
         if calls and self.columns is None and not builder.problems:  # for a query cube, its data cubes check this
             return model, [*self._refuse_hidden(model, calls)]
         if self.columns is None or builder.problems:
             return model, list(map(self._explained, builder.problems))
-        return self._over_applications(model, self.columns, [each for each in read if each is not None])
+        return self._over_applications(model, self.columns, [declared for declared in read if declared is not None])
 
     def _refuse_hidden(self, extended: CubeModel, calls: Mapping[str, Part]) -> Iterator[ModelProblem]:
         """Yield a problem for each column of a hidden field that a formula reads. Rules have removed theirs already."""
@@ -147,11 +147,11 @@ class DefinedMeasures:
         measures = dict(model.measures)
         problems = []
         for definition in definitions:
-            own = (each for name, each in model.measures.items() if find_owner(name) == definition.name)
-            if aggregates := [each for each in own if isinstance(each, AggregateMeasure)]:
-                read = {name for each in aggregates for _, name in each.columns}
+            own = (measure for name, measure in model.measures.items() if find_owner(name) == definition.name)
+            if aggregates := [measure for measure in own if isinstance(measure, AggregateMeasure)]:
+                read = {name for aggregate in aggregates for _, name in aggregate.columns}
                 having = frozenset(name for name, known in columns.items() if known is None or read <= {*known})
-                measures |= {each.name: replace(each, applications=having) for each in aggregates}
+                measures |= {aggregate.name: replace(aggregate, applications=having) for aggregate in aggregates}
                 if not having:
                     text = (
                         "no application has all of these columns; define a measure for each, and a formula over them."
@@ -179,7 +179,7 @@ class DefinedMeasures:
 
 
 def define_aliases(model: CubeModel, query: CubeQuery) -> CubeQuery:
-    """Return a query that defines the aliases of measures that it names, so that its answer has these names."""
+    """Return a query that defines the aliases of measures that it names, so that its result has these names."""
     formulas = {
         name: {"formula": quote(own), **({"format": pattern} if (pattern := model.measures[own].format) else {})}
         for name in (*query.measures, *query.having)

@@ -65,7 +65,7 @@ def split_formulas(definitions: Mapping[str, Body], aggregations: Aggregations =
         if not isinstance(text, str) or shown.keys() - SHOWN or not (calls := [*_find_calls(text, functions)]):
             parts[name] = Part(name, body)
             continue
-        free = (each for number in count(1) if (each := f"{name}_part_{number}").casefold() not in taken)
+        free = (candidate for number in count(1) if (candidate := f"{name}_part_{number}").casefold() not in taken)
         if text[calls[0].start : calls[0].end] == text.strip():
             parts |= _split_call(calls[0], name, Part(name, body), shown, free, functions)
             continue
@@ -88,7 +88,9 @@ def _split_call(
     inner = next(_find_calls(call.argument, functions), None)
     if inner is None or inner.start or not (per := _PER.fullmatch(call.argument, inner.end)):
         return {name: replace(part, aggregate={call.kind: call.argument, **shown})}
-    levels = [each[1:-1].replace('""', '"') if each[0] == '"' else each for each in re.findall(_NAME, per[1])]
+    levels = [
+        written[1:-1].replace('""', '"') if written[0] == '"' else written for written in re.findall(_NAME, per[1])
+    ]
     of = next(free)
     return {
         of: Part(part.owner, {FORMULA: call.argument[: inner.end]}, {inner.kind: inner.argument, **_HIDDEN}),

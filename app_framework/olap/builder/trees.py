@@ -89,7 +89,11 @@ class TreeBuilder:
             name.sql if name else "", place, sign.sql if sign else "", by_member=descending and not order,
         )  # fmt: skip
         own = {write(depth + 1) for depth in range(flat.depth) for write in (name_member, name_order)}
-        if taken := [each for each in flat.joined if each.casefold() in (own | {SIGN, SIGNS} if sign else own)]:
+        if taken := [
+            joined_name
+            for joined_name in flat.joined
+            if joined_name.casefold() in (own | {SIGN, SIGNS} if sign else own)
+        ]:
             text = f"a tree cannot be referenced by a column {taken[0]!r}, because it needs that name. Rename it."
             self.reader.add((*self.hierarchy.path, "tree"), "INVALID_NAME", text)
             return None
@@ -98,7 +102,7 @@ class TreeBuilder:
         # The rows refer to the flattened table directly, which saves the join with the table itself.
         path = (*table.path[:-1], f"#{self.dimension}.{self.hierarchy.name}")
         alias = path[-1]
-        while alias.casefold() in {each.alias.casefold() for each in self.joins.joins.values()}:
+        while alias.casefold() in {other_join.alias.casefold() for other_join in self.joins.joins.values()}:
             alias += "'"
         join = Join(path, table.table, alias, table.reference, flat)
         read = frozenset(column for value in (key, parent, name) if value for column in value.expression.names)
@@ -242,7 +246,7 @@ def build_signed_sum(
         value = Argument(f"(({summand(value)}) * {factor})", value.type)
     net, bits = name_parts(definition.name)
     nodes = hierarchy.tree.nodes
-    alike = tuple(each for each in outline.hierarchies if each.tree and each.tree.nodes == nodes)
+    alike = tuple(other for other in outline.hierarchies if other.tree and other.tree.nodes == nodes)
     return [
         CalculatedMeasure(
             plain.name, SIGNED_SUM, plain.text, plain.type, "derived", (), plain.caption, plain.format,

@@ -20,9 +20,9 @@ _COMPARISON = re.compile(r"[<>=]|\b(?:case|in|between|nullif)\b", re.IGNORECASE)
 
 def check_widened_columns(model: CubeModel, widenings: Iterable[Widening]) -> Iterator[ModelProblem]:
     """Yield a problem for each widened column that would change the numbers of stored rows."""
-    for each in widenings:
-        if use := next(_list_uses(model, each), None):
-            yield each.refuse(f"{use} of cube {model.name!r}")
+    for widening in widenings:
+        if use := next(_list_uses(model, widening), None):
+            yield widening.refuse(f"{use} of cube {model.name!r}")
 
 
 def _list_uses(model: CubeModel, widening: Widening) -> Iterator[str]:
@@ -31,7 +31,9 @@ def _list_uses(model: CubeModel, widening: Widening) -> Iterator[str]:
     family = widening.old.family
     keys = {(path, column) for path, join in model.joins.joins.items() if join.table.name == table}
     levels = [level for level in model.levels if keys & level.expression.names]
-    steps = {name: each.calculation for name, each in model.measures.items() if isinstance(each, CalculatedMeasure)}
+    steps = {
+        name: measure.calculation for name, measure in model.measures.items() if isinstance(measure, CalculatedMeasure)
+    }
     lookups = {name: step for name, step in steps.items() if isinstance(step, Lookup)}
     if family == "date":
         times = [level for level in levels if level.type.family == "timestamp"]
@@ -42,7 +44,7 @@ def _list_uses(model: CubeModel, widening: Widening) -> Iterator[str]:
         }
         for name, way in list_ways(model).items():
             # A table is no longer a calendar if times join it.
-            if way in times or joined or any(way.date == each.date and any(each.joins) for each in times):
+            if way in times or joined or any(way.date == time.date and any(time.joins) for time in times):
                 yield f"measure {name!r}"
         for name, lookup in lookups.items():
             if any(level in times and by.name == lookup.latest and by.type.family != "date" for level, by in lookup.by):
