@@ -37,7 +37,7 @@ def write_period_checks(path: Sequence[Level], levels: Iterable[Level], column: 
     """Yield the cases that refuse a level which cuts the periods of a path, or does not, against what was found."""
     way = path[-1]
     period = ", ".join(map(column, path))
-    for level in (each for each in levels if not is_date(way) and is_checked(each, way)):
+    for level in (candidate for candidate in levels if not is_date(way) and is_checked(candidate, way)):
         is_real = f"{write_is_placeholder(time)} IS NOT TRUE AND {write_is_period(path, column)}"
         first, last = _write_extremes(column(level), period, f"{is_real} AND {column(level)} IS NOT NULL")
         found = f"concat_ws(' ', {period}), ' has ', {first}"

@@ -87,7 +87,7 @@ def write_reach(calendar: Calendar, path: tuple[Level, ...], days: str, counted:
         return f"SELECT {ends} FROM {days} AS d WHERE {COUNTS} AND {NUMBER} < {UNDATED}"
     members = ", ".join([*map(calendar.column, path), *apart])
     source = f"({counted})" if counted else f"{days} WHERE {COUNTS}"
-    same = [f"{calendar.column(each, 'd.')} IS NOT DISTINCT FROM {calendar.column(each, 'm.')}" for each in path]
+    same = [f"{calendar.column(level, 'd.')} IS NOT DISTINCT FROM {calendar.column(level, 'm.')}" for level in path]
     return (
         f"SELECT {', '.join([*apart, ends])} FROM {days} AS d JOIN (SELECT DISTINCT {members} FROM {source}) AS m"
         f" ON {' AND '.join(same)}"
@@ -124,7 +124,9 @@ def write_pairs(
         same = [f"t.{TIME} = {calendar.write_move(f's.{TIME}', move.period)}"]
     if calendar.clock and not calendar.is_exact:  # such as the hours of a day
         finer = [level for level in calendar.levels if level.timed and level not in calendar.clock]
-        same += [f"{calendar.column(each, 's.')} IS NOT DISTINCT FROM {calendar.column(each, 't.')}" for each in finer]
+        same += [
+            f"{calendar.column(level, 's.')} IS NOT DISTINCT FROM {calendar.column(level, 't.')}" for level in finer
+        ]
     within = " AND ".join(map(write_is_reached, "ts"))
     columns = ", ".join([f"t.{NUMBER}", f"s.{NUMBER} AS {READ}", *(f"r.{name}" for name in apart)])
     return f"SELECT {columns}\nFROM {days} AS t JOIN {days} AS s ON {' AND '.join(same)}\nJOIN {reach} AS r ON {within}"
@@ -147,7 +149,7 @@ def chain_pairs(outer: str, inner: str, apart: Sequence[str], carried: Sequence[
 
 
 def _list_between(move: DateShift) -> list[Level]:
-    """Return the levels that tell the place of a day in the member by which a shift moves, coarse ones first."""
+    """Return the levels that determine the place of a day in the member by which a shift moves, coarse ones first."""
     assert move.members is not None
     periods = move.above if _is_daily(move) else move.path
     return [level for level in periods if level.ordinal > move.members[0].ordinal and not is_date(level)]
@@ -207,7 +209,10 @@ def _match_positions(calendar: Calendar, move: DateShift, is_single: bool) -> li
     same += [f"t.position{depth} = s.position{depth}" for depth in range(len(_list_between(move)))]
     if not calendar.clock:
         others = [level for level in calendar.levels if level not in move.path and not decides(move.path, level)]
-        return same + [f"{calendar.column(e, 's.')} IS NOT DISTINCT FROM {calendar.column(e, 't.')}" for e in others]
+        return same + [
+            f"{calendar.column(other_level, 's.')} IS NOT DISTINCT FROM {calendar.column(other_level, 't.')}"
+            for other_level in others
+        ]
     # Along months, a month reads the whole earlier one, also if that has more days.
     nearest = "t.day = least(s.day, t.days - 1)"
     if not _is_daily(move):
@@ -247,14 +252,16 @@ def write_last_days(
         columns = ", ".join([*keys, f"CASE WHEN {is_one} THEN min(d.{PLACE}) END AS {PLACE}"])
         return f"SELECT {columns} FROM {days} AS d GROUP BY ALL"
     if not last.carried:
-        there = [f"w.{PLACE} = d.{PLACE}", *(f"w.{each[2:]} IS NOT DISTINCT FROM {each}" for each in accounts)]
-        each = (
+        there = [f"w.{PLACE} = d.{PLACE}", *(f"w.{account[2:]} IS NOT DISTINCT FROM {account}" for account in accounts)]
+        join_accounts = (
             f" JOIN (SELECT DISTINCT {', '.join(accounts)} FROM {valued} AS v) AS v ON {_all(same)}" if accounts else ""
         )
         # Rows without a date are the last ones only if the cell has no others.
         choices = f"max(w.{PLACE}) FILTER ({dated}), max(d.{PLACE}) FILTER ({dated}), max(w.{PLACE}), max(d.{PLACE})"
         columns = ", ".join([*keys, *shown, f"coalesce({choices}) AS {PLACE}"])
-        return f"SELECT {columns}\nFROM {days} AS d{each} LEFT JOIN {valued} AS w ON {_all(there)} GROUP BY ALL"
+        return (
+            f"SELECT {columns}\nFROM {days} AS d{join_accounts} LEFT JOIN {valued} AS w ON {_all(there)} GROUP BY ALL"
+        )
     end = f"coalesce(max(d.{PLACE}) FILTER ({dated}), max(d.{PLACE}))"
     end = f"min(d.{PLACE}) FILTER ({dated}) - 1" if last.before else end
     ends = f"SELECT {', '.join([*dict.fromkeys(cell.values()), f'{end} AS {PLACE}'])} FROM {days} AS d GROUP BY ALL"

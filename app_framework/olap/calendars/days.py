@@ -1,6 +1,6 @@
 """A calendar that has been computed, so that the statements of many queries can read it.
 
-Its members are kept as the texts that the engine writes for them. A statement gets each column as one bound value.
+Its members are cached as the texts that the engine writes for them. A statement gets each column as one bound value.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, Calendar
 
 DAYS_MAX = 40_000
-"""The most days of a calendar that is kept, about 110 years. Each statement computes a longer one itself."""
+"""The most days of a calendar that is cached, about 110 years. Each statement computes a longer one itself."""
 SHIFTS_MAX = FILTERS_MAX = 8
 TRUE = "true"
 _AS_TEXT = ("integer", "decimal", "float", "text", "boolean", "date", "time", "timestamp", "uuid")
@@ -46,12 +46,12 @@ class DayTable:
     def write_table(self, bind: Bind) -> str:
         """Write the query that returns the rows."""
         types = list_columns(self.calendar, self.valued)
-        found = (f"unnest({write_list(bind(self._packed[name]), kind)}) AS {name}" for name, kind in types.items())
-        return f"SELECT {', '.join(found)}"
+        columns = (f"unnest({write_list(bind(self._packed[name]), kind)}) AS {name}" for name, kind in types.items())
+        return f"SELECT {', '.join(columns)}"
 
 
 def can_keep(calendar: Calendar) -> bool:
-    """Return whether a calendar has a row for each day or longer period, and members that can be kept as texts."""
+    """Return whether a calendar has a row for each day or longer period, and members that can be cached as texts."""
     kinds = [level.type for level in calendar.levels]
     keys = [level.order.type for level in calendar.levels if level.order.key]
     is_plain = all(kind is not None and kind.family in _AS_TEXT for kind in (*kinds, *keys))
@@ -59,7 +59,7 @@ def can_keep(calendar: Calendar) -> bool:
 
 
 def list_columns(calendar: Calendar, valued: Iterable[str]) -> dict[str, str]:
-    """Return the SQL types of the columns of a kept calendar, by the SQL of their names."""
+    """Return the SQL types of the columns of a cached calendar, by the SQL of their names."""
     types = {NUMBER: "BIGINT", TIME: "DATE", HAS_FACTS: "BOOLEAN", COUNTS: "BOOLEAN"}
     for level in calendar.levels:
         types[calendar.column(level)] = level.type.sql

@@ -55,7 +55,7 @@ def filters_calendar(condition: Condition, way: Level) -> bool:
 
 def is_left_whole(levels: Sequence[Level], rule: Condition | None) -> bool:
     """Return whether some levels are those of a calendar table that a cube rule does not concern."""
-    is_ruled = rule is not None and any(is_along(each, level) for each in read_by(rule) for level in levels)
+    is_ruled = rule is not None and any(is_along(ruled, level) for ruled in read_by(rule) for level in levels)
     return bool(levels) and not is_ruled and all(level.period.is_public for level in levels)
 
 
@@ -73,15 +73,15 @@ def find_civil_parts(levels: Iterable[Level]) -> tuple[Level, ...]:
     parts = {level.part[0]: level for level in levels if level.part is not None}
     for name in reversed([*ABOVE]):
         if {*ABOVE[name], name} <= parts.keys():
-            return tuple(parts[each] for each in (*ABOVE[name], name))
+            return tuple(parts[part] for part in (*ABOVE[name], name))
     return ()
 
 
 def find_named_months(levels: Sequence[Level]) -> Mapping[str, Level]:
     """Return levels without a date by their parts, if they are only numbers called year, and quarter or month."""
-    parts = {level.name.casefold(): level for level in sorted(levels, key=lambda each: each.ordinal)}
+    parts = {level.name.casefold(): level for level in sorted(levels, key=lambda other: other.ordinal)}
     is_plain = all(
-        each.type.family == "integer" and not (each.date or each.order.key or each.derived) for each in levels
+        other.type.family == "integer" and not (other.date or other.order.key or other.derived) for other in levels
     )
     is_path = len({*map(place_of, levels)}) == 1 and not any(level.slicing for level in levels)
     names = (["year"], ["year", "quarter"], ["year", "month"], ["year", "quarter", "month"])
@@ -94,7 +94,7 @@ def determines_time(path: Sequence[Level]) -> bool:
 
 
 def list_from_day(path: Sequence[Level]) -> Sequence[Level]:
-    """Return the levels of a path that tell the day, and the finer ones; none if the path does not tell the day.
+    """Return the levels of a path that determine the day, and the finer ones; none if the path does not determine it.
 
     They sort in the order of time. The levels above, such as the names of months, need not.
     """
@@ -129,12 +129,12 @@ def decides(path: Sequence[Level], level: Level) -> bool:
         return True
     if follows(path, level):
         return True
-    if any(not level.timed or not level._grain.step_us % each._grain.step_us for each in filter(is_truncated, path)):
+    if any(not level.timed or not level._grain.step_us % other._grain.step_us for other in filter(is_truncated, path)):
         return True
-    dates = [each for each in path if is_date(each)]
+    dates = [other for other in path if is_date(other)]
     if dates or len(find_civil_parts(path)) > len(ABOVE["day"]):
-        return not level.timed or any(each.timed for each in dates)
-    parts = {each.part[0] for each in path if each.part is not None}
+        return not level.timed or any(date.timed for date in dates)
+    parts = {other.part[0] for other in path if other.part is not None}
     name = level.part[0] if level.part else ""
     return name in parts or (name in ("quarter", "monthname") and "month" in parts)
 
@@ -142,7 +142,7 @@ def decides(path: Sequence[Level], level: Level) -> bool:
 def follows(path: Sequence[Level], level: Level) -> bool:
     """Return whether the calendar has shown one member of a level in each period of a path, such as its name."""
     if level.computed is not None:
-        return all(each in path or decides(path, each) for each in level.of_rows)
+        return all(row_level in path or decides(path, row_level) for row_level in level.of_rows)
     return path[-1].full_name in level.period.follows and (is_placed(path) or not path[-1].ordinal)
 
 

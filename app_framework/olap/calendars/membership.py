@@ -44,7 +44,7 @@ _TIMESTAMP = DataType.parse("timestamp")
 
 @dataclass(frozen=True, repr=False)
 class CalendarRoles:
-    """The places of a cube's levels in its calendars, for one state of the rows. Equal roles give equal answers."""
+    """The places of a cube's levels in its calendars, for one state of the rows. Equal roles give equal results."""
 
     summary: Hashable
     levels: Mapping[str, Level] = field(compare=False)
@@ -58,9 +58,13 @@ class CalendarRoles:
         """Return dimensions whose levels know their calendar."""
 
         def assign(hierarchy: Hierarchy) -> Hierarchy:
-            return replace(hierarchy, levels=tuple(self.levels.get(each.full_name, each) for each in hierarchy.levels))
+            return replace(
+                hierarchy, levels=tuple(self.levels.get(level.full_name, level) for level in hierarchy.levels)
+            )
 
-        return tuple(replace(each, hierarchies=tuple(map(assign, each.hierarchies))) for each in dimensions)
+        return tuple(
+            replace(dimension, hierarchies=tuple(map(assign, dimension.hierarchies))) for dimension in dimensions
+        )
 
 
 @dataclass(eq=False, repr=False)
@@ -77,15 +81,19 @@ class CalendarFinder:
 
     def find_roles(self, dimensions: Sequence[Dimension]) -> CalendarRoles:
         """Return the roles of the levels in the newest version."""
-        hierarchies = [each for dimension in dimensions for each in dimension.hierarchies if not each.tree]
-        levels = {level.full_name: level for each in hierarchies for level in each.levels if not level.measured}
+        hierarchies = [
+            hierarchy for dimension in dimensions for hierarchy in dimension.hierarchies if not hierarchy.tree
+        ]
+        levels = {
+            level.full_name: level for hierarchy in hierarchies for level in hierarchy.levels if not level.measured
+        }
         columns = {name: self._read_only_column(level) for name, level in levels.items()}
         types = self._find_dates(levels, columns)
         for name, level in levels.items():
             if columns[name] in types:
                 levels[name] = self._compute_from_date(level, columns[name], types[columns[name]])
         for hierarchy in hierarchies:
-            levels |= _store_above_date([levels[each.full_name] for each in hierarchy.levels if not each.measured])
+            levels |= _store_above_date([levels[level.full_name] for level in hierarchy.levels if not level.measured])
         return self._survey_again(levels, self.database.query, {})
 
     def _survey_again(self, levels: Mapping[str, Level], run: Run, sources: Mapping[str, str]) -> CalendarRoles:
@@ -106,7 +114,7 @@ class CalendarFinder:
         # With other rows, the survey may also read the tables behind those that it has read now.
         roots = [path for path, join in self.tree.joins.items() if path and join.table.name in self._days.read]
         behind = (join for path, join in self.tree.joins.items() if any(path[: len(root)] == root for root in roots))
-        summary = tuple((each.date, each.role, each.period) for each in levels.values())
+        summary = tuple((level.date, level.role, level.period) for level in levels.values())
         tables = frozenset(join.table.name for join in behind)
         return CalendarRoles(summary, levels, tables, version, self._doubts, partial(self._survey_again, computed))
 
@@ -129,10 +137,10 @@ class CalendarFinder:
             own = [level for level in levels.values() if level.date == date]
             if not any(level.period.follows for level in own):
                 table = self._tables.get(date, days)
-                levels |= {each.full_name: each for each in mark_following(days if table.is_empty else table, own)}
+                levels |= {level.full_name: level for level in mark_following(days if table.is_empty else table, own)}
         for join in self._list_joins():
             if not any(is_date(level) and level.joins == {join.path} for level in levels.values()):
-                levels |= {each.full_name: each for each in list_periods(days, join, [*levels.values()])}
+                levels |= {level.full_name: level for level in list_periods(days, join, [*levels.values()])}
                 if join.table.name in days.read and not _is_joined_by_date(join):
                     self._note_doubt(replace(days, join=join))
 
@@ -182,7 +190,7 @@ class CalendarFinder:
             for path in {(), *(path for level in levels.values() for path in level.joins)}
             for name, column in self.tree.joins[path].table.columns.items()
         }
-        # A query cube has only some columns of the data cubes. The levels tell the types of the others.
+        # A query cube has only some columns of the data cubes. The levels determine the types of the others.
         for name, level in sorted(
             levels.items(), key=lambda item: (not self._is_plain(item[1]), item[1].type.family != "zoned")
         ):
@@ -222,9 +230,9 @@ class CalendarFinder:
         found = {}
         # The dates of a calendar table that is joined by date are the same as those of the facts.
         same = {date.date, "" if table is None else self._name_joined_date(date, table)} - {""}
-        told = {each.full_name for each in levels if self.definitions[each.full_name].calendar == date.full_name}
-        listed = {name for name in told if self.definitions[name].is_listed}
-        same |= {each.date for each in levels if each.full_name in told - listed and each.date}
+        declared = {level.full_name for level in levels if self.definitions[level.full_name].calendar == date.full_name}
+        listed = {name for name in declared if self.definitions[name].is_listed}
+        same |= {level.date for level in levels if level.full_name in declared - listed and level.date}
         for level in levels:
             is_listed = level.full_name in listed or (
                 table is not None and reads_only(level, table) and not level.slicing
@@ -281,8 +289,10 @@ class CalendarFinder:
         own = next((join for join in joins if date.joins == {join.path}), None)
         if own is None or date.timed:
             return None
-        # A table of orders has a key and a date, too. Only its rows and the hierarchy tell it from a calendar.
-        above = any(each.role == "stored" and each.date == date.date and each.joins == date.joins for each in levels)
+        # A table of orders has a key and a date, too. Only its rows and the hierarchy distinguish it from a calendar.
+        above = any(
+            level.role == "stored" and level.date == date.date and level.joins == date.joins for level in levels
+        )
         survey = self._survey(date, own)
         is_calendar = _has_one_row_a_day(survey, is_expected=above)
         self._note_doubt(survey, is_calendar=is_calendar)
@@ -295,7 +305,7 @@ def _is_joined_by_date(join: Join) -> bool:
 
 
 def _has_one_row_a_day(survey: Survey, *, is_expected: bool) -> bool:
-    """Return whether the dates of a table are unique, but for placeholders and a few mistakes.
+    """Return whether the dates of a table are unique, but for placeholders and a few data errors.
 
     Unless that is expected or declared, its keys must be like 20240131, or its name and its dates those of a calendar.
     """
@@ -341,7 +351,7 @@ def list_calendars(levels: Sequence[Level]) -> dict[str, str]:
     """
     joined = {level.date for level in levels if any(level.joins)}
     dates = {level.date: level.full_name for level in reversed(levels) if is_date(level) and level.date in joined}
-    return {each.full_name: dates[each.date] for each in levels if each.date in dates and each.role != "stored"}
+    return {level.full_name: dates[level.date] for level in levels if level.date in dates and level.role != "stored"}
 
 
 def list_traits(levels: Sequence[Level]) -> dict[str, PeriodTraits]:
@@ -350,10 +360,12 @@ def list_traits(levels: Sequence[Level]) -> dict[str, PeriodTraits]:
     joined = {level.date for level in levels if any(level.joins)}
     firsts = {level.date: level.full_name for level in reversed(levels)}
     found = {}
-    for level in (each for each in levels if each.date in joined and each.period != PeriodTraits()):
+    for level in (level for level in levels if level.date in joined and level.period != PeriodTraits()):
         traits = level.period
         anchor = traits.anchor if traits.anchor in {"", *names} else firsts[level.date]
-        found[level.full_name] = replace(traits, anchor=anchor, follows=tuple(e for e in traits.follows if e in names))
+        found[level.full_name] = replace(
+            traits, anchor=anchor, follows=tuple(followed for followed in traits.follows if followed in names)
+        )
     return found
 
 
@@ -378,5 +390,5 @@ def _store_above_date(levels: Sequence[Level]) -> dict[str, Level]:
 
 def _find_day(level: Level, dates: Sequence[Level]) -> Level | None:
     """Return the level with the days of the calendar of a level, preferably from its own hierarchy."""
-    found = [each for each in dates if each.date == level.date and (each.timed or not level.timed)]
-    return min(found, key=lambda each: (each.timed, each.hierarchy != level.hierarchy), default=None)
+    found = [date for date in dates if date.date == level.date and (date.timed or not level.timed)]
+    return min(found, key=lambda date: (date.timed, date.hierarchy != level.hierarchy), default=None)

@@ -29,15 +29,25 @@ def add_traits(level: Level, **traits: Any) -> Level:
 
 def mark_following(survey: Survey, levels: Sequence[Level]) -> list[Level]:
     """Return the levels of one calendar, each with those in whose periods it has one member."""
-    known = [each for each in levels if not each.timed and (each.of_day or (survey.join and each.role == "listed"))]
+    known = [
+        level for level in levels if not level.timed and (level.of_day or (survey.join and level.role == "listed"))
+    ]
     found: dict[Level, list[str]] = {}
-    for way in (each for each in known if not is_date(each)):
+    for way in (level for level in known if not is_date(level)):
         path = _list_path(way, known)
         if not is_placed(path) and (way.ordinal or way.day or way.part):
             continue
-        beside = (e for e in known if e not in path and not is_above(way, e) and not is_date(e))
+        beside = (
+            other_level
+            for other_level in known
+            if other_level not in path and not is_above(way, other_level) and not is_date(other_level)
+        )
         # Parts of a date are known to each other without a look at the days.
-        unknown = [e for e in beside if not decides(path, e) and not (e.part and all(each.part for each in path))]
+        unknown = [
+            other_level
+            for other_level in beside
+            if not decides(path, other_level) and not (other_level.part and all(level.part for level in path))
+        ]
         for level in survey.list_following(path, unknown):
             found.setdefault(level, []).append(way.full_name)
     return [add_traits(level, follows=tuple(ways)) for level, ways in found.items()]
@@ -49,18 +59,22 @@ def list_periods(days: Survey, join: Join, levels: Sequence[Level]) -> list[Leve
     Levels that cut the periods, such as the weekday, stay outside the calendar.
     """
     assert join.reference is not None
-    own = [each for each in levels if reads_only(each, join.path) and not each.date and not each.slicing]
+    own = [level for level in levels if reads_only(level, join.path) and not level.date and not level.slicing]
     if own:
         for column in _list_date_columns(join):
             survey = replace(days, join=join, day=column and f"{quote(join.alias)}.{quote(column)}")
             is_joined = join.reference.target_columns == (column,)
             names = {".".join((*join.path, column))}
             names |= {".".join((*join.path[:-1], *join.reference.source_columns))} if is_joined else set()
-            computed = [each for each in levels if each.date in names]
+            computed = [level for level in levels if level.date in names]
             if any(map(is_date, computed)):
                 return []
             times = [*computed, *own]
-            paths = [_list_path(e, times) for e in times if e.date or survey.is_declared or names_time(_spell(e))]
+            paths = [
+                _list_path(other_level, times)
+                for other_level in times
+                if other_level.date or survey.is_declared or names_time(_spell(other_level))
+            ]
             paths = [path for path in paths if not path[0].ordinal]
             if paths and (is_joined or _is_calendar(survey, paths)):
                 return _enlist(survey, paths, times, computed[0].date if computed else min(names))
@@ -94,11 +108,15 @@ def _enlist(survey: Survey, paths: Sequence[Sequence[Level]], levels: Sequence[L
     steps = {level for path in paths if len(path) > 1 or len(longest) == 1 for level in path}
     others = [level for level in levels if level not in steps and not level.date]
     finest = [path for path in paths if path[-1] in steps]
-    steps |= {*others} if survey.is_empty else {e for path in finest for e in survey.list_following(path, others)}
-    anchor = next((each for each in levels if each.date), longest[0]).full_name
+    steps |= (
+        {*others}
+        if survey.is_empty
+        else {other_level for path in finest for other_level in survey.list_following(path, others)}
+    )
+    anchor = next((level for level in levels if level.date), longest[0]).full_name
     is_public = survey.is_named or survey.dates.is_numbered
-    found = [each for each in levels if each.date == date]
-    for level in (each for each in levels if each in steps and not each.date):
+    found = [level for level in levels if level.date == date]
+    for level in (level for level in levels if level in steps and not level.date):
         traits = {"anchor": anchor, "is_listed": True, "is_public": is_public, "is_doubtful": survey.is_empty}
         found.append(add_traits(replace(level, date=date, role="listed"), **traits))
     ways = {path[-1] for path in finest}
@@ -111,7 +129,7 @@ def _enlist(survey: Survey, paths: Sequence[Sequence[Level]], levels: Sequence[L
 
 
 def _list_path(way: Level, levels: Sequence[Level]) -> list[Level]:
-    return sorted((each for each in levels if each == way or is_above(each, way)), key=lambda each: each.ordinal)
+    return sorted((level for level in levels if level == way or is_above(level, way)), key=lambda level: level.ordinal)
 
 
 def _spell(level: Level) -> str:

@@ -1,4 +1,4 @@
-"""Placeholder dates, which stand for "unknown" or "no end" in many tables. They never tell how far the data reach."""
+"""Placeholder dates, which stand for "unknown" or "no end" in many tables. They never show how far the data reach."""
 
 from __future__ import annotations
 

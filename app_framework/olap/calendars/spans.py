@@ -1,7 +1,7 @@
 """Spans: days that the same cells read for the same measures, so that their rows can be added up together.
 
 For a year to date by month, each month is a span, and the cell of March reads three of them. The rows are then grouped
-once, to about as many groups as the answer has cells. A day is its position in the calendar, and a set of days is a
+once, to about as many groups as the result has cells. A day is its position in the calendar, and a set of days is a
 list of runs. So the work grows with the number of days, and not with its square.
 """
 
@@ -113,18 +113,21 @@ def _divide(
         return None
     readers: list[dict[_Cell, int]] = [{} for _ in borders]
     for cell, bit, (low, high) in runs:
-        for each in readers[places[low] : places[high]]:
-            each[cell] = each.get(cell, 0) | bit
+        for period_bits in readers[places[low] : places[high]]:
+            period_bits[cell] = period_bits.get(cell, 0) | bit
     spans = dict[_Readers, int]()
     of_days = list[int | None]([None] * len(has_facts))
-    for each, (low, high) in zip(readers, pairwise(borders), strict=False):
-        if each and any(has_facts[low:high]):
-            of_days[low:high] = [spans.setdefault(tuple(each.items()), len(spans) + 1)] * (high - low)
+    for period_bits, (low, high) in zip(readers, pairwise(borders), strict=False):
+        if period_bits and any(has_facts[low:high]):
+            of_days[low:high] = [spans.setdefault(tuple(period_bits.items()), len(spans) + 1)] * (high - low)
     return of_days, [*spans]
 
 
 def _pack_members(days: DayTable, levels: Sequence[Level], cells: Sequence[Sequence[int]]) -> dict[str, str]:
-    names = [*map(days.calendar.column, levels), *(days.calendar.sort_column(e) for e in levels if e.order.key)]
+    names = [
+        *map(days.calendar.column, levels),
+        *(days.calendar.sort_column(level) for level in levels if level.order.key),
+    ]
     return {name: pack(days.columns[name][own[0]] for own in cells) for name in names}
 
 

@@ -23,7 +23,7 @@ from app_framework.olap.model.dimension import Join, JoinTree, Level
 Run = Callable[[str], Sequence[Sequence[Any]]]
 SAMPLE_ROWS = 20_000
 MOST = 0.9
-"""The part of the rows or periods that must fit. The others are mistakes, for which queries are refused."""
+"""The part of the rows or periods that must fit. The others are data errors, for which queries are refused."""
 _REGULAR_MIN = 0.6
 """The part of the dates that come a day, week, month or quarter after another one. Working days are four of five."""
 _WORDS = re.compile(r"(?:dim|fiscal)?(?:date|day|week|month|period|quarter|year|time|cal|calendar|fy|yr|moy|qoy)s?")
@@ -73,7 +73,7 @@ class Survey:
 
     @cached_property
     def dates(self) -> DateCounts:
-        """The counts of its dates. The first rows suffice to tell a large table of orders from a calendar."""
+        """The counts of its dates. The first rows suffice to distinguish a large table of orders from a calendar."""
         if not self.day or self.join is None:
             return DateCounts()
         if not self.is_named:
@@ -114,7 +114,7 @@ class Survey:
         return self.is_declared or (self.join is not None and names_time(self.join.table.name))
 
     def has_row_per_period(self, path: Sequence[Level]) -> bool:
-        """Return whether the members of a path tell the rows apart, and each member of its first level has several."""
+        """Return whether the members of a path identify the rows, and each member of its first level has several."""
         members = ", ".join(map(self._read, path))
         first = self._read(path[0])
         several = f" AND count(DISTINCT {first}) < count(*)" if len(path) > 1 else ""
@@ -122,19 +122,21 @@ class Survey:
         return any(self._ask(f"SELECT {is_unique} FROM {self._write_periods(path)}"))
 
     def list_following(self, path: Sequence[Level], levels: Sequence[Level]) -> list[Level]:
-        """Return the levels that have one member in each period of a path, or name the periods but for mistakes."""
+        """Return the levels that have one member in each period of a path, or name the periods but for data errors."""
         if not levels:
             return []
-        each = [f"count(DISTINCT {sql}) AS n{i}, min({sql}) AS m{i}" for i, sql in enumerate(map(self._read, levels))]
+        aggregates = [
+            f"count(DISTINCT {sql}) AS n{i}, min({sql}) AS m{i}" for i, sql in enumerate(map(self._read, levels))
+        ]
         # A column that is null on most days, such as the name of a holiday, does not name its month.
-        each += [f"count({sql}) IN (0, count(*)) AS filled{i}" for i, sql in enumerate(map(self._read, levels))]
+        aggregates += [f"count({sql}) IN (0, count(*)) AS filled{i}" for i, sql in enumerate(map(self._read, levels))]
         tests = []
         for i, level in enumerate(levels):
             is_one = f"n{i} <= 1 AND filled{i}"
             is_name = f"avg(({is_one})::INTEGER) > {MOST} AND count(DISTINCT m{i}) > least(count(*) / 2, 11)"
             tests.append(f"bool_and({is_one})" + ("" if level.of_day else f" OR ({is_name})"))
         by = ", ".join(map(self._read, path))
-        periods = f"SELECT {', '.join(each)} FROM {self._write_periods(path, levels)} GROUP BY {by}"
+        periods = f"SELECT {', '.join(aggregates)} FROM {self._write_periods(path, levels)} GROUP BY {by}"
         found = self._ask(f"SELECT {', '.join(tests)} FROM ({periods})")
         return [level for level, follows in zip(levels, found, strict=False) if follows]
 
@@ -143,8 +145,11 @@ class Survey:
         if not self.day or self.join is None:
             return ""
         members = ", ".join(map(self._read, path))
-        terms = (order_in_time(e).terms(self._read(e), f"min({e.order.key})") for e in path)
-        order = f"OVER (ORDER BY {', '.join(term for each in terms for term in each)})"
+        terms = (
+            order_in_time(other_level).terms(self._read(other_level), f"min({other_level.order.key})")
+            for other_level in path
+        )
+        order = f"OVER (ORDER BY {', '.join(term for level_terms in terms for term in level_terms)})"
         name = f"concat_ws(' ', {members})"
         found = self._ask(
             f"SELECT lag({name}) {order}, {name} FROM {self._write_periods(path)} GROUP BY {members}"
@@ -195,7 +200,7 @@ class Survey:
         return f"{rows} WHERE NOT {write_is_placeholder(DAY)}" if self.day else f"{rows} WHERE true"
 
     def _ask(self, sql: str) -> Sequence[Any]:
-        """Return the first row of an answer; nothing if it has none, or if an expression fails on some row."""
+        """Return the first row of a result; nothing if it has none, or if an expression fails on some row."""
         try:
             rows = self.run(sql.replace(DAY, f"CAST({self.day} AS DATE)") if self.day else sql)
         except EngineError as error:

@@ -65,7 +65,7 @@ class Calendar:
     """The columns and the extent of a calendar."""
 
     levels: tuple[Level, ...]  # the columns, coarse ones first
-    clock: tuple[Level, ...]  # those that tell the time of a row: a date, or year and month; none without a date
+    clock: tuple[Level, ...]  # those that determine the time of a row: a date, or year and month; none without a date
     moves: tuple[DateShift, ...] = ()  # the shifts that are applied to its days, the outermost first
     # With `all-members`, the first and the last day that filters ask for. Without it, None.
     asked: tuple[date | None, date | None] | None = None
@@ -73,7 +73,7 @@ class Calendar:
     whole: bool = False  # whether it needs all days of its first and last period
     # The filters on time. If they select only days after the last facts, the calendar reaches to the last of these.
     selected: tuple[Condition, ...] = ()
-    path: tuple[Level, ...] = ()  # the level along which a measure moves, after those that tell its members apart
+    path: tuple[Level, ...] = ()  # the level along which a measure moves, after those that identify its members apart
 
     @staticmethod
     def of(
@@ -90,17 +90,20 @@ class Calendar:
         Without `in_time`, its rows are the members that facts have, in the order of their levels.
         """
         way = path[-1]
-        read = [*(level for move in moves for level in move.path), *(e for e in others if is_in_calendar(e, way))]
-        found = {*path, *(each for level in read for each in (level.of_rows if level.computed else (level,)))}
+        read = [
+            *(level for move in moves for level in move.path),
+            *(other_level for other_level in others if is_in_calendar(other_level, way)),
+        ]
+        found = {*path, *(row_level for level in read for row_level in (level.of_rows if level.computed else (level,)))}
         clock = _choose_clock(way, found, moves) if in_time else ()
-        rest = sorted({*found, *clock} - {*path}, key=lambda each: (each.ordinal, each.full_name))
+        rest = sorted({*found, *clock} - {*path}, key=lambda level: (level.ordinal, level.full_name))
         levels = (*path, *rest)
         return Calendar(levels, clock, tuple(moves), asked, forward and not way.date, path=tuple(path))
 
     @property
     def is_exact(self) -> bool:
         """Whether there is one row for each time, so that times can be added and moved."""
-        return bool(self.clock) and all(each in self.clock or decides(self.clock, each) for each in self.levels)
+        return bool(self.clock) and all(level in self.clock or decides(self.clock, level) for level in self.levels)
 
     @property
     def has_times(self) -> bool:
@@ -133,7 +136,7 @@ class Calendar:
     def column(self, level: Level, table: str = "") -> str:
         """Return the SQL of the member of a level. `table` is the text before the name of a column."""
         if level.computed is not None and level not in self.levels:
-            return level.computed.over(lambda each: self.column(each, table))
+            return level.computed.over(lambda operand: self.column(operand, table))
         return f"{table}{quote(f'#day {level.full_name}')}"
 
     def sort_column(self, level: Level, table: str = "") -> str:
@@ -163,28 +166,28 @@ def write_first_day(parts: Mapping[str, str]) -> str:
 
 
 def _choose_clock(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> tuple[Level, ...]:
-    """Return the levels that tell the time. The date is added only if year and month do not decide all others."""
+    """Return the levels that determine the time. The date is added only if year and month do not decide all others."""
     if not way.date:
         return ()
     dates = [level for level in levels if is_date(level) and level.date == way.date]
     if not any(level.timed for level in dates) and (time := _choose_time(way, levels, moves)):
         return (time,)
     if dates:
-        return (min(dates, key=lambda each: (not each.timed, each != way, each.full_name)),)
-    parts = find_civil_parts(sorted(levels, key=lambda each: each.full_name))
-    is_enough = bool(parts) and all(each in parts or decides(parts, each) for each in levels)
-    is_enough = is_enough and not any(each.role == "listed" and each.period.follows for each in levels)
+        return (min(dates, key=lambda level: (not level.timed, level != way, level.full_name)),)
+    parts = find_civil_parts(sorted(levels, key=lambda level: level.full_name))
+    is_enough = bool(parts) and all(level in parts or decides(parts, level) for level in levels)
+    is_enough = is_enough and not any(level.role == "listed" and level.period.follows for level in levels)
     return parts if way.day is None or (is_enough and not any(move.members for move in moves)) else (way.day,)
 
 
 def _choose_time(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> Level | None:
-    """Return the clock for levels that tell date and time: the finest of them if possible, else the exact time."""
-    times = [each for each in levels if each.timed and each._grain.determines_date and each.date == way.date]
-    for time in sorted(filter(is_truncated, times), key=lambda each: (each != way, each.full_name)):
+    """Return the clock for levels that determine date and time: the finest of them if possible, else the exact time."""
+    times = [level for level in levels if level.timed and level._grain.determines_date and level.date == way.date]
+    for time in sorted(filter(is_truncated, times), key=lambda candidate: (candidate != way, candidate.full_name)):
         is_in_step = not any(move.period.seconds * SECOND_US % time._grain.step_us for move in moves if move.period)
-        if is_in_step and all(each == time or decides((time,), each) for each in levels):
+        if is_in_step and all(level == time or decides((time,), level) for level in levels):
             return time
-    return min((each.day for each in times if each.day), key=lambda each: each.full_name, default=None)
+    return min((time.day for time in times if time.day), key=lambda day: day.full_name, default=None)
 
 
 def write_calendar(
@@ -385,7 +388,7 @@ def _guess_member(calendar: Calendar, level: Level) -> str:
     if level.type.family == "integer":
         parts = ("year", "quarter", "month")
         same = {part: f"bool_and({column} = {part}({TIME})) OVER ()" for part in parts}
-        # In January, quarter and month cannot be told apart.
+        # In January, quarter and month cannot be distinguished.
         cases += [f"WHEN {same['quarter']} AND {same['month']} THEN NULL"]
         cases += [f"WHEN {same[part]} THEN CAST({part}({TIME}) AS {level.type.sql})" for part in parts]
     return f"CASE {' '.join(cases)} END"

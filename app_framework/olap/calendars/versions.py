@@ -1,6 +1,6 @@
 """The model of a cube in each version of its data.
 
-The rows of referenced tables decide which levels belong to a calendar. When these rows change, the survey is repeated,
+The rows of referenced tables decide which levels belong to a calendar. When these rows change, the survey is rerun,
 so that a query gets the model that a start on the rows of its version would build.
 """
 
@@ -53,10 +53,15 @@ class ModelVersions:
             self._by_state.keep(changed, self._roles)
 
     def affects(self, query: CubeQuery) -> bool:
-        """Return whether the answer to a query may depend on a survey."""
+        """Return whether the result of a query may depend on a survey."""
         if not self._tables:
             return False
-        if query.define or query.all_members or has_periods(query) or any(e.measured for e in self._built.levels):
+        if (
+            query.define
+            or query.all_members
+            or has_periods(query)
+            or any(level.measured for level in self._built.levels)
+        ):
             return True
         names = [*query.measures, *query.measure_filters]
         for measure in filter(None, map(self._built.measures.get, names)):  # `names` grows during the loop
