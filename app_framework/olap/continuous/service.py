@@ -1,4 +1,4 @@
-"""Continuous queries: they are answered immediately, and again whenever a commit changes the answer.
+"""Continuous queries: they are run immediately, and again whenever a commit changes the result.
 
 queries = ContinuousQueries(manager)
 follow = queries.follow("till", CubeQuery(measures=["revenue"], levels=["item"]), inbox.append)
@@ -65,7 +65,7 @@ LOOK_AT_CLOCK_S = 1.0
 """The time between two looks for midnight. A timer would miss it after the clock was set, or the machine slept."""
 
 ROWS_FEW = 1_000
-"""Answers with fewer rows are compared on the event loop, because that is faster than using a thread."""
+"""Results with fewer rows are compared on the event loop, because that is faster than using a thread."""
 
 PASSING = frozenset({"OVERLOADED", "TIMEOUT"})
 """The codes of failures after which the same query may succeed."""
@@ -75,13 +75,13 @@ PASSING = frozenset({"OVERLOADED", "TIMEOUT"})
 class FollowLimits:
     """The limits of continuous queries."""
 
-    rows_max: int = defaults.FOLLOW_ROWS_MAX  # the largest number of rows in the answer
+    rows_max: int = defaults.FOLLOW_ROWS_MAX  # the largest number of rows in the result
     pace_s: float = defaults.FOLLOW_PACE_S  # the shortest time between two runs of a query
 
 
 @dataclass(eq=False)
 class FollowedTooLargeError(UserError):
-    """Raised when an answer has too many rows for a continuous query."""
+    """Raised when a result has too many rows for a continuous query."""
 
     code = "TOO_LARGE"
     limit: int  # the largest number of rows
@@ -92,26 +92,26 @@ class FollowedTooLargeError(UserError):
 
 @dataclass(frozen=True, slots=True, eq=False, weakref_slot=True)
 class AnswerMessage:
-    """A message to a follower with a new answer, its changes, or only a newer version."""
+    """A message to a follower with a new result, its changes, or only a newer version."""
 
-    cells: CellSet  # the whole answer
-    version: int  # the version for which the answer is true
-    fresh: bool  # whether the follower replaces its answer by `cells`. Otherwise it applies `changes`.
-    changes: CellChanges | None = None  # the difference from the follower's answer; None if there is none
+    cells: CellSet  # the whole result
+    version: int  # the version for which the result is true
+    fresh: bool  # whether the follower replaces its result by `cells`. Otherwise it applies `changes`.
+    changes: CellChanges | None = None  # the difference from the follower's result; None if there is none
 
     @property
     def versions(self) -> dict[str, int]:
-        """The data version of each node for which the answer is true."""
+        """The data version of each node for which the result is true."""
         several = len(self.cells.versions) > 1
         return dict(self.cells.versions) if several else dict.fromkeys(self.cells.versions, self.version)
 
 
 @dataclass(frozen=True, slots=True)
 class FailureMessage:
-    """A message to a follower that there is no newer answer."""
+    """A message to a follower that there is no newer result."""
 
     error: Exception  # the reason
-    passing: bool  # whether the query is repeated automatically. Otherwise it is repeated after the next commit.
+    passing: bool  # whether the query is rerun automatically. Otherwise it is rerun after the next commit.
 
 
 Inbox = Callable[[AnswerMessage | FailureMessage], None]
@@ -159,13 +159,13 @@ class _FollowedQuery:
 
     cube: str
     query: CubeQuery
-    manager: Manager  # answers it as its followers may see the cube
+    manager: Manager  # runs it as its followers may see the cube
     key: str
     watch: Watch
     inboxes: dict[str, Inbox] = field(default_factory=dict)
     tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("a continuous query"))
     alarm: asyncio.TimerHandle | None = None
-    last_query: CubeQuery | None = None  # the query of the last answer, with dates in its relative periods
+    last_query: CubeQuery | None = None  # the query of the last result, with dates in its relative periods
     messages: list[tuple[SendAnswer, asyncio.Task[AnswerMessage]]] = field(default_factory=list)
 
     def cancel(self) -> None:
@@ -188,7 +188,7 @@ class ContinuousQueries:
     """The continuous queries of a node.
 
     Args:
-        manager: answers the queries.
+        manager: runs the queries.
         limits: the limits of each query.
 
     Attributes:
@@ -212,7 +212,7 @@ class ContinuousQueries:
     def check(
         self, cube: str, query: CubeQuery, known: Iterable[QueryProblem] = (), manager: Manager | None = None
     ) -> tuple[QueryProblem, ...]:
-        """Return every mistake in a continuous query, including those in `known`. See `follow`."""
+        """Return every error in a continuous query, including those in `known`. See `follow`."""
         target = (manager or self._manager)._route_query(cube, query)
         problems = target.check(replace(query, version=None), tuple(known))
         if query.fresh:
@@ -229,12 +229,12 @@ class ContinuousQueries:
         Args:
             cube: the name of the cube.
             query: the query.
-            inbox: called on this event loop, first with the whole answer and later with changes.
-            manager: answers the query as a user may see the cube; by default, the manager of these queries.
+            inbox: called on this event loop, first with the whole result and later with changes.
+            manager: runs the query as a user may see the cube; by default, the manager of these queries.
 
         Raises:
             UnknownCubeError: there is no such cube.
-            QueryError: the query has mistakes; the error has all of them.
+            QueryError: the query has errors; all of them are reported.
         """
         manager = manager or self._manager
         if problems := self.check(cube, query, manager=manager):
@@ -242,7 +242,7 @@ class ContinuousQueries:
         return self._follow_checked(cube, query, inbox, manager)
 
     def _follow_checked(self, cube: str, query: CubeQuery, inbox: Inbox, manager: Manager) -> Follow:
-        """Follow a query in which `check` has found no mistakes."""
+        """Follow a query in which `check` has found no errors."""
         followed = self._followed_query(cube, query, manager)
         follow = Follow(lambda event: self._happened(followed, event), next(self._names))
         followed.inboxes[follow.name] = inbox
@@ -274,7 +274,7 @@ class ContinuousQueries:
         key = f"{id(manager)} {json.dumps(query.to_dict(), sort_keys=True, default=repr)}"
         dates = dates_of(manager.cube(cube)) if has_periods(query) else None
         if dates is not None:
-            key += f" {dates.today(query)}"  # a new follower must not begin with yesterday's answer
+            key += f" {dates.today(query)}"  # a new follower must not begin with yesterday's result
         if key not in source.queries:
             followed = source.queries[key] = _FollowedQuery(cube, query, manager, key, Watch(pace_s=self.limits.pace_s))
             if dates is not None:
@@ -290,8 +290,8 @@ class ContinuousQueries:
 
     async def _listen(self, cube: str, listener: CommitListener) -> None:
         while True:
-            while news := await listener.wait():
-                by_branch = {each.branch: each for each in news}
+            while changes := await listener.wait():
+                by_branch = {change.branch: change for change in changes}
                 source = self._sources.get(cube)
                 if source:
                     for followed in tuple(source.queries.values()):
@@ -403,7 +403,7 @@ class ContinuousQueries:
             latest = cells
             is_small = max(len(earlier), len(latest)) < ROWS_FEW
             cells = settled(earlier, latest) if is_small else await asyncio.to_thread(settled, earlier, latest)
-            # If the rows are the same, this is the previous answer.
+            # If the rows are the same, this is the previous result.
             cells.versions = latest.versions
             cells.periods = latest.periods
         followed.last_query = query
@@ -413,7 +413,7 @@ class ContinuousQueries:
         self._deliver(followed, effect.follower, await asyncio.shield(self._message(followed, effect)))
 
     def _message(self, followed: _FollowedQuery, effect: SendAnswer) -> asyncio.Task[AnswerMessage]:
-        """Find the difference once for all followers that have the same answer."""
+        """Find the difference once for all followers that have the same result."""
         followed.messages = [(known, task) for known, task in followed.messages if known.after is effect.after]
         for known, task in followed.messages:
             if known.before is effect.before and known.version == effect.version:
@@ -433,7 +433,7 @@ class ContinuousQueries:
 
 
 async def _message_of(effect: SendAnswer) -> AnswerMessage:
-    """Find the difference between two answers. If most rows differ, send the whole answer."""
+    """Find the difference between two results. If most rows differ, send the whole result."""
     if effect.before is effect.after:
         return AnswerMessage(effect.after, effect.version, fresh=False)
     if effect.before is None:

@@ -1,9 +1,9 @@
-"""The state machine of continuous queries: a query is repeated after commits while it has followers. It is pure.
+"""The state machine of continuous queries: a query is rerun after commits while it has followers. It is pure.
 
-One `Watch` stands for one query with all its followers. After a commit that may change the answer, the query runs
+One `Watch` stands for one query with all its followers. After a commit that may change the result, the query runs
 again. Only one run is active at a time, and commits during a run are combined. Each follower receives the difference
 from its last message, as removed and inserted rows. It receives one message at a time, so a slow follower skips
-outdated answers.
+outdated results.
 
 >>> watch, effects = step(Watch(), Subscribed("ana"), now_s=0.0)
 >>> effects
@@ -36,8 +36,8 @@ class FollowerState:
 
     paused: bool = False  # whether the follower wants no messages at present
     busy: bool = False  # whether a message to it is being delivered
-    answer: CellSet | None = None  # the answer that it has; None if it has none
-    version: int = 0  # the newest version for which it knows that its answer is true
+    answer: CellSet | None = None  # the result that it has; None if it has none
+    version: int = 0  # the newest version for which it knows that its result is true
     failure: Exception | None = None  # the failure that was reported to it
 
 
@@ -47,20 +47,20 @@ class Watch:
 
     # The followers by name.
     followers: Mapping[Follower, FollowerState] = field(default_factory=lambda: MappingProxyType({}))
-    answer: CellSet | None = None  # the newest answer
-    version: int = 0  # the newest version for which the answer is known to be true
+    answer: CellSet | None = None  # the newest result
+    version: int = 0  # the newest version for which the result is known to be true
     tables: frozenset[str] | None = None  # the tables that the query reads; None if they are not known
     running: bool = False  # whether the query is running
     news: CommitNews | None = None  # the commits since it last started to run
     next_s: float = 0.0  # the time before which it must not run again
     pace_s: float = 0.0  # the shortest time between two runs
-    failure: Exception | None = None  # the reason why there is no newer answer
+    failure: Exception | None = None  # the reason why there is no newer result
     failures: int = 0  # the number of failures in a row
 
     @property
     def wanted(self) -> bool:
         """Return whether any follower wants messages."""
-        return any(not each.paused for each in self.followers.values())
+        return any(not follower.paused for follower in self.followers.values())
 
 
 # ---- events ----------------------------------------------------------------------------------------------------------
@@ -102,7 +102,7 @@ class Committed:
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """The query was answered. `cells` is the previous answer if nothing has changed."""
+    """The query was run. `cells` is the previous result if nothing has changed."""
 
     cells: CellSet
     version: int
@@ -111,14 +111,14 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class Untouched:
-    """The changes up to a version do not affect the answer."""
+    """The changes up to a version do not affect the result."""
 
     version: int
 
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """The query could not be answered."""
+    """The query could not be run."""
 
     error: Exception
     passing: bool
@@ -137,9 +137,9 @@ Event = FollowerEvent | Committed | Answered | Untouched | Failed | TimerExpired
 
 @dataclass(frozen=True, slots=True)
 class RunQuery:
-    """Run the query, unless the changed rows show that its answer is the same."""
+    """Run the query, unless the changed rows show that its result is the same."""
 
-    since: int | None = None  # the version of the previous answer; None if the query must run
+    since: int | None = None  # the version of the previous result; None if the query must run
     tables: frozenset[str] | None = None  # the tables that have changed since then
 
 
@@ -157,17 +157,17 @@ class Skip:
 
 @dataclass(frozen=True, slots=True)
 class SendAnswer:
-    """Send a follower the difference from the answer that it has."""
+    """Send a follower the difference from the result that it has."""
 
     follower: Follower  # the name of the follower
-    before: CellSet | None  # the answer that it has; None if it needs the whole answer
-    after: CellSet  # the newest answer
-    version: int  # the version for which that answer is true
+    before: CellSet | None  # the result that it has; None if it needs the whole result
+    after: CellSet  # the newest result
+    version: int  # the version for which that result is true
 
 
 @dataclass(frozen=True, slots=True)
 class SendFailure:
-    """Send a follower the reason why there is no newer answer."""
+    """Send a follower the reason why there is no newer result."""
 
     follower: Follower
     error: Exception
@@ -210,20 +210,20 @@ def _changed_by_follower(watch: Watch, event: FollowerEvent) -> Watch:
 
 
 def _with_news(watch: Watch, news: CommitNews) -> Watch:
-    """Record a commit, unless the answer already includes it."""
+    """Record a commit, unless the result already includes it."""
     if news.tables is not None and news.version <= watch.version:
         return watch
     return _without_irrelevant_news(replace(watch, news=news.after(watch.news)))
 
 
 def _without_irrelevant_news(watch: Watch) -> Watch:
-    """If the commits changed only tables that the query does not read, mark the answer as true for their version."""
-    news = watch.news
-    if watch.running or watch.answer is None or watch.failure is not None or news is None:
+    """If the commits changed only tables that the query does not read, mark the result as true for their version."""
+    pending = watch.news
+    if watch.running or watch.answer is None or watch.failure is not None or pending is None:
         return watch
-    if news.tables is None or watch.tables is None or news.tables & watch.tables:
+    if pending.tables is None or watch.tables is None or pending.tables & watch.tables:
         return watch
-    return replace(watch, version=news.version, news=None)
+    return replace(watch, version=pending.version, news=None)
 
 
 def _after_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float) -> Watch:
@@ -235,11 +235,11 @@ def _after_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float)
         return replace(watch, failure=event.error, failures=watch.failures + 1, next_s=now_s + wait_s)
     if isinstance(event, Answered):
         watch = replace(watch, answer=event.cells, tables=event.tables)
-    news = watch.news
-    # The answer may include commits that arrived while the query was running.
-    if news is not None and news.tables is not None and news.version <= event.version:
-        news = None
-    return _without_irrelevant_news(replace(watch, version=event.version, news=news, failure=None, failures=0))
+    pending = watch.news
+    # The result may include commits that arrived while the query was running.
+    if pending is not None and pending.tables is not None and pending.version <= event.version:
+        pending = None
+    return _without_irrelevant_news(replace(watch, version=event.version, news=pending, failure=None, failures=0))
 
 
 def _with_run(watch: Watch, now_s: float) -> tuple[Watch, tuple[Effect, ...]]:
@@ -284,14 +284,14 @@ Key = tuple[object, ...]
 
 @dataclass(frozen=True, slots=True)
 class CellChanges:
-    """The changes that turn one answer into another.
+    """The changes that turn one result into another.
 
     To apply them, remove the rows at ``removed``, then insert each of ``rows`` at its place in ``at``, in this order. A
     row with changed numbers is removed and inserted again.
     """
 
-    removed: tuple[int, ...]  # the places of rows in the old answer, ascending
-    at: tuple[int, ...]  # the places of `rows` in the new answer, ascending
+    removed: tuple[int, ...]  # the places of rows in the old result, ascending
+    at: tuple[int, ...]  # the places of `rows` in the new result, ascending
     rows: tuple[Row, ...]  # the inserted rows
     grouping: tuple[int, ...]  # the grouping of each of `rows`
 
@@ -300,9 +300,9 @@ class CellChanges:
 
 
 def settled(before: CellSet, after: CellSet) -> CellSet:
-    """Return the new answer, but with old rows that differ only by noise. Without other changes, return the old answer.
+    """Return the new result, but with old rows that differ only by noise. Without other changes, return the old result.
 
-    The result differs from the new answer by less than `NOISE`, however often this is repeated.
+    The returned cells differ from the new result by less than `NOISE`, however often this is repeated.
     """
     if before.columns != after.columns or before.missing != after.missing or before.periods != after.periods:
         return after
@@ -327,7 +327,7 @@ def settled(before: CellSet, after: CellSet) -> CellSet:
 
 
 def changes_between(before: CellSet, after: CellSet) -> CellChanges | None:
-    """Return the changes from one answer to another, None if it is better to send the whole answer.
+    """Return the changes from one result to another, None if it is better to send the whole result.
 
     That is the case if columns or the days of relative periods changed, or more than half of the rows.
 
@@ -342,13 +342,13 @@ def changes_between(before: CellSet, after: CellSet) -> CellChanges | None:
     if before.missing != after.missing or has_faults(after.missing):
         return None
     old = dict(zip(_keys(before), range(len(before)), strict=True))
-    kept: list[tuple[int, int]] = []
+    unchanged: list[tuple[int, int]] = []
     for place, (key, row) in enumerate(zip(_keys(after), after.rows, strict=True)):
         was = old.get(key)
         if was is not None and _alike(before.rows[was], row, 0.0):
-            kept.append((was, place))
-    kept = _in_both_orders(kept)
-    changes = _without(kept, before, after)
+            unchanged.append((was, place))
+    unchanged = _in_both_orders(unchanged)
+    changes = _without(unchanged, before, after)
     return changes if len(changes) * 2 <= max(len(after), 2) else None
 
 
@@ -365,7 +365,7 @@ def _without(kept: Sequence[tuple[int, int]], before: CellSet, after: CellSet) -
 
 
 def _keys(cells: CellSet) -> Iterable[Key]:
-    """Yield the identity of each row of an answer: its rolled-up levels and its members."""
+    """Yield the identity of each row of a result: its rolled-up levels and its members."""
     levels = sum(column.role == "level" for column in cells.columns)
     for row, bits in zip(cells.rows, cells.grouping, strict=True):
         yield (bits, *(_member(value) for value in row[:levels]))
