@@ -1,4 +1,4 @@
-"""Moves rows in and out of a cube: streamed answers, drillthroughs, Arrow, deletions and external engines.
+"""Moves rows in and out of a cube: streamed results, drillthroughs, Arrow, deletions and external engines.
 
 Start reading at `cellstream.py`.
 """

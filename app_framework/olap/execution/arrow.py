@@ -1,4 +1,4 @@
-"""Answers as Arrow. pyarrow is imported inside functions, so it is loaded with the first Arrow answer."""
+"""Results as Arrow. pyarrow is imported inside functions, so it is loaded with the first Arrow result."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ STREAM_IN_FILE = 8
 
 
 class ArrowCellSet(CellSet):
-    """An answer received as Arrow, converted to Python values only when they are read."""
+    """A result received as Arrow, converted to Python values only when they are read."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ def _python_values(column: pa.ChunkedArray) -> list[object]:
 
 
 def to_table(cell_set: CellSet) -> pa.Table:
-    """Return an answer as a table with its columns and ``grouping``. Cube, versions and partial are metadata."""
+    """Return a result as a table with its columns and ``grouping``. Cube, versions and partial are metadata."""
     import pyarrow as pa
 
     if isinstance(cell_set, ArrowCellSet):
@@ -357,7 +357,11 @@ class ArrowRows:
         shown = len(self.columns) - len(descending)
         numbered = self._table.rename_columns([f"c{i}" for i in range(len(self.columns))])
         places = pc.sort_indices(
-            numbered, [(f"c{i}", "descending" if each else "ascending") for i, each in enumerate(descending, shown)]
+            numbered,
+            [
+                (f"c{i}", "descending" if is_descending else "ascending")
+                for i, is_descending in enumerate(descending, shown)
+            ],
         )
         table = self._table.select([*range(shown)]).take(places[:limit])
         return ArrowRows(self.columns[:shown], self.count, self.versions, table)
@@ -368,8 +372,8 @@ class ArrowRows:
 
         for batch in self._table.to_batches(max_chunksize=BATCH_ROWS_MAX):
             columns = (
-                each.cast(pa.timestamp(each.type.unit)) if pa.types.is_timestamp(each.type) else each
-                for each in batch.columns
+                column.cast(pa.timestamp(column.type.unit)) if pa.types.is_timestamp(column.type) else column
+                for column in batch.columns
             )
             yield list(zip(*(column.to_pylist() for column in columns), strict=True))
 
@@ -388,7 +392,7 @@ class ArrowRows:
 
 
 def cell_stream(cells: CellSet) -> CellStream:
-    """Return a complete answer in batches."""
+    """Return a complete result in batches."""
     stream = CellStream(
         cells.cube,
         cells.columns,
@@ -423,7 +427,7 @@ def _metadata(cells: CellSet | CellStream) -> dict[str, str]:
 
 
 def _arrays(cells: pa.Table | pa.RecordBatch, schema: pa.Schema, grouped: bool) -> list[pa.Array]:
-    """Return the engine's columns in the types of the answer. The grouping bits are zero if there are no totals."""
+    """Return the engine's columns in the types of the result. The grouping bits are zero if there are no totals."""
     import pyarrow as pa
 
     places = range(len(schema) - 1)
@@ -432,7 +436,7 @@ def _arrays(cells: pa.Table | pa.RecordBatch, schema: pa.Schema, grouped: bool) 
 
 
 def _cast(batch: object, schema: pa.Schema) -> pa.RecordBatch:
-    """Return a batch of the engine in the types of the answer."""
+    """Return a batch of the engine in the types of the result."""
     import pyarrow as pa
 
     cells = cast("pa.RecordBatch", batch)
@@ -474,7 +478,7 @@ class _Sink:
 
 
 def arrow_type(name: str) -> pa.DataType:
-    """Return Arrow's type for the name of a type in answers."""
+    """Return Arrow's type for the name of a type in results."""
     import pyarrow as pa
 
     kind = DataType.parse(name)

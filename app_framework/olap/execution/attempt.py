@@ -29,7 +29,7 @@ class Attempt:
     lacked_memory: bool = False  # whether a rewritten statement ran out of memory, which puts the estimates in doubt
 
     def run(self, read: Callable[[], T]) -> T:
-        """Repeat a read with fewer shortcuts until it succeeds, or fails for another reason."""
+        """Retry a read with fewer shortcuts until it succeeds, or fails for another reason."""
         while True:
             try:
                 return read()
@@ -55,5 +55,5 @@ def _may_be_caused_by_rewrite(error: EngineError | ResultTooLargeError) -> bool:
 
 
 def is_uncorrectable(error: BaseException) -> bool:
-    """Return whether a statement failed because an aggregate cannot give its answer."""
+    """Return whether a statement failed because an aggregate cannot give its result."""
     return isinstance(error, EngineError) and UNCORRECTABLE in error.reason

@@ -97,17 +97,19 @@ class CalendarReader:
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
         """Yield a plan like `choose`, with its spans if it can use them, and else with its calendars."""
         assert plan.calculations is not None
-        steps = None if plan.has_derived else plan_spans(plan.calculations, [each.name for each in plan.computed])
+        steps = None if plan.has_derived else plan_spans(plan.calculations, [measure.name for measure in plan.computed])
         if steps is None or (spans := self._find_spans(plan, steps)) is None:
             sources = plan.calculations.calendars.items()
             found = {source: self._find_days(plan, source, tuple(valued.values())) for source, valued in sources}
-            with self.choose(replace(plan, calendars={each: days for each, days in found.items() if days})) as chosen:
+            with self.choose(
+                replace(plan, calendars={source: days for source, days in found.items() if days})
+            ) as chosen:
                 yield chosen
             return
         # An aggregate with all levels of the calendar also has the calendar itself, and no more groups for that.
         cuboid = steps.cuboid.plus(steps.source.calendar.levels)
-        conditions = tuple(one for one in plan.conditions if one not in steps.filters)
-        rows = _plan_groups(plan, cuboid, conditions, (each.base for each in steps.measures.values()))
+        conditions = tuple(condition for condition in plan.conditions if condition not in steps.filters)
+        rows = _plan_groups(plan, cuboid, conditions, (measure.base for measure in steps.measures.values()))
         with self.choose(rows) as chosen:
             cells = SpanCells(steps, spans, conditions, frozenset(join.path for join in rows.joins))
             yield replace(
@@ -121,7 +123,9 @@ class CalendarReader:
             )
 
     def _find_spans(self, plan: QueryPlan, steps: SpanPlan) -> DaySpans | None:
-        valued = tuple({each.base.name: each.base for each in steps.measures.values() if each.route.end}.values())
+        valued = tuple(
+            {measure.base.name: measure.base for measure in steps.measures.values() if measure.route.end}.values()
+        )
         shown = tuple(dict.fromkeys(steps.shown.values()))
         routes = steps.routes
         key = self._name_days(plan, steps.source, valued), steps.filters, shown, routes
@@ -240,10 +244,10 @@ def _plan_groups(
     plan: QueryPlan, cuboid: Cuboid, conditions: Iterable[Condition], measures: Iterable[AggregateMeasure]
 ) -> QueryPlan:
     """Return the plan that groups the rows of another one, without any calculation."""
-    held = tuple(one.default if isinstance(one, Slice) else one for one in conditions)
+    held = tuple(condition.default if isinstance(condition, Slice) else condition for condition in conditions)
     aggregates = tuple({measure.name: measure for measure in measures}.values())
     paths = {path for key in cuboid.keys for path in key.level.joins | key.level.order.joins}
-    paths |= {path for one in held for level in levels_of(one) for path in level.joins}
+    paths |= {path for condition in held for level in levels_of(condition) for path in level.joins}
     paths |= {path for measure in aggregates for path in measure.joins}
     return QueryPlan(
         plan.cube, plan.tree, plan.tree.needed(paths), held, cuboid.keys, "none", aggregates, time_zone=plan.time_zone

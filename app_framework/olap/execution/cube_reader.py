@@ -78,7 +78,7 @@ class CubeReader(ABC):
     ) -> Iterator[PreparedStatement]:
         """Yield the statement of a plan. The tables that it reads exist during the block.
 
-        A `bounded` statement stops one row after the largest answer. `counted` is explained at `write_sql`.
+        A `bounded` statement stops one row after the largest result. `counted` is explained at `write_sql`.
         """
         rows_max = self._cube.rows_max
         if plan._roles is not None:
@@ -96,7 +96,7 @@ class CubeReader(ABC):
     def read(
         self, cursor: Cursor, plan: QueryPlan, query: CubeQuery, fetch: Fetch[T], *, bounded: bool = False
     ) -> Reading[T]:
-        """Answer a plan in a job. `fetch` runs a statement with its values, and returns its rows up to a maximum."""
+        """Run a plan in a job. `fetch` runs a statement with its values, and returns its rows up to a maximum."""
         attempt = Attempt()
 
         def read(view: DataView) -> tuple[PreparedStatement, T]:
@@ -117,7 +117,7 @@ class CubeReader(ABC):
         return Reading(prepared.version, prepared.plan, prepared.statement, rows, prepared.before)
 
     async def open_cells(self, plan: QueryPlan, query: CubeQuery) -> CellStream:
-        """Answer a plan in batches of Arrow. The caller closes the stream."""
+        """Run a plan in batches of Arrow. The caller closes the stream."""
         attempt = Attempt()
         start = partial(self._start_stream, plan, query, attempt)
         while True:
@@ -156,7 +156,7 @@ class CubeReader(ABC):
 
     @abstractmethod
     def check_state(self, query: CubeQuery) -> list[QueryProblem]:
-        """Return the mistakes in branch and version. If these disappear after the check, reading them fails."""
+        """Return the errors in branch and version. If these disappear after the check, reading them fails."""
 
     @abstractmethod
     def list_branches(self) -> Collection[str]:
@@ -174,7 +174,7 @@ class CubeReader(ABC):
     async def find_untouched(
         self, plan: QueryPlan, query: CubeQuery, since: int, changed: frozenset[str]
     ) -> int | None:
-        """Return a newer version for which a known answer is still right; see `Cube.untouched`."""
+        """Return a newer version for which a known result is still right; see `Cube.untouched`."""
 
     @abstractmethod
     def _optimize(

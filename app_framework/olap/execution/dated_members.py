@@ -58,7 +58,11 @@ class MemberReader:
         if not changed.may_differ(base):
             return known
         is_own_tree = any(join.path and join.table.name == base for join in plan.tree.joins.values())
-        if is_own_tree or not changed.are_known(base) or any(isinstance(e, FirstMember) for e in plan.conditions):
+        if (
+            is_own_tree
+            or not changed.are_known(base)
+            or any(isinstance(condition, FirstMember) for condition in plan.conditions)
+        ):
             return None
 
         def read_rows(rows: str) -> DatedMembers:
@@ -70,13 +74,13 @@ class MemberReader:
         touched: Set[Texts] = removed.keys() | added.keys() if plan.aggregates else removed.keys() - added.keys()
         if len(touched) > TOUCHED_MAX or len(removed) > DAYS_MAX:
             return None
-        certain = {members: rest for members, rest in {**known, **added}.items() if members not in touched}
+        certain = {members: flags for members, flags in {**known, **added}.items() if members not in touched}
         return {**certain, **self.read(touched)} if touched else certain
 
     def write_table(self, groups: DatedMembers, bind: Bind) -> str:
         """Write the query that returns some groups."""
         types = self._types | {valued_column(i): "BOOLEAN" for i in range(len(self._plan.aggregates))}
-        rows = [members + rest for members, rest in groups.items()]
+        rows = [members + flags for members, flags in groups.items()]
         return "SELECT " + ", ".join(
             f"unnest({write_list(bind(pack(row[i] for row in rows)), kind)}) AS {name}"
             for i, (name, kind) in enumerate(types.items())
@@ -86,13 +90,13 @@ class MemberReader:
         facts = plan.facts_of(Cuboid(plan.keys))
         where = ConditionWriter(facts)
         keys = key_expressions(plan.keys, facts)
-        values = [replace(each, name=f"#value {i}") for i, each in enumerate(plan.aggregates)]
+        values = [replace(aggregate, name=f"#value {i}") for i, aggregate in enumerate(plan.aggregates)]
         columns = [f"{sql} AS {quote(key.name)}" for key, sql in zip(plan.keys, keys, strict=True)]
         columns += sort_key_columns([(key.name, key.level) for key in plan.keys], keys, facts, grouped=False)
         columns += [f"{facts.measure(value)} AS {quote(value.name)}" for value in values]
         conditions = [*map(where.write, plan.conditions)]
         for i, key in enumerate(plan.keys if among else ()):
-            members = {each[i] for each in among}
+            members = {group[i] for group in among}
             listed = ", ".join(f"CAST({where.bind(member)} AS {key.level.type.sql})" for member in members)
             conditions.append(f"({keys[i]} IN ({listed}){f' OR {keys[i]} IS NULL' * (None in members)})")
         groups = select_cells(columns, facts.source(join.path for join in plan.joins), conditions, ", ".join(keys))

@@ -54,7 +54,7 @@ def _failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> Engin
             # The hash makes the engine compute every column, but only one number is returned.
             cursor.rows(f'SELECT bit_xor(hash("#row")) FROM ({statement}) AS "#row"', statement.parameters)  # noqa: S608
     except EngineError as error:
-        if error.kind == "interrupted":  # the time is over, which is no mistake of the query
+        if error.kind == "interrupted":  # the time is over, which is not an error in the query
             raise
         return _without_values(error, plan)
     return None

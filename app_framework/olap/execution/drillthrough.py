@@ -1,4 +1,4 @@
-"""Drillthroughs: requests for the rows that one cell counts, their plan, and their answer.
+"""Drillthroughs: requests for the rows that one cell counts, their plan, and their result.
 
 >>> Drillthrough({"year": 1993}, columns=["price"], limit=10).to_dict()
 {'coordinates': {'year': 1993}, 'columns': ['price'], 'limit': 10}
@@ -103,7 +103,7 @@ class Drillthrough:
 
     @property
     def _sorted_by(self) -> tuple[str, ...]:
-        return tuple(each.by for each in self.query.orders)
+        return tuple(order.by for order in self.query.orders)
 
     def to_dict(self) -> dict[str, object]:
         """Return the JSON document of this drillthrough, without fields that have their default."""
@@ -125,9 +125,9 @@ class Drillthrough:
 
 
 def read_drillthrough(document: object) -> tuple[Drillthrough, tuple[QueryProblem, ...]]:
-    """Return the drillthrough in a decoded JSON document, as far as it can be read, and the mistakes in it.
+    """Return the drillthrough in a decoded JSON document, as far as it can be read, and the errors in it.
 
-    If there are mistakes, pass it only to `Cube.check_drillthrough`, which also finds wrong names.
+    If there are errors, pass it only to `Cube.check_drillthrough`, which also finds wrong names.
     """
     drillthrough = object.__new__(Drillthrough)
     if not isinstance(document, Mapping):
@@ -142,7 +142,7 @@ def read_drillthrough(document: object) -> tuple[Drillthrough, tuple[QueryProble
 
 
 def _fill(drillthrough: Drillthrough, given: Mapping[str, object]) -> list[QueryProblem]:
-    """Set the fields of a drillthrough. Fields with mistakes get a harmless value."""
+    """Set the fields of a drillthrough. Fields with errors get a harmless value."""
     coordinates, columns, own_problems = read_cell(given.get("coordinates"), given.get("columns"), COLUMNS_MAX)
     # A query must name a measure. Any name will do, because nothing is computed.
     as_query = {"measures": ["-"], **{name: given[name] for name in _SHARED if name in given}}
@@ -172,11 +172,11 @@ class RowColumn:
     order: LevelOrder = NATURAL  # of a level
 
     def output(self, time_zone: str = "") -> str:
-        """Return the SQL of the answered value, in a type that JSON, Arrow and Python can write."""
+        """Return the SQL of the returned value, in a type that JSON, Arrow and Python can write."""
         return f"{_write_result_sql(self.sql, self.type, time_zone)} AS {quote(self.name)}"
 
     def answered(self, time_zone: str = "") -> DataType:
-        """Return the type of the answered value."""
+        """Return the type of the returned value."""
         if time_zone and self.type.family == "zoned":
             return DataType.in_time_zone(time_zone)
         return VARCHAR if self.type.family == "other" else self.type.answered
@@ -206,10 +206,10 @@ class RowPlan:
 
 
 def plan_rows(model: CubeModel, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()) -> RowPlan:
-    """Return the plan of a drillthrough. Mistakes in `known` are raised together with the new ones.
+    """Return the plan of a drillthrough. Errors in `known` are raised together with the new ones.
 
     Raises:
-        QueryError: the drillthrough has mistakes; the error has all of them.
+        QueryError: the drillthrough has errors; all of them are reported.
     """
     problems = ProblemList(known)
     columns = _row_columns(model, drillthrough.columns, problems)
@@ -378,7 +378,7 @@ class RowSetColumn:
     type: str
 
     def to_dict(self) -> dict[str, object]:
-        """Return the column as an answer's JSON describes it."""
+        """Return the column as a result's JSON describes it."""
         return {"name": self.name, "type": self.type}
 
 
@@ -396,7 +396,7 @@ class RowInput(Protocol):
 
 
 class CellRowInput(RowInput, Protocol):
-    """Also answers the small queries before the rows."""
+    """Also runs the small queries before the rows."""
 
     def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         """Return all rows of a statement with a small result."""
@@ -407,20 +407,20 @@ class CellRowInput(RowInput, Protocol):
 
 @runtime_checkable
 class PrefetchingInput(Protocol):
-    """An input that gets all rows at once, and so can fail before an answer has begun."""
+    """An input that gets all rows at once, and so can fail before a result has begun."""
 
     def prefetch(self, sql: str, parameters: Sequence[object]) -> None:
         """Fetch the rows of the statement that is read next."""
 
 
 class RowSet:
-    """The answer to a `Drillthrough`. Iterate over its rows once, then close it, or use it as a context manager.
+    """The result of a `Drillthrough`. Iterate over its rows once, then close it, or use it as a context manager.
 
     Args:
         cube: the name of the cube.
         columns: the columns of the rows.
         count: the number of rows that the cell counts, independent of the limit.
-        versions: the data version that each node answered from.
+        versions: the data version that each node read.
         stream: the source of the rows.
         statement: the statement that reads them.
 
@@ -458,7 +458,7 @@ class RowSet:
             yield in_time_zones(rows, types)
 
     def record_batches(self) -> Iterator[ArrowBatch]:
-        """Yield the rows as Arrow in the engine's types. The module `arrow` converts them for answers."""
+        """Yield the rows as Arrow in the engine's types. The module `arrow` converts them for results."""
         return self._stream.arrow(self._statement.text, self._statement.parameters, BATCH_ROWS)
 
     def csv_pieces(self, *, for_spreadsheet: bool = False) -> Iterator[str]:
@@ -477,7 +477,7 @@ class RowSet:
             yield write(_as_text(rows, as_text))
 
     def head(self) -> dict[str, object]:
-        """Return the JSON document of the answer without its rows."""
+        """Return the JSON document of the result without its rows."""
         return {
             "cube": self.cube,
             "columns": [column.to_dict() for column in self.columns],
@@ -543,7 +543,7 @@ def open_rows(plan: RowPlan, stream: CellRowInput, view: DataView, node: str, ro
         plan: the plan of the rows.
         stream: reads the rows.
         view: the version to read.
-        node: the name of the node in the data versions of the answer.
+        node: the name of the node in the data versions of the result.
         rows_max: the largest number of rows.
     """
     plan = plan.at(view.sources)

@@ -31,11 +31,11 @@ class OutsideRows(ABC):
     @property
     @abstractmethod
     def version(self) -> int:
-        """A number that changes when answers are outdated."""
+        """A number that changes when results are outdated."""
 
     @abstractmethod
     def aggregating(self, cursor: Cursor, timeout_s: float, model: CubeModel) -> AbstractContextManager[AggregateRows]:
-        """Return a function that aggregates rows for one answer.
+        """Return a function that aggregates rows for one result.
 
         Args:
             cursor: receives the cells, until the context ends.

@@ -2,8 +2,8 @@
 
 It also applies to queries that aggregate nothing, and whose levels and filters read only joined tables.
 
-These members depend only on which keys the rows of the base table use. The used keys are kept until the table changes,
-and serve every level behind the same reference. For each level, one key per member is kept too, because joining all
+These members depend only on which keys the rows of the base table use. The used keys are cached until it changes,
+and serve every level behind the same reference. For each level, one key per member is cached too, because joining all
 keys of a large table takes several times as long as reading it. The ordinary statement then reads these keys in the
 place of the base table, so null keys and keys without a match have the same members as before.
 """
@@ -40,10 +40,10 @@ _log = logging.getLogger("app_framework.olap.rewrites")
 BYTES_MAX = 64 * 1024 * 1024
 """The memory for the keys of one cube, for all its users together."""
 KEYS_MAX = 2_000_000
-"""The most keys that are kept for one reference. With more, members are read from the base table."""
+"""The most keys that are cached for one reference. With more, members are read from the base table."""
 _ENTRY_BYTES = 16 * 1024
 NATIVE = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "DATE", "VARCHAR")
-"""The types of keys that are kept as they are. Arrow lacks some of the others, so these are kept as texts."""
+"""The types of keys that are cached as they are. Arrow lacks some of the others, so these are cached as texts."""
 
 
 class CachedTable(ArrowTable, ArrowStream, Protocol):
@@ -114,7 +114,7 @@ class KeyReader:
         levels = _list_levels(plan)
         columns = list_key_columns(plan)
         base = quote(tree.joins[()].alias)
-        distinct = f"SELECT DISTINCT {names(each.name for each in columns)} FROM {tree.from_clause(())}"
+        distinct = f"SELECT DISTINCT {names(column.name for column in columns)} FROM {tree.from_clause(())}"
         values = [*(level.sql for level in levels), *filter(None, (key.level.order.key for key in plan.keys))]
         chosen = f"SELECT DISTINCT ON ({', '.join(values)}) {base}.* FROM "
         name = chosen + _over(tree, f"({distinct})").from_clause(plan.joins), plan.time_zone
@@ -144,8 +144,8 @@ class KeyReader:
     def _read(self, name: Hashable, tables: frozenset[str], sql: str, columns: Sequence[Column]) -> _Keys:
         state = self._find_state(tables)
         stored = [
-            f"CAST({quote(each.name)} AS {each.type.sql if each.type.sql in NATIVE else 'VARCHAR'}) AS k{i}"
-            for i, each in enumerate(columns)
+            f"CAST({quote(column.name)} AS {column.type.sql if column.type.sql in NATIVE else 'VARCHAR'}) AS k{i}"
+            for i, column in enumerate(columns)
         ]
         rows = cast("CachedTable", self.cursor.arrow(f"SELECT {', '.join(stored)} FROM ({sql}) LIMIT {KEYS_MAX + 1}"))
         fits = rows.num_rows <= KEYS_MAX and rows.nbytes <= BYTES_MAX // 2
@@ -162,13 +162,13 @@ class KeyReader:
     @contextmanager
     def _as_base(self, tree: JoinTree, rows: CachedTable, columns: Sequence[Column]) -> Iterator[JoinTree]:
         """Yield the tree with keys in the place of its base table."""
-        typed = [f"CAST(k{i} AS {each.type.sql}) AS {quote(each.name)}" for i, each in enumerate(columns)]
+        typed = [f"CAST(k{i} AS {column.type.sql}) AS {quote(column.name)}" for i, column in enumerate(columns)]
         with self.cursor.registered("##keys", rows):
             yield _over(tree, f"(SELECT {', '.join(typed)} FROM {quote('##keys')})")
 
 
 class _KeyRows(BaseRows):
-    """Kept keys, joined with the rows that they refer to."""
+    """Cached keys, joined with the rows that they refer to."""
 
     def __str__(self) -> str:
         return "the kept keys"
@@ -187,7 +187,10 @@ def list_key_columns(plan: QueryPlan) -> list[Column]:
     if not levels or any(not level.joins or reads_base.search(f"{level.sql} {level.order.key}") for level in levels):
         return []
     references = [join.reference for join in plan.joins if join.reference is not None and len(join.path) == 1]
-    return [base.table.columns[name] for name in sorted({name for each in references for name in each.source_columns})]
+    return [
+        base.table.columns[name]
+        for name in sorted({name for reference in references for name in reference.source_columns})
+    ]
 
 
 def has_few_keys(plan: QueryPlan) -> bool:
@@ -198,7 +201,7 @@ def has_few_keys(plan: QueryPlan) -> bool:
 
 def _list_levels(plan: QueryPlan) -> list[Level]:
     """Return the levels of the model that decide in which cell a row is, and whether it passes the filters."""
-    levels = {each for level in plan.levels_read(Cuboid(plan.keys)) for each in level.of_rows}
+    levels = {row_level for level in plan.levels_read(Cuboid(plan.keys)) for row_level in level.of_rows}
     return sorted(levels, key=lambda level: level.full_name)
 
 

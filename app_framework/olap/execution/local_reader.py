@@ -65,7 +65,7 @@ class LocalReader(CubeReader):
     @override
     def share_memory(self, whole: CubeReader) -> None:
         assert isinstance(whole, LocalReader), "a part has its rows where the whole cube has them"
-        # Keys are kept apart for each rule.
+        # Keys are cached separately for each rule.
         self.optimizer, self.keys, self._trees = whole.optimizer, whole.keys, whole._trees
 
     @override
@@ -73,11 +73,11 @@ class LocalReader(CubeReader):
         self._database.require_complete(join.table.name for join in self._cube.model.joins.joins.values())
         problems: list[QueryProblem] = []
         own = self._cube.node
-        kept = self._database.versions
+        retained = self._database.versions
         branches = self._database.branches
-        self._require_version(query, max([kept[-1], *(each.version for each in branches.values())]))
+        self._require_version(query, max([retained[-1], *(branch.version for branch in branches.values())]))
         if query.branch in branches:
-            kept = tuple(branches[query.branch]._list_states(kept))
+            retained = tuple(branches[query.branch]._list_states(retained))
         elif query.branch != MASTER:
             near = near_matches(query.branch, [MASTER, *branches]) or (MASTER,)
             problems.append(QueryProblem(UNKNOWN_BRANCH, "branch", f"there is no branch {query.branch!r}.", near))
@@ -86,8 +86,8 @@ class LocalReader(CubeReader):
                 text = f"this cube has no data of node {node!r}, only of {own!r}."
                 problems.append(QueryProblem(UNKNOWN_VERSION, f"version.{node}", text, near_matches(node, [own])))
         version = self.find_requested(query)
-        if version is not None and version not in kept:
-            several = f"{kept[0]} to {kept[-1]}" if len(kept) > 1 else f"{kept[-1]}"
+        if version is not None and version not in retained:
+            several = f"{retained[0]} to {retained[-1]}" if len(retained) > 1 else f"{retained[-1]}"
             text = f"version {version} is not kept by node {own!r}; kept: {several} (`database.versions.keep`)."
             problems.append(QueryProblem(UNKNOWN_VERSION, "version", text))
         return problems

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 BYTES_MAX = 64 * 1024 * 1024
 """The memory for the trees of one cube, for all its users together."""
 NODES_MAX = 200_000
-"""The most nodes of a tree that is kept. Each statement flattens a larger one itself."""
+"""The most nodes of a tree that is cached. Each statement flattens a larger one itself."""
 _ENTRY_BYTES = 16 * 1024
 
 
@@ -63,7 +63,7 @@ class TreeReader:
 
     @contextmanager
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
-        """Yield the plan with the kept rows in the place of its recursive queries."""
+        """Yield the plan with the cached rows in the place of its recursive queries."""
         with ExitStack() as reading:
             for number, join in enumerate(plan.joins):
                 if (rows := self._find(plan, join)) is not None:

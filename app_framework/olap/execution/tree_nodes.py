@@ -43,10 +43,10 @@ CACHED_NODES_MAX = 100
 
 def list_node_filters(plan: QueryPlan) -> dict[Subtrees, str]:
     """Return the filters of a plan that name nodes, each with its place in the query."""
-    found = {each: each.place for each in _list_subtrees(plan.conditions)}
+    found = {subtree: subtree.place for subtree in _list_subtrees(plan.conditions)}
     if plan.calculations:
         for context in plan.calculations.contexts:
-            found |= {each: "measures" for each in _list_subtrees(context) if each not in found}
+            found |= {subtree: "measures" for subtree in _list_subtrees(context) if subtree not in found}
     for _, members in plan.measured:
         found = list_node_filters(members) | found
     return found
@@ -62,18 +62,22 @@ def _list_subtrees(conditions: Iterable[Condition]) -> Iterator[Subtrees]:
 
 def list_signed(plan: QueryPlan) -> list[tuple[CalculatedMeasure, Signed]]:
     """Return the signed sums that a plan computes, each with its calculation."""
-    owners = dict.fromkeys(owner for each in plan.aggregates if (owner := find_owner(each.name)) != each.name)
+    owners = dict.fromkeys(
+        owner for aggregate in plan.aggregates if (owner := find_owner(aggregate.name)) != aggregate.name
+    )
     found = [cast("CalculatedMeasure", plan.calculations.measure(name)) for name in owners if plan.calculations]
     return [(measure, cast("Signed", measure.calculation)) for measure in found]
 
 
 def with_depths(plan: QueryPlan, depths: Mapping[Subtrees, Depths]) -> QueryPlan:
     """Return a plan whose signed sums know the depths of the nodes that filters select alone."""
-    alone = [(each, *each.nodes) for each in depths if len(each.nodes) == 1]
-    known = tuple(((each.hierarchy, node), depths[each].get(node, 0)) for each, node in alone)
+    alone = [(depth, *depth.nodes) for depth in depths if len(depth.nodes) == 1]
+    known = tuple(((subtree.hierarchy, node), depths[subtree].get(node, 0)) for subtree, node in alone)
     if not known:
         return plan
-    signed = {each.name: replace(each, calculation=replace(own, depths=known)) for each, own in list_signed(plan)}
+    signed = {
+        measure.name: replace(measure, calculation=replace(own, depths=known)) for measure, own in list_signed(plan)
+    }
     measured = tuple((level, with_depths(members, depths)) for level, members in plan.measured)
     return replace(plan.measuring(signed) if signed else plan, measured=measured)
 
@@ -109,10 +113,10 @@ def refuse_missing(
 
 def _suggest(name: str, known: Sequence[str]) -> tuple[str, ...]:
     """Return the nodes that have a name with their key appended, or else those with a similar name."""
-    if shared := sorted(each for each in known if each.startswith(f"{name} (")):
+    if shared := sorted(candidate for candidate in known if candidate.startswith(f"{name} (")):
         return tuple(shared[:REPORTED_MAX])
     chunks = (known[start : start + NEAR_KNOWN_MAX] for start in range(0, len(known), NEAR_KNOWN_MAX))
-    return near_matches(name, [each for chunk in chunks for each in near_matches(name, chunk)])
+    return near_matches(name, [match for chunk in chunks for match in near_matches(name, chunk)])
 
 
 class NodeFinder:
@@ -144,11 +148,11 @@ class NodeFinder:
         if tree.rule is not None:
             tables |= tree.base_tables | {join.table.name for join in tree.needed(filter_.levels[0].joins)}
         changed = max(self._database.changes(table).last for table in tables)
-        is_kept = changed <= view.version and not view.sources and len(filter_.nodes) <= CACHED_NODES_MAX
-        if is_kept and (known := self._found.get((filter_, changed))) is not None:
+        is_cacheable = changed <= view.version and not view.sources and len(filter_.nodes) <= CACHED_NODES_MAX
+        if is_cacheable and (known := self._found.get((filter_, changed))) is not None:
             return known
         found = _read_depths(filter_, tree, _write_members(filter_, tree), run)
-        return self._found.keep((filter_, changed), found) if is_kept else found
+        return self._found.keep((filter_, changed), found) if is_cacheable else found
 
 
 def _read_depths(filter_: Subtrees, tree: JoinTree, members: str, run: Run) -> Depths:

@@ -101,8 +101,8 @@ def check_messages(file: IO[bytes], limit: UnpackedLimit) -> None:
     size = UnpackedSize(limit)
     with suppress(pa.ArrowException, OSError, struct.error):
         for message in pa.ipc.MessageReader.open_stream(file):
-            for each in _buffer_sizes(bytes(message.metadata), message.body):
-                size.add(each)
+            for buffer_size in _buffer_sizes(bytes(message.metadata), message.body):
+                size.add(buffer_size)
 
 
 def check_footer(metadata: pq.FileMetaData, size: int) -> None:
@@ -143,7 +143,7 @@ def repeated_texts(parquet: pq.ParquetFile) -> list[str]:
 
 def batch_rows(parquet: pq.ParquetFile, limit: UnpackedLimit) -> int:
     """Return the number of rows to read at a time. Each text may repeat almost all of the previous one."""
-    longest = max((each.total_uncompressed_size for each in _chunks(parquet) if _has(each, "DELTA_BYTE")), default=0)
+    longest = max((chunk.total_uncompressed_size for chunk in _chunks(parquet) if _has(chunk, "DELTA_BYTE")), default=0)
     return min(BATCH_ROWS_MAX, max(1, limit.bytes_max // longest)) if longest else BATCH_ROWS_MAX
 
 
@@ -154,7 +154,7 @@ def _chunks(parquet: pq.ParquetFile) -> Iterator[pq.ColumnChunkMetaData]:
 
 
 def _has(chunk: pq.ColumnChunkMetaData, encoding: str) -> bool:
-    return any(encoding in each for each in chunk.encodings)
+    return any(encoding in used for used in chunk.encodings)
 
 
 def _is_text(kind: pa.DataType) -> bool:
