@@ -1,12 +1,12 @@
-"""Caches of encoded answers to queries, and of parsed queries.
+"""Caches of encoded responses to queries, and of parsed queries.
 
 cache = AnswerCache(bytes_max=64 << 20)
-answer = await cache.get(key, make)     # calls `make` only if the answer is not there
+encoded = await cache.get(key, make)    # calls `make` only if the response is not there
 
-A key contains everything that an answer depends on, also the version of the data. So a change of the data removes
-nothing from the cache, but the next answer to a query replaces its earlier one. The answers that were not used for the
-longest time are removed first. Equal queries at the same time are answered once. After a commit to other tables, the
-latest answer moves to the key of the new version.
+A key contains everything that a response depends on, also the version of the data. So a change of the data removes
+nothing from the cache, but the next response to a query replaces its earlier one. The entries not used for the
+longest time are removed first. Equal queries at the same time are run once. After a commit to other tables, the
+latest response moves to the key of the new version.
 """
 
 from __future__ import annotations
@@ -29,30 +29,30 @@ if TYPE_CHECKING:
     from app_framework.olap import CellSet, CubeQuery, Queryable
 
 ANSWERS_MIN = 8
-"""The least number of answers that fit into the cache. A larger answer is not kept, as it would push out too many."""
+"""The least number of responses that fit into the cache. A larger one is not cached, as it would evict too many."""
 
 OBJECTS_BYTES = 1_800
-"""The measured size of an answer in the cache without its body."""
+"""The measured size of a response in the cache without its body."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class EncodedAnswer:
-    """An encoded answer."""
+    """An encoded response."""
 
-    body: bytes  # the encoded answer; empty if it is so large that it is encoded in pieces for each request
+    body: bytes  # the encoded response; empty if it is so large that it is encoded in pieces for each request
     media_type: str  # its media type
     headers: Mapping[str, str] = field(default_factory=dict)  # its response headers
-    key: str | None = None  # the key that the answer belongs to, if the data changed while the answer was computed
-    cells: CellSet | None = None  # the answer itself, if it is neither encoded nor kept
+    key: str | None = None  # the key that the response belongs to, if the data changed while the response was computed
+    cells: CellSet | None = None  # the response itself, if it is neither encoded nor cached
     response: Response | None = None  # the response, which can be sent any number of times
-    is_reusable: bool = True  # False if nodes were missing, or the model changed while the answer was computed
+    is_reusable: bool = True  # False if nodes were missing, or the model changed while the response was computed
     rows: int = 0  # the number of its rows
     versions: Mapping[str, int] = field(default_factory=dict)  # the versions that it names
     series: str = ""  # its key without the versions; empty if later versions cannot reuse it
 
     @property
     def size_bytes(self) -> int:
-        """The bytes that the answer takes of the cache, with those of its key, headers and response."""
+        """The bytes that the response takes of the cache, with those of its key, headers and response."""
         return len(self.body) + OBJECTS_BYTES
 
 
@@ -62,23 +62,23 @@ Wait = Callable[["asyncio.Task[EncodedAnswer]"], Awaitable[EncodedAnswer]]
 
 @dataclass(slots=True)
 class _Computation:
-    """An answer that is being computed, and the number of requests that wait for it."""
+    """A response that is being computed, and the number of requests that wait for it."""
 
     task: asyncio.Task[EncodedAnswer]
     waiting: int = 0
 
 
 class AnswerCache:
-    """The most recently used answers, up to a number of bytes. All calls come from one event loop.
+    """The most recently used responses, up to a number of bytes. All calls come from one event loop.
 
     Args:
-        bytes_max: the size of the cache; with 0, only queries that arrive at the same time share an answer.
+        bytes_max: the size of the cache; with 0, only queries that arrive at the same time share a response.
 
     Attributes:
-        hits: how often an answer was in the cache or already being computed.
-        misses: how often an answer had to be computed.
-        evictions: how many answers were removed to make space for others.
-        size_bytes: the size of the answers in the cache.
+        hits: how often a response was in the cache or already being computed.
+        misses: how often a response had to be computed.
+        evictions: how many responses were removed to make space for others.
+        size_bytes: the size of the responses in the cache.
         queries: the parsed queries that were used last.
     """
 
@@ -90,25 +90,25 @@ class AnswerCache:
         self.size_bytes = 0
         self.queries = QueryCache()
         self._entries: OrderedDict[str, EncodedAnswer] = OrderedDict()
-        self._latest: dict[str, str] = {}  # the key of the answer that was added last, by its series
+        self._latest: dict[str, str] = {}  # the key of the response that was added last, by its series
         self._running: dict[str, _Computation] = {}
 
     async def get(self, key: str, make: Make, wait: Wait = asyncio.shield) -> EncodedAnswer:
-        """Return the answer for a key, and compute it if it is missing.
+        """Return the response for a key, and compute it if it is missing.
 
         A cancelled caller stops the computation only if no other caller waits for it.
 
         Args:
-            key: the key of the answer.
-            make: computes the answer.
-            wait: waits for the task that computes the answer. Cancelling it must not cancel the task.
+            key: the key of the response.
+            make: computes the response.
+            wait: waits for the task that computes the response. Cancelling it must not cancel the task.
 
         Raises:
             Exception: any error of `make`, raised for every waiting caller; nothing is cached then.
         """
-        kept = self.peek(key)
-        if kept is not None:
-            return kept
+        cached = self.peek(key)
+        if cached is not None:
+            return cached
         computation = self._running.get(key)
         if computation is None:
             self.misses += 1
@@ -127,25 +127,25 @@ class AnswerCache:
                 computation.task.cancel()
 
     def peek(self, key: str) -> EncodedAnswer | None:
-        """Return the answer for a key, or None if it is not in the cache."""
-        kept = self._entries.get(key)
-        if kept is not None:
+        """Return the response for a key, or None if it is not in the cache."""
+        cached = self._entries.get(key)
+        if cached is not None:
             self._entries.move_to_end(key)
             self.hits += 1
-        return kept
+        return cached
 
     def find_latest(self, series: str) -> EncodedAnswer | None:
-        """Return the answer that was added last for any version of the data."""
+        """Return the response that was added last for any version of the data."""
         return self._entries.get(self._latest.get(series, ""))
 
     def replace(self, old: EncodedAnswer, key: str, new: EncodedAnswer) -> None:
-        """Replace an answer by the same one for a later version, which counts as a hit."""
+        """Replace a response by the same one for a later version, which counts as a hit."""
         self.hits += 1
         self._remove(old.key or "")
         self.keep(key, new)
 
     def clear(self) -> None:
-        """Remove every answer."""
+        """Remove every response."""
         self._entries.clear()
         self._latest.clear()
         self.size_bytes = 0
@@ -157,11 +157,11 @@ class AnswerCache:
     def _finish(self, key: str, computation: _Computation, task: asyncio.Task[EncodedAnswer]) -> None:
         self._forget(key, computation)
         if not task.cancelled() and task.exception() is None:
-            answer = task.result()
-            self.keep(answer.key or key, answer)
+            encoded = task.result()
+            self.keep(encoded.key or key, encoded)
 
     def keep(self, key: str, answer: EncodedAnswer) -> None:
-        """Add an answer that was computed without `get`."""
+        """Add a response that was computed without `get`."""
         if not answer.is_reusable or answer.cells is not None or answer.size_bytes * ANSWERS_MIN > self.bytes_max:
             return
         self._remove(key)
@@ -189,16 +189,16 @@ class AnswerCache:
 
 QUERIES_MAX = 1_000
 BODY_BYTES_MAX = 4_096
-"""The longest body that is kept. Longer queries take much more time to answer than to parse."""
+"""The longest body that is cached. Longer queries take much more time to run than to parse."""
 
 
 class ParsedQuery:
-    """A parsed query to a cube, with the media type of its answer.
+    """A parsed query to a cube, with the media type of its response.
 
     Args:
         cube: the cube.
         query: the parsed query.
-        media_type: the media type of the answer.
+        media_type: the media type of the response.
     """
 
     __slots__ = ("_fields", "_seen", "_tag", "cube", "has_periods", "is_long", "media_type", "query")
@@ -216,15 +216,15 @@ class ParsedQuery:
         self._tag = ""
 
     def tag(self) -> str:
-        """Return the entity tag of the answer for the current data."""
+        """Return the entity tag of the response for the current data."""
         return self.tag_at(self.cube.versions(self.query))
 
     def series(self) -> str:
-        """Return the key that the answers for all versions share, empty unless the query reads the newest of master."""
+        """Return the key shared by the responses for all versions, empty unless it reads the newest of master."""
         return self.tag_at({}) if self.query.version is None and self.query.branch == MASTER else ""
 
     def tag_at(self, versions: Mapping[str, int]) -> str:
-        """Return the entity tag of the answer for some versions of the data.
+        """Return the entity tag of the response for some versions of the data.
 
         It depends on query, model, data and media type.
         """

@@ -149,7 +149,7 @@ class OlapHttpAutoConfiguration:
 
     @bean
     def answer_cache(self, environment: Environment, metrics: Metrics | None) -> AnswerCache:
-        """The cache of encoded answers to queries."""
+        """The cache of encoded results of queries."""
         return measured(AnswerCache(environment.bind(ServerProperties).answer_cache), metrics)
 
     @bean

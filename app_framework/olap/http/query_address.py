@@ -81,10 +81,12 @@ def type_in(description: Mapping[str, Any], name: str) -> str:
         if f".{level['full_name']}".endswith(f".{name}") or name in level.get("aliases", ()):
             return str(level["type"])
     for dimension in description["dimensions"]:
-        for each in dimension["hierarchies"]:
-            if each.get("tree") and name in (each["name"], f"{dimension['name']}.{each['name']}"):
-                return str(each["levels"][0]["type"])
-    measures = (each for each in description["measures"] if name in (each["name"], *each.get("aliases", ())))
+        for hierarchy in dimension["hierarchies"]:
+            if hierarchy.get("tree") and name in (hierarchy["name"], f"{dimension['name']}.{hierarchy['name']}"):
+                return str(hierarchy["levels"][0]["type"])
+    measures = (
+        measure for measure in description["measures"] if name in (measure["name"], *measure.get("aliases", ()))
+    )
     return next((str(measure["type"]) for measure in measures), "")
 
 
@@ -99,7 +101,7 @@ def _value(name: str, value: str) -> object:
     if name in LISTS and not is_json:
         return _names(value)
     if name == "order" and not is_json:
-        return [{"by": each.removeprefix("-"), "descending": each.startswith("-")} for each in _names(value)]
+        return [{"by": term.removeprefix("-"), "descending": term.startswith("-")} for term in _names(value)]
     if is_json or name in OBJECTS or (name in ("version", "min-version") and value.startswith("{")):
         try:
             return loads_exact(value.encode())

@@ -1,4 +1,4 @@
-"""Gives a cached answer later versions in which its tables are the same, because its own may no longer be readable."""
+"""Gives a cached response later versions in which its tables are the same, because its own may become unreadable."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from app_framework.web.content.http_headers import ARROW, tag_headers
 
 
 def restamp_answer(answer: EncodedAnswer, versions: Mapping[str, int], tag: str) -> EncodedAnswer:
-    """Return an answer in JSON, CSV or Arrow with other versions, and with their entity tag."""
+    """Return a response in JSON, CSV or Arrow with other versions, and with their entity tag."""
     body = answer.body
     headers = {**answer.headers, **tag_headers(tag)}
     stamps = {node: versions[node] for node in answer.versions}

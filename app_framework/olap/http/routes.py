@@ -1,4 +1,4 @@
-"""Routes of `/cubes` to list, describe and query cubes. Answers are JSON, Arrow or CSV."""
+"""Routes of `/cubes` to list, describe and query cubes. Responses are JSON, Arrow or CSV."""
 
 from __future__ import annotations
 
@@ -125,8 +125,8 @@ async def explain_rules(
 ) -> Response:
     """Explain what a user of some groups sees of a cube, and the meaning of each rule."""
     values: dict[str, list[str]] = {}
-    for each in attributes:
-        name, _, value = each.partition("=")
+    for attribute in attributes:
+        name, _, value = attribute.partition("=")
         values.setdefault(name, []).append(value)
     return _json(manager.explain_rules(cube, Principal.of("", [Role.READER], groups, values)))
 
@@ -169,16 +169,16 @@ async def list_members(
     reading = target.members(level, prefix=prefix, limit=limit, branch=branch, version=version)
     members = await while_connected(request, reading)
     read.note(len(members))
-    marks = write_warnings(list_result_warnings(members))
-    headers = tag_headers(tag) if tag and not marks else None
-    return _json({"cube": cube, "level": level, "members": members, **marks}, headers)
+    warnings = write_warnings(list_result_warnings(members))
+    headers = tag_headers(tag) if tag and not warnings else None
+    return _json({"cube": cube, "level": level, "members": members, **warnings}, headers)
 
 
 @router.post("/cubes/query")
 @answers(f"{SCHEMAS}:BatchAnswers", takes=f"{SCHEMAS}:BatchQueries")
 async def query_cubes(request: Request, manager: Autowired[Manager]) -> Response:
-    """Run several queries at once, to one or more cubes. A failed query has a problem in the place of its answer."""
-    # The answer is always JSON, whatever the client accepts.
+    """Run several queries at once, to one or more cubes. A failed query has a problem in the place of its result."""
+    # The response is always JSON, whatever the client accepts.
     as_texts = any("numbers=text" in accept.lower() for accept in values_of(request, b"accept"))
     document = await read_document(request, lambda document: document)
     is_large = len(await request.body()) > LONG_BYTES
@@ -189,15 +189,20 @@ async def query_cubes(request: Request, manager: Autowired[Manager]) -> Response
 @router.post("/cubes/explain")
 @answers({"type": "array", "items": {"type": "object"}}, takes=f"{SCHEMAS}:BatchQueries")
 async def explain_queries(request: Request, manager: Autowired[Manager]) -> Response:
-    """Explain how the queries of a batch are answered, and which of them read the rows together."""
+    """Explain how the queries of a batch are executed, and which of them read the rows together."""
     document = await read_document(request, lambda document: document)
     is_large = len(await request.body()) > LONG_BYTES
-    questions = await _read_batch(manager, document, access_of(request), "explain", is_large=is_large)
-    for _, read in questions:
+    entries = await _read_batch(manager, document, access_of(request), "explain", is_large=is_large)
+    for _, read in entries:
         if read is not None:
             read.note(0)  # an explanation has no rows
-    explained = await while_connected(request, manager.explain_all([question for question, _ in questions]))
-    return _json([_problem(each).as_json() if isinstance(each, Exception) else each for each in explained])
+    explained = await while_connected(request, manager.explain_all([cube_request for cube_request, _ in entries]))
+    return _json(
+        [
+            _problem(explanation).as_json() if isinstance(explanation, Exception) else explanation
+            for explanation in explained
+        ]
+    )
 
 
 @router.post("/cubes/{cube}/query")
@@ -214,7 +219,7 @@ async def query_cube(
 ) -> Response:
     """Query a cube.
 
-    The answer has its measures by levels, as JSON, Arrow stream, CSV or workbook according to `Accept`. With
+    The response has its measures by levels, as JSON, Arrow stream, CSV or workbook according to `Accept`. With
     `text/csv; formulas=text`, no text runs as a formula in a spreadsheet.
     """
     return await _respond_to_query(cube, request, manager, cache)
@@ -232,12 +237,12 @@ async def query_cube(
 async def query_by_address(
     cube: CubeName, request: Request, manager: Autowired[Manager], cache: Autowired[AnswerCache]
 ) -> Response:
-    """Query a cube by an address. The answer is that of a POST. Repeat `where.NAME=VALUE` for several members."""
+    """Query a cube by an address. The response is that of a POST. Repeat `where.NAME=VALUE` for several members."""
     return await _respond_to_query(cube, request, manager, cache)
 
 
 async def query_directly(request: Request, cube: str) -> Response:
-    """Answer like `query_cube`, but without FastAPI's routing and dependencies."""
+    """Respond like `query_cube`, but without FastAPI's routing and dependencies."""
     return await _respond_to_query(cube, request, await _MANAGER(request), await _CACHE(request))
 
 
@@ -247,14 +252,14 @@ _CACHE = Resolver(AnswerCache)
 
 @router.websocket("/cubes/{cube}/stream")
 async def follow_cube(websocket: WebSocket, cube: str, streams: Autowired[CubeStreams]) -> None:
-    """Answer continuous queries: first a complete view of each, then its changes. `stream_socket` has the messages."""
+    """Serve continuous queries: first a complete view of each, then its changes. `stream_socket` has the messages."""
     await streams.serve(websocket, cube)
 
 
 @router.post("/cubes/{cube}/explain")
 @answers({"type": "object"}, *QUERY_CODES, takes=f"{SCHEMAS}:CubeQuery")
 async def explain_query(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
-    """Explain how a query is answered: plan, SQL, nodes, bytes and milliseconds."""
+    """Explain how a query is executed: plan, SQL, nodes, bytes and milliseconds."""
     query = await _read_query(cube, request, manager)
     return _json(await while_connected(request, manager.explain(cube, query)))
 
@@ -304,12 +309,12 @@ async def explain_change_of_measure(
 ) -> Response:
     """Explain why a measure changed between two periods: the members that moved it, by level, largest first."""
     scope = body.model_dump(include={"alternatives", "define", "time_zone", "branch", "version"}, by_alias=True)
-    question = ChangeQuery(body.measure, body.before, body.after, body.where, body.levels, body.limit, scope)
-    query = manager.read(cube, question.query_of({**body.before, **body.after}))
+    change_query = ChangeQuery(body.measure, body.before, body.after, body.where, body.levels, body.limit, scope)
+    query = manager.read(cube, change_query.query_of({**body.before, **body.after}))
     read = access_of(request).check_query(cube, query)
-    answer = await while_connected(request, explain_change(manager, cube, question))
-    read.note(sum(len(level["members"]) for level in answer["levels"]))
-    return Response(dump_answer(answer), media_type=JSON)
+    explanation = await while_connected(request, explain_change(manager, cube, change_query))
+    read.note(sum(len(level["members"]) for level in explanation["levels"]))
+    return Response(dump_answer(explanation), media_type=JSON)
 
 
 @router.post("/cubes/{cube}/drillthrough")
@@ -350,7 +355,7 @@ async def _respond_to_query(cube: str, request: Request, manager: Manager, cache
         return await _respond_uncached(parsed, request, read)
     await catch_up(target, query)
     if parsed.has_periods:
-        # With their dates in the query, tag and cached answer belong to one day.
+        # With their dates in the query, tag and cached response belong to one day.
         query = await while_connected(request, pin_periods(target, query))
         parsed = ParsedQuery(target, query, parsed.media_type)
     await read_ahead(lambda: target.check(query), if_long=parsed.is_long)
@@ -360,23 +365,23 @@ async def _respond_to_query(cube: str, request: Request, manager: Manager, cache
         if query.unavailable == "fail":
             raise
         return await _respond_uncached(parsed, request, read)
-    # A query for a removed version is refused, even if its answer is still in the cache.
-    answer = cache.peek(tag) if query.version is None or await _is_valid(parsed) else None
-    if client_has(request, tag) and (answer is not None or await _is_valid(parsed)):
+    # A query for a removed version is refused, even if its response is still in the cache.
+    encoded = cache.peek(tag) if query.version is None or await _is_valid(parsed) else None
+    if client_has(request, tag) and (encoded is not None or await _is_valid(parsed)):
         read.note(0)
         return not_modified(tag)
-    answer = answer or await _reuse_answer(parsed, cache)
-    if answer is None and parsed.media_type == ARROW:
+    encoded = encoded or await _reuse_answer(parsed, cache)
+    if encoded is None and parsed.media_type == ARROW:
         return await _respond_with_arrow(parsed, request, cache, read)
-    if answer is None:
+    if encoded is None:
         compute = partial(_compute, parsed)
-        answer = await cache.get(_shared_key(tag, query), compute, partial(while_client_stays, request))
-    read.note(answer.rows)
-    return _response_of(answer)
+        encoded = await cache.get(_shared_key(tag, query), compute, partial(while_client_stays, request))
+    read.note(encoded.rows)
+    return _response_of(encoded)
 
 
 async def _reuse_answer(parsed: ParsedQuery, cache: AnswerCache) -> EncodedAnswer | None:
-    """Return the cached answer of an earlier version with the newest one, if none of its tables has changed."""
+    """Return the cached response of an earlier version with the newest one, if none of its tables has changed."""
     earlier = cache.find_latest(parsed.series())
     if earlier is None:
         return None
@@ -385,9 +390,9 @@ async def _reuse_answer(parsed: ParsedQuery, cache: AnswerCache) -> EncodedAnswe
     compare = partial(has_same_rows, parsed.cube, parsed.query, earlier.versions, versions)
     if not await run_off_loop(compare, if_long=parsed.is_long):
         return None
-    answer = restamp_answer(earlier, versions, tag)
-    cache.replace(earlier, tag, answer)
-    return answer
+    encoded = restamp_answer(earlier, versions, tag)
+    cache.replace(earlier, tag, encoded)
+    return encoded
 
 
 async def _is_valid(parsed: ParsedQuery) -> bool:
@@ -401,14 +406,14 @@ async def read_document(request: Request, read: Callable[[Any], T]) -> T:
 
 
 async def _respond_uncached(parsed: ParsedQuery, request: Request, read: AuditedRead) -> Response:
-    """Return an answer whose versions are not known before: a fresh one, or that of the available nodes."""
+    """Return a response whose versions are not known before: a fresh one, or that of the available nodes."""
     if parsed.media_type == ARROW:
         stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
         read.note(lambda: stream.rows_read)
         return await _arrow_response(stream)
-    answer = await while_connected(request, _compute(parsed))
-    read.note(answer.rows)
-    return _response_of(answer)
+    encoded = await while_connected(request, _compute(parsed))
+    read.note(encoded.rows)
+    return _response_of(encoded)
 
 
 async def _parse_cached(cube: str, request: Request, manager: Manager, cache: QueryCache) -> ParsedQuery:
@@ -458,7 +463,7 @@ async def _respond_with_arrow(parsed: ParsedQuery, request: Request, cache: Answ
     tag = parsed.tag_at(stream.versions)
     response.headers.update(tag_headers(tag))
     if type(response) is Response:
-        answer = EncodedAnswer(
+        encoded = EncodedAnswer(
             bytes(response.body),
             ARROW,
             _headers(stream),
@@ -468,12 +473,12 @@ async def _respond_with_arrow(parsed: ParsedQuery, request: Request, cache: Answ
             versions=stream.versions,
             series=parsed.series(),
         )
-        cache.keep(tag, answer)
+        cache.keep(tag, encoded)
     return response
 
 
 async def _read_query(cube: str, request: Request, manager: Manager) -> CubeQuery:
-    """Return the parsed query. An unknown cube is reported before mistakes in the body."""
+    """Return the parsed query. An unknown cube is reported before errors in the body."""
     manager.cube(cube)
     query = await read_document(request, partial(manager.read, cube))
     access_of(request).check_query(cube, query).note(0)  # an explanation has no rows
@@ -481,7 +486,7 @@ async def _read_query(cube: str, request: Request, manager: Manager) -> CubeQuer
 
 
 async def _arrow_response(cells: CellStream) -> Response:
-    """Send a complete answer in one piece, and any other while its rows are read."""
+    """Send a complete response in one piece, and any other while its rows are read."""
     pieces = arrow.cell_pieces(cells)
     if not cells.complete:
         return PulledResponse(pieces, cells.close, media_type=ARROW, headers=_headers(cells))
@@ -507,11 +512,11 @@ def _row_headers(rows: RowSet) -> dict[str, str]:
 
 
 def _write_warning_headers(missing: Sequence[Mapping[str, object]]) -> dict[str, str]:
-    """Return the headers of a partial answer. Marks that are too long lose their members, and then the last ones go."""
+    """Return the headers of a partial result. Overlong warnings lose their members, and then the last ones go."""
     if not missing:
         return {}
     text = json.dumps(missing, default=str)
-    bare = [{**each, "members": {}} for each in missing]
+    bare = [{**warning, "members": {}} for warning in missing]
     while len(text) > MISSING_CHARS_MAX:
         text = json.dumps(bare)
         bare = bare[:-1]
@@ -519,18 +524,18 @@ def _write_warning_headers(missing: Sequence[Mapping[str, object]]) -> dict[str,
 
 
 def _file_name(name: str) -> dict[str, str]:
-    """Return the header with the name under which a browser saves an answer."""
+    """Return the header with the name under which a browser saves a response."""
     return {"Content-Disposition": f"attachment; filename*=UTF-8''{quote(name, safe='')}"}
 
 
 async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
-    """Compute an answer.
+    """Compute a response.
 
     Its tag belongs to the data that was read, which may have changed after the request arrived.
     """
     model = read_state(parsed.cube)
     cells = await parsed.cube.query(parsed.query)
-    # If the data cubes of a query cube changed during the query, the answer belongs to no known state.
+    # If the data cubes of a query cube changed during the query, the result belongs to no known state.
     tag = None if not is_cacheable(cells) or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
     media_type = parsed.media_type
     series = parsed.series()
@@ -584,7 +589,7 @@ def _response_of(answer: EncodedAnswer) -> Response:
 
 
 def _headers(cells: CellSet | CellStream) -> dict[str, str]:
-    """Return the headers of an answer as Arrow or CSV, which cannot contain more than rows."""
+    """Return the headers of a response as Arrow or CSV, which cannot contain more than rows."""
     headers = {
         "X-Cube": quote(cells.cube),
         "X-Versions": json.dumps(cells.versions),
@@ -620,7 +625,7 @@ def _json(body: object, headers: Mapping[str, str] | None = None) -> Response:
 async def answer_batch(
     manager: Manager, document: object, access: AccessCheck, *, as_texts: bool = False, is_large: bool = False
 ) -> Response:
-    """Return the answers to a list of queries.
+    """Return the results of a list of queries.
 
     Args:
         manager: queries the cubes.
@@ -633,16 +638,16 @@ async def answer_batch(
         InvalidBodyError: if the body is not a list.
         TooManyQuestionsError: if the list is too long.
     """
-    questions = await _read_batch(manager, document, access, "query", is_large=is_large)
-    answers = await manager.query_all([question for question, _ in questions])
-    for answer, (_, read) in zip(answers, questions, strict=True):
-        if read is not None and isinstance(answer, CellSet):
-            read.note(len(answer))
-    results = [answer if isinstance(answer, CellSet) else _problem(answer) for answer in answers]
-    refused = [each for each in results if isinstance(each, Problem) and each.code == "OVERLOADED"]
+    entries = await _read_batch(manager, document, access, "query", is_large=is_large)
+    outcomes = await manager.query_all([cube_request for cube_request, _ in entries])
+    for outcome, (_, read) in zip(outcomes, entries, strict=True):
+        if read is not None and isinstance(outcome, CellSet):
+            read.note(len(outcome))
+    results = [outcome if isinstance(outcome, CellSet) else _problem(outcome) for outcome in outcomes]
+    refused = [result for result in results if isinstance(result, Problem) and result.code == "OVERLOADED"]
     if results and len(refused) == len(results):
         return refused[0].response()
-    if sum(len(each) * len(each.columns) for each in results if isinstance(each, CellSet)) > CELLS_AT_ONCE:
+    if sum(len(result) * len(result.columns) for result in results if isinstance(result, CellSet)) > CELLS_AT_ONCE:
         return StreamingResponse(_pieces(results, as_texts), media_type=JSON)
     return Response(b"".join([piece async for piece in _pieces(results, as_texts)]), media_type=JSON)
 
@@ -655,11 +660,11 @@ async def _read_batch(
         raise InvalidBodyError('a batch is a list of queries, each with its cube: [{"cube": …, "measures": […]}, …]')
     if len(document) > manager.batch_max:
         raise TooManyQuestionsError(manager.batch_max)
-    questions = []
-    for each in document:
-        questions.append(await run_off_loop(partial(_read, manager, each, access, route), if_long=is_large))
+    entries = []
+    for entry in document:
+        entries.append(await run_off_loop(partial(_read, manager, entry, access, route), if_long=is_large))
         await asyncio.sleep(0)  # serve other requests between two queries
-    return questions
+    return entries
 
 
 def _read(
@@ -676,7 +681,7 @@ def _read(
         access.check("POST", f"/cubes/{cube}/{route}")
         query = manager.read(cube, {key: value for key, value in document.items() if key != "cube"})
         return (cube, query), access.check_query(cube, query)
-    except Exception as error:  # becomes the answer to this query
+    except Exception as error:  # becomes the result of this query
         return error, None
 
 
@@ -688,11 +693,11 @@ def _problem(error: Exception) -> Problem:
 
 
 async def _pieces(answers: Sequence[CellSet | Problem], as_texts: bool) -> AsyncIterator[bytes]:
-    for position, answer in enumerate(answers):
+    for position, result in enumerate(answers):
         yield b"," if position else b"["
-        if isinstance(answer, Problem):
-            yield dumps(answer.as_json())
+        if isinstance(result, Problem):
+            yield dumps(result.as_json())
             continue
-        async for piece in stream_answer(answer.to_dict(), as_texts=as_texts):
+        async for piece in stream_answer(result.to_dict(), as_texts=as_texts):
             yield piece
     yield b"]" if answers else b"[]"

@@ -1,4 +1,4 @@
-"""Queries and answers of cubes in the API documentation. This module is loaded with the first request for it.
+"""Queries and results of cubes in the API documentation. This module is loaded with the first request for it.
 
 Queries are described by the classes that parse them: `app_framework.olap.CubeQuery` has the fields, their defaults, and
 a sentence for each.
@@ -38,7 +38,7 @@ class Sort(TypedDict):
 
 
 class Top(TypedDict):
-    """The first detail rows of each combination of members, in the order of the answer."""
+    """The first detail rows of each combination of members, in the order of the result."""
 
     count: int
     per: list[str]
@@ -53,18 +53,18 @@ def _body_of(query: type, example: Mapping[str, Any], **types: Any) -> type[Base
         **types: the types of fields that a query also accepts as values.
     """
     text, _, arguments = (getdoc(query) or "").partition("Args:\n")
-    told = dict(re.findall(r"^    (\w+): (.+(?:\n {8}.+)*)", arguments, re.MULTILINE))
+    descriptions = dict(re.findall(r"^    (\w+): (.+(?:\n {8}.+)*)", arguments, re.MULTILINE))
     hints = get_type_hints(query) | types
     made: dict[str, Any] = {}
-    for each in fields(query):
-        if each.init:
-            default = each.default_factory() if each.default_factory is not MISSING else each.default
-            description = " ".join(told[each.name].split()).replace("``", "`").replace("None", "null")
-            made[each.name] = (
-                hints[each.name],
+    for field in fields(query):
+        if field.init:
+            default = field.default_factory() if field.default_factory is not MISSING else field.default
+            description = " ".join(descriptions[field.name].split()).replace("``", "`").replace("None", "null")
+            made[field.name] = (
+                hints[field.name],
                 Field(
                     ... if default is MISSING else default,
-                    alias=each.name.replace("_", "-"),
+                    alias=field.name.replace("_", "-"),
                     description=f"{description[0].upper()}{description[1:]}",
                 ),
             )
@@ -122,25 +122,25 @@ CUBE_PARAMETERS = [
     },
 ]
 
-# -- answers -----------------------------------------------------------------------------------------------------------
+# -- results -----------------------------------------------------------------------------------------------------------
 
 
 class Column(TypedDict):
-    """A column of an answer."""
+    """A column of a result."""
 
     name: str
     type: str
 
 
 class CellColumn(Column):
-    """A level or measure of an answer."""
+    """A level or measure of a result."""
 
     role: Literal["level", "measure"]
     format: NotRequired[Annotated[str | None, about("Of every measure, and of levels that have one.")]]
 
 
 class MissingNode(TypedDict):
-    """A node whose data the answer lacks, or cannot vouch for."""
+    """A node whose data the result lacks, or cannot vouch for."""
 
     node: str
     members: Annotated[dict[str, list[Scalar]], about("The members whose rows this concerns, by level.")]
@@ -159,7 +159,7 @@ class MissingNode(TypedDict):
 
 
 class CellSet(TypedDict):
-    """The answer to a query. A value is a list for an array measure."""
+    """The result of a query. A value is a list for an array measure."""
 
     cube: str
     columns: list[CellColumn]
@@ -244,7 +244,7 @@ class Dimension(Described):
 
 
 class Partial(TypedDict):
-    """The way in which the answers of several nodes become one."""
+    """The way in which the results of several nodes become one."""
 
     form: Literal["mergeable", "detail-shipping", "sketch", "derived"]
     parts: NotRequired[Annotated[list[str], about("The values that a node sends.")]]

@@ -102,26 +102,26 @@ def _part(cube: Mapping[str, Any]) -> Iterator[str]:
     elif placement:
         yield f"{placement['table']} in {_count(len(placement['parts']), 'part')}"
     elif cube.get("kind") == "query cube":
-        yield f"query cube of {', '.join(str(each['name']) for each in cube['applications'])}, {cube['state']}"
+        yield f"query cube of {', '.join(str(app['name']) for app in cube['applications'])}, {cube['state']}"
 
 
 def _away(application: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the nodes of an application that do not answer."""
-    for each in application["data_cubes"]:
-        if each["state"] != "active" and not each.get("refused"):
-            yield str(each["node"])
+    """Yield the nodes of an application that do not respond."""
+    for data_cube in application["data_cubes"]:
+        if data_cube["state"] != "active" and not data_cube.get("refused"):
+            yield str(data_cube["node"])
 
 
 def _data_cubes(cube: Mapping[str, Any]) -> Iterator[str]:
     """Yield the state of each data cube, such as ``node1/flights: active, version 7``, and their differences."""
     for application in cube.get("applications", ()):
-        for each in application["data_cubes"]:
-            version = f", version {each['version']}" if each.get("version") is not None else ""
-            refused = f", {each['refused']}" if each.get("refused") else ""
-            name = f"{each['node']}/{each['cube']}"
-            state = each["state"]
-            if not each["cube"]:
-                name = each["node"]
+        for data_cube in application["data_cubes"]:
+            version = f", version {data_cube['version']}" if data_cube.get("version") is not None else ""
+            refused = f", {data_cube['refused']}" if data_cube.get("refused") else ""
+            name = f"{data_cube['node']}/{data_cube['cube']}"
+            state = data_cube["state"]
+            if not data_cube["cube"]:
+                name = data_cube["node"]
                 state = "not joined yet"
             yield f"{name}: {state}{version}{refused}"
     yield from cube.get("differences", ())

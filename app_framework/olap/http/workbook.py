@@ -1,4 +1,4 @@
-"""Answers as workbooks for Excel and LibreOffice.
+"""Results as workbooks for Excel and LibreOffice.
 
 Texts stay texts, also if they look like formulas. Dates are dates, and numbers have the formats of the model. Excel
 keeps 15 digits of a number, so an integer or decimal that would lose units or cents is written as text.
@@ -41,14 +41,14 @@ _DATES = {
     "%H": "hh", "%M": "mm", "%S": "ss", "%%": "%",
 }  # fmt: skip
 _MADE_AT = datetime(2000, 1, 1, tzinfo=UTC)
-"""The time in the properties of each workbook. Equal answers have equal bytes."""
+"""The time in the properties of each workbook. Equal results have equal bytes."""
 
 
 def workbook_of(cells: CellSet) -> bytes:
-    """Return an answer as an xlsx file. Totals are bold, and their rolled-up members are ``(all)``.
+    """Return a result as an xlsx file. Totals are bold, and their rolled-up members are ``(all)``.
 
     Raises:
-        NotInWorkbookError: a worksheet cannot contain the answer.
+        NotInWorkbookError: a worksheet cannot contain the result.
     """
     levels = sum(column.role == "level" for column in cells.columns)
 
@@ -65,13 +65,15 @@ def workbook_of(cells: CellSet) -> bytes:
         for row, bits in zip(cells.rows, cells.grouping, strict=True):
             sheet.write(shown(row, bits), bold=bits != 0)
         missing = map(_describe_missing, cells.missing)
-        periods = [(each["field"], "{relative}: {from} to {to}".format_map(each)) for each in cells.periods]
+        periods = [(period["field"], "{relative}: {from} to {to}".format_map(period)) for period in cells.periods]
         book.add_origin(cells.cube, cells.versions, [*periods, *missing])
     return book.content
 
 
 def _describe_missing(warning: Mapping[str, object]) -> tuple[str, str]:
-    named = [f"{level} {', '.join(map(value_text, kept))}" for level, kept in _members(warning.get("members")).items()]
+    named = [
+        f"{level} {', '.join(map(value_text, members))}" for level, members in _members(warning.get("members")).items()
+    ]
     text = describe_warning(warning, value_text) if "reason" in warning else "; ".join(named)
     return f"missing: {warning.get('node')}", _fitting(text, "the list of missing members")
 
