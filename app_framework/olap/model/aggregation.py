@@ -3,7 +3,7 @@
 A partial state is computed from some of the rows. States can be merged, and the number is computed from the merged
 state. Aggregates store states, and the nodes of a distributed cube send them to each other.
 
-| aggregation                       | parts of the state        | merged by     | answer              |
+| aggregation                       | parts of the state        | merged by     | result              |
 | --------------------------------- | ------------------------- | ------------- | ------------------- |
 | sum, sum_product, square_sum, …   | sum, count                | sum, sum      | the sum             |
 | count                             | count                     | sum           | the sum, 0 of none  |
@@ -18,7 +18,7 @@ state. Aggregates store states, and the nodes of a distributed cube send them to
 | approx_count_distinct             | HyperLogLog state         | combine_aggr  | finalize            |
 | sum, avg of arrays                | arrays of sums and counts | by element    | the array           |
 
-Sums of integers are kept in 128 bits, as the engine computes them, so a part does not overflow unless the answer does.
+Sums of integers have 128 bits, as the engine computes them, so a part does not overflow unless the result does.
 The count distinguishes a sum of no values from a sum of 0.
 """
 
@@ -36,7 +36,7 @@ from app_framework.database.model.quoting import quote
 PartialForm = Literal["mergeable", "detail-shipping", "sketch", "derived"]
 """The ways to merge the results of several nodes.
 
-- mergeable: parts of the answer are merged.
+- mergeable: parts of the result are merged.
 - detail-shipping: all values have to be sent.
 - sketch: an approximation is merged.
 - derived: the measure is computed from others after merging.
@@ -124,13 +124,13 @@ class BitmapPart(StatePart):
 
 @dataclass(frozen=True, slots=True)
 class PartialState:
-    """The partial state of a measure, and its answer.
+    """The partial state of a measure, and its result.
 
     Args:
         parts: the parts of the state. Those that are only needed to subtract removed rows come last.
-        answer: the SQL of the measure over the merged parts `{0}`, `{1}`, ….
+        result: the SQL of the measure over the merged parts `{0}`, `{1}`, ….
         stored: whether aggregates store the state. A state with all values would be as large as the rows.
-        element: the SQL of an element of the answer over the elements `{0}` of arrays at one position.
+        element: the SQL of an element of the result over the elements `{0}` of arrays at one position.
         small_answer: has no effect. Earlier releases merged small tables without a statement.
     """
 
@@ -171,7 +171,7 @@ class Aggregation:
 
     Args:
         name: its key in a model, as in ``{sum: column}``.
-        partial: how the answers of several nodes are merged.
+        partial: how the results of several nodes are merged.
         parts: the values that a node sends for a mergeable aggregation.
         needs: the arguments that it accepts, in words.
         result: returns the type of the result, or None when the argument does not fit.
@@ -362,7 +362,7 @@ def _over_values(template: str) -> Callable[[Sequence[Argument], Sequence[float]
 
 
 def _comparable(argument: Argument) -> str:
-    # DuckDB compares ENUM by declaration. Answers order text by code point.
+    # DuckDB compares ENUM by declaration. Results order text by code point.
     enum = argument.type.sql.upper().startswith("ENUM")
     return f"CAST({argument.sql} AS VARCHAR)" if enum else argument.sql
 
@@ -370,7 +370,7 @@ def _comparable(argument: Argument) -> str:
 def _at_extreme(function: str) -> Callable[[Sequence[Argument], Sequence[float]], str]:
     """Render the value of the first or last row. If several rows tie, take the smallest or largest value.
 
-    Without this second sort key the answer could change from run to run.
+    Without this second sort key the result could change from run to run.
     """
 
     def render(arguments: Sequence[Argument], _: Sequence[float]) -> str:
@@ -501,7 +501,7 @@ def _at_extreme_state(extreme: str) -> State:
             rank=by,
             known=is_known,
         )
-        # If several rows or groups have the same key, the extreme value is used, so that the answer is deterministic.
+        # If several rows or groups have the same key, the extreme value is used, so that the result is deterministic.
         first = ExtremePart(
             "value",
             f"arg_{extreme}({value}, row({by}, {value})) {known}",
@@ -713,7 +713,7 @@ AGGREGATIONS = Aggregations(
     )
 )  # fmt: skip
 
-ADDITIVE = frozenset(name for name, each in AGGREGATIONS.items() if each.parts in (("sum",), ("count",)))
+ADDITIVE = frozenset(name for name, aggregation in AGGREGATIONS.items() if aggregation.parts in (("sum",), ("count",)))
 """The aggregations whose result over several cells is the sum of their results."""
 COUNTS = ("count", "count_distinct", "approx_count_distinct")
 """The aggregations whose result over no rows is 0."""

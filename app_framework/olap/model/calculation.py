@@ -96,7 +96,7 @@ class Cumulative:
     # the levels needed beside its own to know the time of a cell, such as the year of a month
     above: tuple[Level, ...] = ()
     ignored: frozenset[str] = frozenset()  # the full names of other levels whose filters do not end the window
-    # the levels above its own that tell its members and those of `partition` apart. Dates need none.
+    # the levels above its own that identify its members and those of `partition` apart. Dates need none.
     coarser: tuple[Level, ...] = ()
     # whether the measure is computed over all rows of the window, instead of an aggregate of its values
     merged: bool = False
@@ -115,7 +115,7 @@ class Closing:
 
     of: str
     level: Level
-    coarser: tuple[Level, ...] = ()  # the levels above its own that tell its members apart. Dates need none.
+    coarser: tuple[Level, ...] = ()  # the levels above its own that identify its members apart. Dates need none.
     ignored: frozenset[str] = frozenset()  # the full names of other levels whose filters do not end the way
     per: tuple[Level, ...] = ()  # the levels of which each member has its own last one
     own: tuple[Level, ...] = ()  # the same levels where the cells show them
@@ -136,13 +136,13 @@ class DateShift:
     # the full names of other levels whose filters do not leave out the earlier cell
     ignored: frozenset[str] = frozenset()
     members: tuple[Level, int] | None = None  # the level by whose members it moves, and their number
-    # the applications of a query cube whose facts tell the last day
+    # the applications of a query cube whose facts determine the last day
     applications: frozenset[str] = field(default=frozenset(), repr=False)
     kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
 
     @property
     def path(self) -> tuple[Level, ...]:
-        """The levels that tell its members apart, the level itself last."""
+        """The levels that identify its members apart, the level itself last."""
         return (*self.above, self.level)
 
 
@@ -249,7 +249,7 @@ class FunctionCall:
     uses: tuple[str, ...]  # the measures that it receives as columns
     digest: str  # a text that changes with its code
     function: Callable[..., object] = field(repr=False, compare=False)
-    # Tells functions with the same code and other values apart, within one process; 0 if it holds no values.
+    # Distinguishes functions with the same code and other values, within one process; 0 if it holds no values.
     instance: int = field(default=0, compare=False)
 
 
@@ -286,7 +286,7 @@ class Earlier:
 class LastMember:
     """The last member of a level within a cell. It is the same for all cells with the same time."""
 
-    path: tuple[Level, ...]  # the levels that tell its members apart, the level itself last
+    path: tuple[Level, ...]  # the levels that identify its members apart, the level itself last
     base: str  # the measure that has a value there
     context: tuple[Condition, ...] = ()  # the conditions on the rows of this measure
     carried: bool = False  # whether it may lie before the cell
@@ -352,9 +352,9 @@ def walked_levels(calculation: AnyCalculation) -> tuple[Level, ...]:
     if isinstance(calculation, Shift) and calculation.hierarchy is not None:
         return ()
     if isinstance(calculation, Shift | Cumulative):
-        # A date tells its year, so a year to date needs no other level.
-        is_told = isinstance(calculation, Cumulative) and calculation.level.type.family in TIMES
-        partition = () if calculation.partition is None or is_told else (calculation.partition,)
+        # A date determines its year, so a year to date needs no other level.
+        implies_partition = isinstance(calculation, Cumulative) and calculation.level.type.family in TIMES
+        partition = () if calculation.partition is None or implies_partition else (calculation.partition,)
         above = calculation.above if isinstance(calculation, Cumulative) else ()
         return tuple(dict.fromkeys([*partition, *above, calculation.level]))
     if isinstance(calculation, Closing):

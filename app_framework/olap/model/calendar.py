@@ -140,7 +140,7 @@ _PERIOD = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """A length of time on the calendar. Months, days and seconds are kept apart, because months differ in length.
+    """A length of time on the calendar. Months, days and seconds are separate, because months differ in length.
 
     >>> Period.parse("P1Y6M2DT3H")
     Period(text='P1Y6M2DT3H', months=18, days=2, seconds=10800)

@@ -1,7 +1,7 @@
 """Models of cubes: their dimensions and measures, and the resolution of the names that queries use.
 
 Models have known types and valid SQL. They are immutable and need no database. While a model has the same fingerprint,
-the same data gives the same answers.
+the same data gives the same results.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class MaterializationPolicy:
     """The aggregates that a cube keeps, so that queries need not read the rows of the base table."""
 
     automatic: bool = True  # whether aggregates are chosen according to the queries
-    levels: tuple[tuple[Level, ...], ...] = ()  # aggregates that are always kept
+    levels: tuple[tuple[Level, ...], ...] = ()  # aggregates that are always materialized
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,7 @@ class CubeModel:
         return next((own for own, aliases in self._aliases.items() if name in aliases and own in self.measures), name)
 
     def _is_spare(self, level: Level) -> bool:
-        """Return whether a level only answers to an alias, while browsers show its column through other fields."""
+        """Return whether a level only is reachable by an alias, while browsers show its column through other fields."""
         return not level.visible and level.name in self._aliases
 
     def find_hierarchies(self, name: str) -> tuple[Hierarchy, ...]:
@@ -170,7 +170,7 @@ Refuse = Callable[[str, str, str, tuple[str, ...]], None]
 
 
 def unknown_measure(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
-    """Return the description of the mistake that a cube has no such measure, and the names that were probably meant."""
+    """Return the error message that a cube has no such measure, and the names that were probably meant."""
     if name in model.unavailable:
         return model.unavailable[name], ()
     text = f"cube {model.name!r} has no measure {name!r}."
@@ -183,16 +183,18 @@ def unknown_measure(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
 
 
 def unknown_level(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
-    """Return the description of the mistake that a cube has no such level, and the names that were probably meant."""
+    """Return the error message that a cube has no such level, and the names that were probably meant."""
     if name in model.unavailable:
         return model.unavailable[name], ()
     text = f"cube {model.name!r} has no level {name!r}."
     if name in model.measures:
         return f"{text} It is a measure: write it in `measures`, or filter by it in `having`.", ()
     inside = [hierarchy for hierarchy in model.hierarchies if name in (hierarchy.name, hierarchy.dimension)]
-    near = tuple(level.name for each in inside for level in each.levels) or near_matches(name, model.level_names)
+    near = tuple(level.name for hierarchy in inside for level in hierarchy.levels) or near_matches(
+        name, model.level_names
+    )
     return text if near else _with_names(
-        text, [level.name for each in model.hierarchies for level in each.levels]
+        text, [level.name for hierarchy in model.hierarchies for level in hierarchy.levels]
     ), near
 
 
@@ -204,7 +206,7 @@ def _with_names(text: str, known: Sequence[str]) -> str:
 class NameReader:
     """Looks up names in a model, and converts members to the types of their levels. Problems are passed to `refuse`.
 
-    Times without a zone are in `time_zone`, by default UTC. Mistakes in levels that a query defines, by their names in
+    Times without a zone are in `time_zone`, by default UTC. Errors in levels that a query defines, by their names in
     `defined`, are reported elsewhere.
     """
 
@@ -299,7 +301,7 @@ class NameReader:
         return AnyPath(hierarchy.levels, tuple(paths))
 
     def _members(self, field: str, values: tuple[object, ...], level: Level) -> tuple[object, ...]:
-        """Return values as members of a level. The position of a value is computed only if it has a mistake."""
+        """Return values as members of a level. The position of a value is computed only if it has an error."""
         try:
             return tuple(None if value is None else self._parsed(value, level) for value in values)
         except MemberError:
@@ -323,7 +325,7 @@ class NameReader:
 
     def _single(self, what: str, field: str, name: str, found: tuple[T, ...]) -> T | None:
         if len(found) > 1:
-            choices = tuple(each.full_name for each in found)
+            choices = tuple(candidate.full_name for candidate in found)
             text = f"{what} {name!r} is ambiguous: it may be {', '.join(choices)}."
             self._refuse(UNKNOWN_LEVEL, field, text, choices)
         return found[0] if len(found) == 1 else None
@@ -336,7 +338,7 @@ class Measure:
     Args:
         kind: ``sum``, ``count``, …, ``formula``, ``rank``, ….
         text: its definition as written.
-        partial: how the answers of several nodes are merged.
+        partial: how the results of several nodes are merged.
         parts: the values that a node sends for it.
         format: how it is shown to people, for example ``#,##0.00``. Values for programs are never formatted.
     """
@@ -407,14 +409,14 @@ class AggregateMeasure(Measure):
         """
         if not self.arguments:
             return f"count(*) FILTER (WHERE {condition})", 1
-        kept = self.within(condition)
-        return kept.sql, kept.sql.count(kept.arguments[0].sql)
+        restricted = self.within(condition)
+        return restricted.sql, restricted.sql.count(restricted.arguments[0].sql)
 
     def within(self, condition: str) -> AggregateMeasure:
         """Return the measure over the rows that also pass a condition. It needs an argument."""
         value, *others = self.arguments
-        kept = Argument(f"CASE WHEN {condition} THEN {value.sql} END", value.type)
-        return replace(self, arguments=(kept, *others))
+        conditional = Argument(f"CASE WHEN {condition} THEN {value.sql} END", value.type)
+        return replace(self, arguments=(conditional, *others))
 
     def parts_of_rows(self, condition: str = "") -> tuple[PartialState, list[str]]:
         """Return the partial state, and the SQL of its parts over the rows that also pass a condition."""
@@ -482,9 +484,9 @@ def uses_of(measure: Measure) -> tuple[str, ...]:
 
 
 def fingerprint(model: CubeModel) -> str:
-    """Return the fingerprint of a model. While it is the same in one process, the same data gives the same answers."""
-    calls = (each.calculation for each in model.measures.values() if isinstance(each, CalculatedMeasure))
-    return digest_model(model, *(getattr(each, "instance", 0) for each in calls))  # only a `FunctionCall` has one
+    """Return the fingerprint of a model. While it is the same in one process, the same data gives the same results."""
+    calls = (measure.calculation for measure in model.measures.values() if isinstance(measure, CalculatedMeasure))
+    return digest_model(model, *(getattr(call, "instance", 0) for call in calls))  # only a `FunctionCall` has one
 
 
 def digest_model(model: CubeModel, *more: object) -> str:
@@ -509,19 +511,21 @@ def _write_parts(value: object, known: dict[int, str]) -> str:
     if isinstance(value, JoinTree):
         value = (*value.joins.values(), *(() if value.rule is None else (value.rule,)))
     if isinstance(value, list | tuple):
-        return f"{len(value)}\0" + "".join([_write_parts(each, known) for each in value])
+        return f"{len(value)}\0" + "".join([_write_parts(item, known) for item in value])
     if id(value) in known:
         return known[id(value)]
     if is_dataclass(value) and not isinstance(value, type):
         # Fields that are not compared are derived from the others.
         parts = [
-            f"{each.name}\0{_write_parts(getattr(value, each.name), known)}" for each in fields(value) if each.compare
+            f"{attribute.name}\0{_write_parts(getattr(value, attribute.name), known)}"
+            for attribute in fields(value)
+            if attribute.compare
         ]
         return known.setdefault(id(value), f"{type(value).__name__}\0{''.join(parts)}")
     if isinstance(value, Set):
-        return "".join([f"{each}\0" for each in sorted(_write_parts(each, known) for each in value)])
+        return "".join([f"{text}\0" for text in sorted(_write_parts(item, known) for item in value)])
     if isinstance(value, Mapping):
-        return "".join([f"{key!s}\0{_write_parts(each, known)}" for key, each in value.items()])
+        return "".join([f"{key!s}\0{_write_parts(item, known)}" for key, item in value.items()])
     if callable(value):  # a function of an aggregation. Its `repr` has a memory address
         return f"{getattr(value, '__qualname__', type(value).__qualname__)}\0"
     return f"{value!r}\0"

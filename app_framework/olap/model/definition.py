@@ -29,7 +29,7 @@ class PeriodTraits:
     follows: tuple[str, ...] = ()  # the full names of the levels in each of whose periods it has one member
     anchor: str = ""  # the full name of a level of its calendar, if only the rows of a table show that it is in it
     is_listed: bool = False  # whether that table has all of its members
-    is_public: bool = False  # whether its table is certainly one of days or periods, and tells nothing about facts
+    is_public: bool = False  # whether its table is certainly one of days or periods, and reveals nothing about facts
     is_doubtful: bool = False  # whether its table was empty, or had several rows for a day
     fault: str = ""  # the reason why measures cannot move along it
     months: int = 0  # the months of each period, if its table has no level of the date and they follow without a gap
@@ -127,7 +127,7 @@ class AggregatesDefinition:
 
     path: ConfigurationPath = ()
     automatic: bool = True  # whether aggregates are chosen according to the queries
-    levels: tuple[tuple[str, ...], ...] = ()  # aggregates that are always kept, each as the names of its levels
+    levels: tuple[tuple[str, ...], ...] = ()  # aggregates that are always materialized, each as the names of its levels
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,7 +278,7 @@ class CatalogDefinition:
 
 @dataclass(frozen=True, slots=True)
 class ModelDefinition:
-    """All declarations of cubes and catalogs in a configuration, and the mistakes in their shape."""
+    """All declarations of cubes and catalogs in a configuration, and the errors in their shape."""
 
     cubes: tuple[CubeDefinition, ...] = ()
     catalogs: tuple[CatalogDefinition, ...] = ()

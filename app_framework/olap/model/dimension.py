@@ -141,7 +141,7 @@ class Level:
         name: unique in its hierarchy.
         sql: the expression, qualified by the aliases of the join tree.
         joins: the paths of the tables that it needs.
-        type: the type of its members, also in answers.
+        type: the type of its members, also in results.
         format: how its members are shown to people.
         visible: whether browsers offer it. Queries may always use it.
         order: the order of its members.
@@ -269,9 +269,9 @@ def why_cut(levels: Iterable[Level]) -> str:
     Years, quarters and months cut a week in two, and its parts are not in the order of time.
     """
     above: list[Level] = []
-    for level in sorted(levels, key=lambda each: each.ordinal):
+    for level in sorted(levels, key=lambda level: level.ordinal):
         date = level.part[1] if level.part is not None and level.part[0] in WEEKS else None
-        cutting = [repr(each.name) for each in above if each.part in [(part, date) for part in ABOVE]]
+        cutting = [repr(other.name) for other in above if other.part in [(part, date) for part in ABOVE]]
         if cutting:
             return (
                 f"level {level.name!r} belongs to the year of the week: 30 December 2024 is in week 1 of 2025."
@@ -302,7 +302,7 @@ class JoinTree:
     Args:
         base: the fact table.
         tables: all tables of the database.
-        references: all references of the database, which form no circle.
+        references: all references of the database, which form no cycle.
 
     Attributes:
         sources: the SQL after FROM for tables that are not read by their name.
@@ -345,7 +345,7 @@ class JoinTree:
         return tree
 
     def without_rule(self) -> JoinTree:
-        """Return the tree with all rows, for tables that tell nothing about those that a rule hides."""
+        """Return the tree with all rows, for tables that reveal nothing about those that a rule hides."""
         return self
 
     def plus(self, join: Join) -> JoinTree:
@@ -529,7 +529,7 @@ class Subtrees(AnyOf):
         """Return the condition that any level has one of the nodes, or that none has an excluded one."""
         tests = tuple(Predicate(level, filter_) for level in levels)
         return Subtrees(
-            (tests,) if isinstance(filter_, NotIn) else tuple((each,) for each in tests), levels, filter_, place
+            (tests,) if isinstance(filter_, NotIn) else tuple((test,) for test in tests), levels, filter_, place
         )
 
     @property
@@ -557,7 +557,7 @@ def levels_of(condition: Condition) -> tuple[Level, ...]:
 def replace_levels(condition: Condition, change: Callable[[Level], Level]) -> Condition:
     """Return a condition with changed levels. The defaults of slicing hierarchies stay as they are."""
     if isinstance(condition, AnyOf):
-        changed = (tuple(replace_levels(one, change) for one in each) for each in condition.alternatives)
+        changed = (tuple(replace_levels(one, change) for one in alternative) for alternative in condition.alternatives)
         return replace(condition, alternatives=tuple(changed))
     if isinstance(condition, AnyPath):
         return replace(condition, levels=tuple(map(change, condition.levels)))
@@ -612,7 +612,7 @@ def leave_one(filters: Iterable[Condition]) -> bool:
 
 
 def why_several(hierarchy: Hierarchy) -> str:
-    """Return the message that refuses filters that may keep several members, with its cure."""
+    """Return the message that refuses filters that may keep several members, with its hint."""
     first = hierarchy.levels[0].name
     return (
         f"several members of level {first!r} may pass the filter, and hierarchy {hierarchy.full_name} is slicing: its "

@@ -74,7 +74,7 @@ class ExpressionReader:
     def _types_of(self, columns: str, source: str, known: object = None) -> tuple[DataType, ...]:
         key = known or (columns, source)
         if key not in self._types:
-            self._types[key] = tuple(each.type for each in self.database.describe(f"SELECT {columns} {source}"))
+            self._types[key] = tuple(column.type for column in self.database.describe(f"SELECT {columns} {source}"))
         return self._types[key]
 
     def check_format(self, text: str | None, kind: DataType, path: ConfigurationPath) -> None:
@@ -90,12 +90,12 @@ class ExpressionReader:
         if not self.checks_rows:
             return
         try:
-            breaches = [str(row[0]) for row in core_of(self.database).submit_stored(constraint.sql).result()]
+            violations = [str(row[0]) for row in core_of(self.database).submit_stored(constraint.sql).result()]
         except (EngineError, QueryTimeoutError) as error:
             self.add(path, "INVALID_EXPRESSION", f"the rows cannot be checked: {error}")
             return
-        if breaches:
-            self.add(path, code, constraint.sentence(breaches))
+        if violations:
+            self.add(path, code, constraint.sentence(violations))
 
     def add(
         self,

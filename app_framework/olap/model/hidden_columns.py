@@ -39,9 +39,9 @@ def find_hidden_columns(model: CubeModel) -> set[ColumnKey]:
     fields = [*list_field_columns(model)]
     hidden: set[ColumnKey] = set()
     spare = {level.name for level in model.levels if model._is_spare(level)}
-    for group in (fields, [each for each in fields if each.is_plain and each.name not in spare]):
-        shown = {column for each in group if each.visible for column in each.columns}
-        others = {column for each in group if not each.visible for column in each.columns}
+    for group in (fields, [field for field in fields if field.is_plain and field.name not in spare]):
+        shown = {column for field in group if field.visible for column in field.columns}
+        others = {column for field in group if not field.visible for column in field.columns}
         hidden |= _add_equal_keys(model.joins, others) - _add_equal_keys(model.joins, shown)
     return hidden
 
@@ -53,17 +53,17 @@ def list_field_columns(model: CubeModel) -> Iterator[FieldColumns]:
             columns = frozenset(key for key in level.expression.names if isinstance(key, tuple))
             is_plain = len(columns) == 1 and is_column_name(level.expression.text)
             yield FieldColumns(level.name, hierarchy.visible and level.visible, columns, is_plain)
-    written = {each.name: each for each in model.definition.measures} if model.definition else {}
+    written = {measure.name: measure for measure in model.definition.measures} if model.definition else {}
     for name in model.measure_names:
-        aggregates = [each for each in built_on([name], model.measures) if isinstance(each, AggregateMeasure)]
-        columns = frozenset(column for each in aggregates for column in each.columns)
+        aggregates = [measure for measure in built_on([name], model.measures) if isinstance(measure, AggregateMeasure)]
+        columns = frozenset(column for aggregate in aggregates for column in aggregate.columns)
         source = written.get(name)
         if source is not None and source.kind in BALANCES:
             source = written.get(source.argument)
         is_plain = (
             source is not None
             and len(columns) == 1
-            and any(source.kind == each.kind not in COUNTS for each in aggregates)
+            and any(source.kind == aggregate.kind not in COUNTS for aggregate in aggregates)
             and is_column_name(source.argument)
         )
         yield FieldColumns(name, model.measures[name].visible, columns, is_plain)
@@ -72,7 +72,9 @@ def list_field_columns(model: CubeModel) -> Iterator[FieldColumns]:
 def list_unused_columns(model: CubeModel, tables: Container[str]) -> set[ColumnKey]:
     """Return the columns of some tables that no level, order or aggregation reads. As in a view, joins do not count."""
     used = {name for level in model.levels for name in (*level.expression.names, *level.order.names)}
-    used |= {name for each in model.measures.values() if isinstance(each, AggregateMeasure) for name in each.columns}
+    used |= {
+        name for measure in model.measures.values() if isinstance(measure, AggregateMeasure) for name in measure.columns
+    }
     joins = (join for join in model.joins.joins.values() if join.table.name in tables and not join.flat)
     return {(join.path, name) for join in joins for name in join.table.columns if (join.path, name) not in used}
 

@@ -19,11 +19,11 @@ PART_LEVEL = f"{PART_HIERARCHY}.{PART}"
 
 def add_part_level(cube: CubeDefinition) -> CubeDefinition:
     """Return a cube with the level, which its declared aggregates need too."""
-    if any(each.name == PART for each in cube.dimensions):
+    if any(dimension.name == PART for dimension in cube.dimensions):
         return cube
     hierarchy = HierarchyDefinition(PART, (LevelDefinition(PART, quote(PART), cube.path, visible=False),), cube.path)
     return replace(
         cube,
         dimensions=(*cube.dimensions, DimensionDefinition(PART, (hierarchy,), cube.path)),
-        aggregates=replace(cube.aggregates, levels=tuple((*each, PART_LEVEL) for each in cube.aggregates.levels)),
+        aggregates=replace(cube.aggregates, levels=tuple((*levels, PART_LEVEL) for levels in cube.aggregates.levels)),
     )

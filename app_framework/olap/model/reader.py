@@ -1,6 +1,6 @@
-"""Reading of cubes and catalogs from YAML into definitions. Mistakes are collected with their paths.
+"""Reading of cubes and catalogs from YAML into definitions. Errors are collected with their paths.
 
-Consequences of a mistake are not reported: with `mesures:` the cube does not also lack its measures. Values with the
+Consequences of an error are not reported: with `mesures:` the cube does not also lack its measures. Values with the
 wrong shape are reported and left out.
 """
 
@@ -236,8 +236,12 @@ class ModelReader(ShapeReader):
         if value in ("auto", "none"):
             return AggregatesDefinition(path, automatic=value == "auto")
         lists = value if isinstance(value, list | tuple) else ()
-        levels = tuple(tuple(each) for each in lists if isinstance(each, list | tuple) and each)
-        if not lists or len(levels) < len(lists) or not all(isinstance(name, str) for each in levels for name in each):
+        levels = tuple(tuple(names) for names in lists if isinstance(names, list | tuple) and names)
+        if (
+            not lists
+            or len(levels) < len(lists)
+            or not all(isinstance(name, str) for names in levels for name in names)
+        ):
             text = "`aggregates` is `auto`, `none`, or a list of lists of levels: `[[month, shop], [item]]`."
             self.add(path, "INVALID_SHAPE", text)
             return AggregatesDefinition(path)
@@ -328,7 +332,7 @@ class DimensionReader(ShapeReader):
         for needed, meaning in _TREE_NEEDS.items():
             if lacks(document, needed):
                 self.add(path, "INVALID_TREE", f"tree {name!r} needs `{needed}`: {meaning}.", of_key=True)
-        texts = (self.text(entries, each, path) for each in ("tree", "key", "parent", "name", "sign"))
+        texts = (self.text(entries, option, path) for option in ("tree", "key", "parent", "name", "sign"))
         reference, key, parent, members, sign = texts
         order = self._order(entries["order"], (*path, "order")) if "order" in entries else None
         if order is not None and order.members:
@@ -499,7 +503,7 @@ _Options = dict[str, object]
 
 
 class MeasureReader(ShapeReader):
-    """Reads measures. Those with mistakes are left out, and their problems are kept."""
+    """Reads measures. Those with errors are left out, and their problems are kept."""
 
     def __init__(self, problems: list[ModelProblem], aggregations: Aggregations) -> None:
         super().__init__(problems)
@@ -571,7 +575,7 @@ class MeasureReader(ShapeReader):
         given: _Options = {}
         for key, shape, required in [
             (form.key, form.argument, True),
-            *((each.name, each.shape, each.required and each.unless not in entries) for each in form.options),
+            *((option.name, option.shape, option.required and option.unless not in entries) for option in form.options),
         ]:
             value = entries.get(key)
             if value is not None and shape.accepts(value):

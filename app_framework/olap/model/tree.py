@@ -78,7 +78,7 @@ class FlatTree:
             child.append(f"xor(w.signs, CASE WHEN n.sign < 0 THEN {_ALL_BITS} - (2::BIGINT << w.depth) ELSE 0 END)")
             sign = f"CAST(CASE WHEN signs < {_ALL_BITS >> 1} THEN 1 ELSE -1 END AS TINYINT)"
             columns += [f"signs AS {quote(SIGNS)}", f"{sign} AS {quote(SIGN)}"]
-        # Only a branch can have a wrong sign. Its rows then have no node, like those in a circle.
+        # Only a branch can have a wrong sign. Its rows then have no node, like those in a cycle.
         known = " AND n.sign IS NOT NULL" if self.sign else ""
         return f'({self._write_walk(source, root, child, known)} SELECT {", ".join(columns)} FROM "#walk")'
 
@@ -93,7 +93,7 @@ class FlatTree:
         )
 
     def _write_walk(self, source: str, root: list[str], child: list[str], condition: str = "") -> str:
-        """Return the tables of a walk down from the roots. It never enters a circle, which has no root."""
+        """Return the tables of a walk down from the roots. It never enters a cycle, which has no root."""
         return (
             f'WITH RECURSIVE "#nodes" AS MATERIALIZED ({self._write_nodes(source)}), "#walk" AS ('
             f'SELECT {", ".join(root)} FROM "#nodes" AS n'
@@ -125,7 +125,7 @@ class FlatTree:
         """Return the constraint that the rows of a table form such a tree."""
         walk = self._write_walk(quote(table), ["n.id", "1 AS depth"], ["n.id", "w.depth + 1"])
         deepest = '(SELECT max(depth) FROM "#walk")'
-        cure = (
+        hint = (
             f"CASE WHEN depth > {DEPTH_MAX} THEN 'A tree has at most {DEPTH_MAX} levels.'"
             " ELSE concat('Write `levels: ', depth, '` or more.') END"
         )
@@ -133,10 +133,10 @@ class FlatTree:
         lost = '"#nodes" AS n WHERE NOT EXISTS (SELECT 1 FROM "#walk" AS w WHERE w.id = n.id)'
         checks = [
             (
-                f"SELECT id, concat('node ', id, ' is at depth ', depth, {has}, {cure}) AS text FROM \"#walk\""
+                f"SELECT id, concat('node ', id, ' is at depth ', depth, {has}, {hint}) AS text FROM \"#walk\""
                 f" WHERE depth > {self.depth} AND depth = {deepest}"
             ),
-            # Leaves are never in a circle themselves, so they would only hide the nodes that are.
+            # Leaves are never in a cycle themselves, so they would only hide the nodes that are.
             (
                 "SELECT id, concat('node ', id, ' with the parent ', parent, ' is in or below a circle.')"
                 f' FROM {lost} AND id IN (SELECT parent FROM "#nodes") AND coalesce({deepest}, 0) <= {DEPTH_MAX}'
