@@ -5,7 +5,7 @@ for many texts. Here, all of them become bitmaps with a common numbering. The en
 them, while lists take hundreds of times as long. If the bitmaps would be too large, lists of numbers are used.
 
 A node sends each text of its dictionary only once. A dictionary only grows, so its numbers stay valid. A partial query
-tells a node how many texts of each dictionary are known. The node sends the others together with the numbered column.
+reports to a node how many texts of each dictionary are known. It sends the others together with the numbered column.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def united(
     numbered = [bool(_token(field)) for field in fields]
     plain = [_values(c) for c, by_token in zip(whole, numbered, strict=True) if not (by_token or _is_bitmap(c))]
     if any(numbered):
-        if len(plain) + sum(numbered) < len(whole) or any(not pa.types.is_string(one.type) for one in plain):
+        if len(plain) + sum(numbered) < len(whole) or any(not pa.types.is_string(array.type) for array in plain):
             raise PartialAnswerError("some nodes sent texts, and others values of another type")
         return _from_sets(dictionaries.sets(whole, fields))
     if all(map(_is_whole, plain)):
@@ -90,17 +90,21 @@ def united(
 
 def _from_sets(sets: Sequence[NumberSets]) -> SharedNumbering:
     """Return sets of numbers as bitmaps if these are small enough, else as lists."""
-    ranges = [found for one in sets if (found := one.range) is not None] or [(0, 0)]
+    ranges = [found for number_sets in sets if (found := number_sets.range) is not None] or [(0, 0)]
     low, high = aligned(min(low for low, _ in ranges), max(high for _, high in ranges))
     size = (high - low + 1) // 8
-    if size * sum(one.rows for one in sets) > BITMAP_BYTES_MAX:
-        return SharedNumbering(tuple(list_array(one.lists(), pa.int64()) for one in sets), bitmaps=False)
-    return SharedNumbering(tuple(bitmap_array([*one.bits(low, size)], size) for one in sets), bitmaps=True)
+    if size * sum(number_sets.rows for number_sets in sets) > BITMAP_BYTES_MAX:
+        return SharedNumbering(
+            tuple(list_array(number_sets.lists(), pa.int64()) for number_sets in sets), bitmaps=False
+        )
+    return SharedNumbering(
+        tuple(bitmap_array([*number_sets.bits(low, size)], size) for number_sets in sets), bitmaps=True
+    )
 
 
 def _numbered(columns: Sequence[pa.Array], values: Sequence[pa.Array]) -> SharedNumbering:
     """Return values of any type as numbers from a common dictionary."""
-    if len({str(one.type) for one in values}) > 1:
+    if len({str(array.type) for array in values}) > 1:
         raise PartialAnswerError("nodes sent distinct values of different types")
     together = pa.concat_arrays(values)
     if pa.types.is_floating(together.type):
@@ -109,8 +113,8 @@ def _numbered(columns: Sequence[pa.Array], values: Sequence[pa.Array]) -> Shared
         codes = integers(together.dictionary_encode().indices)
     except pa.ArrowNotImplementedError:
         return SharedNumbering(tuple(columns), bitmaps=False, numbered=False)  # arrays cannot be dictionary encoded
-    starts = accumulate((len(one) for one in values), initial=0)
-    parts = (codes[start : start + len(one)] for start, one in zip(starts, values, strict=False))
+    starts = accumulate((len(array) for array in values), initial=0)
+    parts = (codes[start : start + len(array)] for start, array in zip(starts, values, strict=False))
     counts = (integers(pc.list_value_length(column).fill_null(0)) for column in columns)
     return _from_sets([*map(Lists, parts, counts)])
 
@@ -465,10 +469,10 @@ class _KnownTexts:
 
 
 class KnownDictionaries:
-    """The known texts of all nodes' dictionaries, where partial answers are merged. All queries share one object.
+    """The known texts of all nodes' dictionaries, where partial results are merged. All queries share one object.
 
     Args:
-        bytes_max: the memory for the texts. Dictionaries beyond it are sent again with every answer.
+        bytes_max: the memory for the texts. Dictionaries beyond it are sent again with every result.
     """
 
     def __init__(self, bytes_max: int = CACHED_BYTES_MAX) -> None:
@@ -488,8 +492,12 @@ class KnownDictionaries:
         Raises:
             PartialAnswerError: a column has numbers that are not in its dictionary.
         """
-        tokens = [_token(one) for one in fields]
-        texts = {token: self._texts_of(token, one) for token, one in zip(tokens, fields, strict=True) if token}
+        tokens = [_token(arrow_field) for arrow_field in fields]
+        texts = {
+            token: self._texts_of(token, arrow_field)
+            for token, arrow_field in zip(tokens, fields, strict=True)
+            if token
+        }
         plain = [column.flatten() for column, token in zip(columns, tokens, strict=True) if not token]
         numbers = iter(self._renumbered(texts, plain))
         by_token = {token: next(numbers) for token in texts}
@@ -510,7 +518,7 @@ class KnownDictionaries:
                 raise PartialAnswerError("the earlier texts of its dictionary are not known here")
             if known is None:
                 if not self._has_room():
-                    return more  # not stored, so they are sent with every answer
+                    return more  # not stored, so they are sent with every result
                 known = self._known[token] = _KnownTexts(pa.array([], pa.string()))
             known.used_s = time.monotonic()
             new = more[max(0, len(known.texts) - start) :]

@@ -93,20 +93,23 @@ class MemberCounts:
         counts = counts or await self.count([*self._hierarchies])
         self._counts = counts
         self._hold = hold
-        return counts.version, {name: each.paths for name, each in counts.hierarchies.items()}
+        return counts.version, {name: hierarchy.paths for name, hierarchy in counts.hierarchies.items()}
 
     async def count(self, hierarchies: Sequence[str]) -> _Counts:
         """Read the paths of some hierarchies from all rows. It raises the errors of `read`."""
         cells = (PartialCell(_ROWS.name),)
-        cuboids = (PartialCuboid(tuple(e.name for e in self._hierarchies[name]), cells=cells) for name in hierarchies)
+        cuboids = (
+            PartialCuboid(tuple(other_level.name for other_level in self._hierarchies[name]), cells=cells)
+            for name in hierarchies
+        )
         query = PartialQuery(tuple(cuboids), timeout_s=self._timeout_s, rows_max=self._members_max)
-        answer = await self._executor.answer(query)
+        result = await self._executor.answer(query)
         found = {}
-        for name, table in zip(hierarchies, answer.tables, strict=True):
+        for name, table in zip(hierarchies, result.tables, strict=True):
             found[name] = CountedPaths.read(self._hierarchies[name], table)
             if self._counts and not len((before := self._counts.hierarchies[name].paths).delta(found[name].paths)):
                 found[name] = replace(found[name], paths=before)
-        return _Counts(answer.version, found)
+        return _Counts(result.version, found)
 
     def _correct(self, known: _Counts, cursor: Cursor, view: DataView) -> _Counts | None:
         """Return the counts in a later version, None if all rows must be read."""
@@ -121,7 +124,7 @@ class MemberCounts:
             names = counted.paths.table.column_names
             own = changes.select([*(f"k{i}_{j}" for j in range(len(names))), "n"]).filter(changes[f"h{i}"])
             found[name] = counted.add_rows(own.rename_columns([*names, "#n"]))
-        fits = all(len(each.paths) <= self._members_max for each in found.values())
+        fits = all(len(counted.paths) <= self._members_max for counted in found.values())
         return _Counts(view.version, found) if fits else None
 
     def _write_changes(self, changed: ChangedRows) -> str:
@@ -129,7 +132,12 @@ class MemberCounts:
         columns = list[str]()
         groupings = []
         for i, levels in enumerate(self._levels):
-            values = [sql for e in levels for sql in (e.sql, e.order.key and e.order.row_key(e.sql)) if sql]
+            values = [
+                sql
+                for level in levels
+                for sql in (level.sql, level.order.key and level.order.row_key(level.sql))
+                if sql
+            ]
             columns += [f"{sql} AS k{i}_{j}" for j, sql in enumerate(values)]
             groupings.append(", ".join(f"k{i}_{j}" for j in range(len(values))))
         base = self._tree.base.name
@@ -138,9 +146,9 @@ class MemberCounts:
             f"SELECT {', '.join(columns)}, {sign} AS sign FROM {self._tree.at({base: source}).from_clause(joins)}"
             for sign, source in ((1, changed.write_added(base)), (-1, changed.write_removed(base)))
         )
-        keys = ", ".join(f"GROUPING(k{i}_0) = 0 AS h{i}, {each}" for i, each in enumerate(groupings))
+        keys = ", ".join(f"GROUPING(k{i}_0) = 0 AS h{i}, {grouping}" for i, grouping in enumerate(groupings))
         return (
             f"SELECT {keys}, CAST(sum(sign) AS BIGINT) AS n FROM ({rows})"
-            f" GROUP BY GROUPING SETS ({', '.join(f'({each})' for each in groupings)})"
+            f" GROUP BY GROUPING SETS ({', '.join(f'({grouping})' for grouping in groupings)})"
             f" HAVING n <> 0 LIMIT {self._members_max + 1}"
         )

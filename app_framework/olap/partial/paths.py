@@ -134,14 +134,18 @@ class Paths:
 
     def without(self, masks: Mapping[str, frozenset[object]], levels: Collection[str]) -> Paths:
         """Return the paths without a masked member. Only the masks of `levels` apply, which are full names."""
-        masked = tuple((each, masks[each.name]) for each in self.levels if each.name in levels and masks.get(each.name))
+        masked = tuple(
+            (level, masks[level.name]) for level in self.levels if level.name in levels and masks.get(level.name)
+        )
         if not masked:
             return self
         if masked not in self._without:
-            hidden = [[each in members for each in _values(self.table.column(at.name), at)] for at, members in masked]
-            kept = pa.array([not any(path) for path in zip(*hidden, strict=True)], pa.bool_())
+            hidden = [
+                [member in members for member in _values(self.table.column(at.name), at)] for at, members in masked
+            ]
+            is_visible = pa.array([not any(path) for path in zip(*hidden, strict=True)], pa.bool_())
             self._without.clear()
-            self._without[masked] = Paths(self.levels, self.table.filter(kept))
+            self._without[masked] = Paths(self.levels, self.table.filter(is_visible))
         return self._without[masked]
 
     def unmasked(self, level: str, masks: Mapping[str, frozenset[object]]) -> frozenset[object]:
@@ -151,8 +155,8 @@ class Paths:
             level: the full name of the level.
             masks: the masked members, by the full name of their level.
         """
-        masked = [(each, masks[each.name]) for each in self.levels if masks.get(each.name)]
-        if all(each.name == level for each, _ in masked):
+        masked = [(path_level, masks[path_level.name]) for path_level in self.levels if masks.get(path_level.name)]
+        if all(path_level.name == level for path_level, _ in masked):
             return self.held(level).difference(*(members for _, members in masked))
         return self.without(masks, masks).held(level)
 
@@ -219,10 +223,10 @@ def members_of(
     """
     if not paths:
         return ()
-    one = next(each for each in paths[0].levels if each.name == level)
-    found = [_first(_beginning(each.members(level), one, prefix), limit) for each in paths]
-    merged = found[0] if len(found) == 1 else _in_order(one, found)
-    return _values(_first(merged, limit).column(0), one)
+    wanted_level = next(path_level for path_level in paths[0].levels if path_level.name == level)
+    found = [_first(_beginning(node_paths.members(level), wanted_level, prefix), limit) for node_paths in paths]
+    merged = found[0] if len(found) == 1 else _in_order(wanted_level, found)
+    return _values(_first(merged, limit).column(0), wanted_level)
 
 
 def together(paths: Sequence[Paths]) -> Paths:
@@ -232,11 +236,11 @@ def together(paths: Sequence[Paths]) -> Paths:
     """
     if len(paths) == 1:
         return paths[0]
-    levels = tuple(level for level in paths[0].levels if all(level in each.levels for each in paths))
+    levels = tuple(level for level in paths[0].levels if all(level in node_paths.levels for node_paths in paths))
     names = [level.name for level in levels]
-    keys = [(sort_key(e.name), "max" if e.descending else "min") for e in levels if e.key is not None]
+    keys = [(sort_key(level.name), "max" if level.descending else "min") for level in levels if level.key is not None]
     columns = _schema(levels).names
-    tables = [each.table.select(columns) for each in paths]
+    tables = [node_paths.table.select(columns) for node_paths in paths]
     whole = pa.concat_tables(tables).group_by(names, use_threads=False).aggregate(keys)
     # Arrow puts aggregated columns last. Restore the original order.
     table = whole.rename_columns([*names, *(key for key, _ in keys)]).select(columns)
@@ -247,7 +251,7 @@ def _in_order(level: PathLevel, tables: Sequence[pa.Table]) -> pa.Table:
     """Return the distinct members of a level from several tables, in its order."""
     wanted = [column.name for column in level.columns]
     table = pa.concat_tables([table.select(wanted) for table in tables])
-    if level.type.family == "float":  # Arrow tells -0.0 from 0.0, and their sum is 0.0
+    if level.type.family == "float":  # Arrow distinguishes -0.0 from 0.0, and their sum is 0.0
         table = table.set_column(0, level.name, pc.add(table[level.name], pa.scalar(0, table[level.name].type)))
     if level.key is None:
         table = _distinct(table)

@@ -1,9 +1,9 @@
-"""Partial queries, which request cells from nodes, and their answers.
+"""Partial queries, which request cells from nodes, and their results.
 
 A query has keys, conditions and measures by name, and is sent as JSON. Neither SQL nor expressions are sent: each node
 writes its own SQL from its own model.
 
-An answer has one table per cuboid. Its bytes are a length, a JSON header and the Arrow stream of each table. They are
+A result has one table per cuboid. Its bytes are a length, a JSON header and the Arrow stream of each table. They are
 cut into chunks that a messenger can carry, without regard to these parts. The header is padded with spaces to align the
 Arrow data, so that it can be read without copying.
 """
@@ -44,7 +44,7 @@ class PartialQueryError(UserError):
     """Raised when received data is not a valid partial query.
 
     Attributes:
-        reason: a description of the mistake.
+        reason: a description of the error.
     """
 
     code = "INVALID_REQUEST"
@@ -97,8 +97,8 @@ def are_long(restrictions: Iterable[Restriction]) -> bool:
 def _count_members(restrictions: Iterable[Restriction]) -> int:
     filters = (restriction.filter for restriction in restrictions)
     return sum(
-        sum(map(_count_members, each.alternatives)) if isinstance(each, AnyRestriction) else count_values(each)
-        for each in filters
+        sum(map(_count_members, filter_.alternatives)) if isinstance(filter_, AnyRestriction) else count_values(filter_)
+        for filter_ in filters
     )
 
 
@@ -147,13 +147,13 @@ class PartialCuboid:
         cells = tuple(_cell(cell, len(contexts)) for cell in _list(entries.get("cells"), "cells", CELLS_MAX))
         levels = tuple(_text(name, "the name of a level") for name in _list(entries.get("levels"), "levels"))
         where = _restrictions(entries.get("where"))
-        kept = tuple(restriction for restriction in where if restriction.name != ALL_MEMBERS)
-        terms = (_items(each, 2, "an order") for each in _list(entries.get("order", []), "`order`"))
+        restrictions = tuple(restriction for restriction in where if restriction.name != ALL_MEMBERS)
+        terms = (_items(term, 2, "an order") for term in _list(entries.get("order", []), "`order`"))
         order = tuple((_text(name, "an order"), bool(descending)) for name, descending in terms)
         if {name for name, _ in order} - {*levels, *(cell.measure for cell in cells)}:
             raise PartialQueryError("it is ordered by something that it does not have")
         limit = _whole(entries["limit"], "`limit`") if "limit" in entries else None
-        return PartialCuboid(levels, kept, contexts, cells, len(kept) < len(where), order, limit)
+        return PartialCuboid(levels, restrictions, contexts, cells, len(restrictions) < len(where), order, limit)
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ class PartialQuery:
     cuboids: tuple[PartialCuboid, ...]  # the requested cuboids
     branch: str = MASTER  # the branch to read
     version: int | None = None  # the data version; by default the newest one
-    timeout_s: float = 30.0  # the time for the answer, including waiting
+    timeout_s: float = 30.0  # the time for the result, including waiting
     rows_max: int = 1_000_000  # the largest number of rows in a cuboid
     # the number of known texts in each dictionary of the nodes (see distinct.py)
     dictionaries: Mapping[str, int] = field(default_factory=lambda: MappingProxyType({}))
@@ -173,7 +173,7 @@ class PartialQuery:
     @property
     def is_long(self) -> bool:
         """Whether the query takes long to write or to bind."""
-        several = (each for cuboid in self.cuboids for each in (cuboid.where, *cuboid.contexts))
+        several = (restrictions for cuboid in self.cuboids for restrictions in (cuboid.where, *cuboid.contexts))
         return has_long_definitions(self.define) or are_long(chain.from_iterable(several))
 
     def to_bytes(self) -> bytes:
@@ -300,9 +300,9 @@ Table = pa.Table
 
 @dataclass(eq=False)
 class PartialAnswerError(FrameworkError):
-    """Raised when received data is not a valid partial answer."""
+    """Raised when received data is not a valid partial result."""
 
-    reason: str  # a description of the mistake
+    reason: str  # a description of the error
 
     def __str__(self) -> str:
         return f"A node sent an invalid partial answer: {self.reason}."
@@ -315,7 +315,7 @@ class PartialAnswer:
     version: int  # the data version from which all cells were computed
     tables: tuple[pa.Table, ...]  # one table for each requested cuboid, in the same order
     elapsed_ms: float = 0.0  # the time that the node needed
-    size: int = 0  # the number of received bytes; 0 if the answer was not sent
+    size: int = 0  # the number of received bytes; 0 if the result was not sent
     left_out: Sequence[LeftOut] = ()  # what the tables lack in this version
     rewrites: Sequence[Sequence[str]] = ()  # the names of the rewrites of each table; may be empty without any
 
@@ -326,28 +326,28 @@ class PartialAnswer:
 
     @property
     def bytes(self) -> int:
-        """The number of received bytes, or the size of the columns if the answer was not sent."""
+        """The number of received bytes, or the size of the columns if the result was not sent."""
         return self.size or sum(int(table.nbytes) for table in self.tables)
 
     def chunks(self) -> Iterator[Chunk]:
-        """Yield the answer in chunks of `CHUNK_BYTES`. Only the last one may be smaller."""
+        """Yield the result in chunks of `CHUNK_BYTES`. Only the last one may be smaller."""
         streams = [_stream(table) for table in self.tables]
-        header = {"version": self.version, "elapsed_ms": self.elapsed_ms, "frames": [len(one) for one in streams]}
+        header = {"version": self.version, "elapsed_ms": self.elapsed_ms, "frames": [len(stream) for stream in streams]}
         if self.left_out:
-            header["left_out"] = {each.table: {each.source: each.count} for each in self.left_out}
-            header["conflicts"] = {each.table: each.conflicts for each in self.left_out}
+            header["left_out"] = {left_out.table: {left_out.source: left_out.count} for left_out in self.left_out}
+            header["conflicts"] = {left_out.table: left_out.conflicts for left_out in self.left_out}
         if any(self.rewrites):
             header["rewrites"] = self.rewrites
         text = json.dumps(header).encode()
         text += b" " * (-(_LENGTH.size + len(text)) % ALIGNMENT_BYTES)
-        return _full([_LENGTH.pack(len(text)) + text, *(memoryview(one) for one in streams)])
+        return _full([_LENGTH.pack(len(text)) + text, *(memoryview(stream) for stream in streams)])
 
     @staticmethod
     def read(chunks: Iterable[Chunk]) -> PartialAnswer:
-        """Return the answer in received chunks, after checking its content.
+        """Return the result in received chunks, after checking its content.
 
         Raises:
-            PartialAnswerError: the chunks are not a valid answer.
+            PartialAnswerError: the chunks are not a valid result.
         """
         data = b"".join(chunks)
         try:
@@ -365,7 +365,9 @@ class PartialAnswer:
                 for table, counts in lacking.items()
                 for source, count in counts.items()
             )
-            rewrites = tuple(tuple(map(str, each)) for each in cast("list[list[str]]", header.get("rewrites", [])))
+            rewrites = tuple(
+                tuple(map(str, rewrite)) for rewrite in cast("list[list[str]]", header.get("rewrites", []))
+            )
         except (KeyError, TypeError, AttributeError, ValueError, struct.error, OSError, pa.ArrowException) as error:
             raise PartialAnswerError(str(error) or type(error).__name__) from error
         if start != len(data):

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 SHAPE = "#tree"
 """The name of the restriction that asks for the shape of a tree instead of cells."""
 UNCHANGED = "#unchanged"
-"""The only column of the answer if the tree is the same as in the version that the request names."""
+"""The only column of the result if the tree is the same as in the version that the request names."""
 
 
 def request_shape(hierarchy: str, known_version: int | None) -> PartialCuboid:
@@ -39,8 +39,10 @@ def request_shape(hierarchy: str, known_version: int | None) -> PartialCuboid:
 
 def find_request(query: PartialQuery) -> In | None:
     """Return the tree and the known version if a query asks for a shape, else None."""
-    found = (one.filter for cuboid in query.cuboids[:1] for one in cuboid.where if one.name == SHAPE)
-    return next((each for each in found if isinstance(each, In) and len(each.members) == 2), None)
+    found = (
+        restriction.filter for cuboid in query.cuboids[:1] for restriction in cuboid.where if restriction.name == SHAPE
+    )
+    return next((filter_ for filter_ in found if isinstance(filter_, In) and len(filter_.members) == 2), None)
 
 
 async def answer_shape(model: CubeModel, database: Database, query: PartialQuery, request: In) -> PartialAnswer:
@@ -50,7 +52,7 @@ async def answer_shape(model: CubeModel, database: Database, query: PartialQuery
         QueryError: the cube has no such tree, branch or version.
     """
     name, since = request.members
-    paths = [each.tree.path for each in model.find_hierarchies(str(name)) if each.tree]
+    paths = [hierarchy.tree.path for hierarchy in model.find_hierarchies(str(name)) if hierarchy.tree]
     if not paths:
         raise QueryError.of([QueryProblem(UNKNOWN_LEVEL, "where", f"cube {model.name!r} has no tree {name!r}.")])
     join = model.joins.joins[paths[0]]
@@ -119,7 +121,8 @@ class TreeShape:
                 return f"node {node.key} is called {name} on '{own_id}' and {_show(renamed)} on '{other_id}'"
             if there is not None and there.parent != node.parent:
                 here, elsewhere = (
-                    "a root" if each.parent is None else f"below {_show(each.parent)}" for each in (node, there)
+                    "a root" if version.parent is None else f"below {_show(version.parent)}"
+                    for version in (node, there)
                 )
                 return f"node {name} is {here} on '{own_id}' and {elsewhere} on '{other_id}'"
             if there is not None and node.sign and there.sign and there.sign != node.sign:
@@ -130,7 +133,7 @@ class TreeShape:
 def read_members(column: pa.Array | pa.ChunkedArray, kind: DataType) -> list[object]:
     """Return a received column as the members of a level."""
     members: list[object] = column.to_pylist()
-    return [each and UUID(str(each)) for each in members] if kind.family == "uuid" else members
+    return [member and UUID(str(member)) for member in members] if kind.family == "uuid" else members
 
 
 def _show(member: object) -> str:
