@@ -80,7 +80,10 @@ class TimePlanner:
 
     def _plan_calendar(self, cuboid: Cuboid, path: Sequence[Level], forward: bool) -> CalendarSource:
         way = path[-1]
-        read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
+        read = [
+            *(key.level for key in cuboid.keys),
+            *(other_level for condition in cuboid.held(self.filters) for other_level in read_by(condition)),
+        ]
         is_complete = any(is_in_calendar(level, way) for level in self.complete)
         asked = _find_asked_days(self.filters, way) if is_complete else None
         moves = cuboid.moves_along(way)
@@ -88,9 +91,13 @@ class TimePlanner:
         in_time = bool(moves) or is_complete or is_placed(path)
         calendar = Calendar.of(path, read, moves, asked, forward=forward, in_time=in_time)
         # Measures that have left the filters behind are still read in the period that these select.
-        selected = [one for one in Cuboid((), kept=cuboid.kept).held(self.filters) if filters_calendar(one, way)]
+        selected = [
+            condition
+            for condition in Cuboid((), kept=cuboid.kept).held(self.filters)
+            if filters_calendar(condition, way)
+        ]
         if selected and way.date:
-            read += [level for one in selected for level in read_by(one)]
+            read += [level for condition in selected for level in read_by(condition)]
             wider = Calendar.of(path, read, moves, asked, forward=forward, in_time=in_time)
             if wider.has_all_days or (wider.listed and not wider.clock):
                 calendar = replace(wider, selected=tuple(selected))
@@ -107,12 +114,16 @@ class TimePlanner:
     def _list_applications(self, cuboid: Cuboid) -> frozenset[str]:
         """Return the applications of a query cube that have the levels of time of a cuboid."""
         names = {key.level.full_name for key in cuboid.keys if not key.level.slicing}
-        aggregates = (each for each in self.known.values() if isinstance(each, AggregateMeasure))
-        return frozenset().union(*(each.applications for each in aggregates if names.isdisjoint(each.lacks)))
+        aggregates = (measure for measure in self.known.values() if isinstance(measure, AggregateMeasure))
+        return frozenset().union(
+            *(aggregate.applications for aggregate in aggregates if names.isdisjoint(aggregate.lacks))
+        )
 
     def _list_members(self, cuboid: Cuboid, levels: Iterable[Level]) -> Cuboid:
         """Return the cuboid of all members of some levels. Only filters on slicing hierarchies apply."""
-        others = tuple(one for one in self.filters if not any(level.slicing for level in read_by(one)))
+        others = tuple(
+            condition for condition in self.filters if not any(level.slicing for level in read_by(condition))
+        )
         members = Cuboid((), without=others, apart=cuboid.apart + 1, holding=cuboid.holding, kept=cuboid.kept)
         ordered = sorted({*levels}, key=lambda level: (place_of(level), level.ordinal))
         return members.of(cuboid.applications).plus(ordered)
@@ -143,14 +154,14 @@ class TimePlanner:
     def find_gaps(self, members: Cuboid) -> CalendarSource | None:
         """Return the calendar with the periods without rows for `all-members`, None if the levels are not times."""
         levels = sorted((key.level for key in members.keys), key=lambda level: level.ordinal)
-        is_dated = levels[-1].date and all(not each.timed and is_in_calendar(each, levels[-1]) for each in levels)
+        is_dated = levels[-1].date and all(not level.timed and is_in_calendar(level, levels[-1]) for level in levels)
         if not is_dated and not find_named_months(levels):
             return None
         source = self.find_calendar(replace(members, without=()), levels)
         return source if source.calendar.is_exact or find_named_months(source.calendar.levels) else None
 
     def find_order(self, cuboid: Cuboid, order: TimeOrder) -> CalendarSource:
-        """Return the calendar that tells the order of the members of a level, and checks the levels above them."""
+        """Return the calendar that determines the order of the members of a level, and checks the levels above them."""
         plain = Cuboid((), without=self.filters, apart=cuboid.apart, holding=cuboid.holding).of(cuboid.applications)
         path = [key.level for key in cuboid.path(order.level)]
         source = self.find_calendar(plain.keeping(cuboid.kept).plus(self.list_doubtful(cuboid, order.level)), path)
@@ -158,8 +169,15 @@ class TimePlanner:
 
     def list_doubtful(self, cuboid: Cuboid, way: Level) -> list[Level]:
         """Return the levels of the query that later rows may have put out of step with the calendar."""
-        read = [*(key.level for key in cuboid.keys), *(level for one in self.filters for level in read_by(one))]
-        read = [e for e in read if e != way and is_in_calendar(e, way) and not is_among(e, cuboid.kept)]
+        read = [
+            *(key.level for key in cuboid.keys),
+            *(level for condition in self.filters for level in read_by(condition)),
+        ]
+        read = [
+            other_level
+            for other_level in read
+            if other_level != way and is_in_calendar(other_level, way) and not is_among(other_level, cuboid.kept)
+        ]
         return [level for level in read if level.role == "stored" or is_checked(level, way)]
 
     def find_moved(self, cuboid: Cuboid) -> tuple[CalendarSource, Cuboid]:
@@ -172,19 +190,21 @@ class TimePlanner:
         source = self.find_calendar(cuboid, move.path)
         calendar = source.calendar
         held = self.list_moved_filters(cuboid, calendar)
-        kept = tuple(key for key in cuboid.keys if not calendar.has(key.level))
-        rows = replace(cuboid.unmoved(move.level), keys=kept, without=(*cuboid.without, *held), ends=None, reached=None)
-        beside = (level for one in held for level in read_by(one) if not calendar.has(level))
+        other_keys = tuple(key for key in cuboid.keys if not calendar.has(key.level))
+        rows = replace(
+            cuboid.unmoved(move.level), keys=other_keys, without=(*cuboid.without, *held), ends=None, reached=None
+        )
+        beside = (level for condition in held for level in read_by(condition) if not calendar.has(level))
         return source, rows.plus([*list_grain(calendar), *beside])
 
     def list_moved_filters(self, cuboid: Cuboid, calendar: Calendar) -> list[Condition]:
         """Return the filters that read the calendar. They select the days of the cells, not those that are read."""
-        return [one for one in cuboid.held(self.filters) if any(map(calendar.has, read_by(one)))]
+        return [condition for condition in cuboid.held(self.filters) if any(map(calendar.has, read_by(condition)))]
 
     def group_moved(self, cuboid: Cuboid, grouping: int) -> int:
         """Return the grouping of the cells of single days from which moved cells of a grouping are merged."""
         source, rows = self.find_moved(cuboid)
-        read = {level for one in self.list_moved_filters(cuboid, source.calendar) for level in read_by(one)}
+        read = {level for condition in self.list_moved_filters(cuboid, source.calendar) for level in read_by(condition)}
         hidden = (key.level for i, key in enumerate(cuboid.keys) if grouping >> i & 1)
         return rows.bits(level for level in hidden if level not in read and not source.calendar.has(level))
 
@@ -192,7 +212,9 @@ class TimePlanner:
         """Return a level with date and time whose members a shift cannot compute, such as hours as text."""
         calendar = self.find_calendar(cuboid.over(move), move.path).calendar
         return (
-            None if calendar.is_exact else next((each for each in calendar.levels if each._grain.determines_date), None)
+            None
+            if calendar.is_exact
+            else next((level for level in calendar.levels if level._grain.determines_date), None)
         )
 
     def explain_fixed(self, cuboid: Cuboid, move: DateShift) -> str:
@@ -202,7 +224,10 @@ class TimePlanner:
             return f"level {time.name!r} does not tell the time exactly enough; add the timestamp itself as a level"
         if not calendar.is_exact and (calendar.clock or move.period is not None):
             return f"level {move.level.name!r} does not tell the date; add the date itself as a level"
-        read = [*(key.level for key in cuboid.keys), *(e for one in cuboid.held(self.filters) for e in read_by(one))]
+        read = [
+            *(key.level for key in cuboid.keys),
+            *(other_level for condition in cuboid.held(self.filters) for other_level in read_by(condition)),
+        ]
         # Such members would stay where they are while the date moves.
         if calendar.clock:
             for level in read:
@@ -225,8 +250,10 @@ def use_own_calendars(names: Iterable[str], known: Mapping[str, Measure]) -> Map
         if isinstance(walk := measure.calculation, Shift | Cumulative | Closing | DateShift):
             own = applications_of(walk.of, known)
             day = walk.level.day
-            aggregates = (each for each in known.values() if isinstance(each, AggregateMeasure))
-            if day and any(each.applications <= own and day.full_name in each.lacks for each in aggregates):
+            aggregates = (candidate for candidate in known.values() if isinstance(candidate, AggregateMeasure))
+            if day and any(
+                aggregate.applications <= own and day.full_name in aggregate.lacks for aggregate in aggregates
+            ):
                 walk = replace(walk, level=replace(walk.level, day=None))
             if isinstance(walk, DateShift):
                 walk = replace(walk, applications=own)
@@ -235,7 +262,7 @@ def use_own_calendars(names: Iterable[str], known: Mapping[str, Measure]) -> Map
 
 
 def list_grain(calendar: Calendar) -> tuple[Level, ...]:
-    """Return the levels that tell the rows of a calendar apart."""
+    """Return the levels that identify the rows of a calendar."""
     return calendar.clock if calendar.is_exact else calendar.levels
 
 
@@ -262,8 +289,8 @@ def is_valued_by_day(source: CalendarSource, last: LastMember, base: AggregateMe
 def find_rows_at_ends(cuboid: Cuboid, end: AtEnd) -> Cuboid:
     """Return the cuboid with the cells of each account and day, from which those of a cuboid are merged."""
     last = end.last
-    kept = tuple(key for key in cuboid.keys if not last.decides(key.level))
-    others = replace(cuboid, keys=kept, windows=cuboid.windows[:-1], ends=None, reached=None)
+    other_keys = tuple(key for key in cuboid.keys if not last.decides(key.level))
+    others = replace(cuboid, keys=other_keys, windows=cuboid.windows[:-1], ends=None, reached=None)
     return others.unmoved(last.level).beyond(end).plus((*last.own, *last.path))
 
 
@@ -282,14 +309,14 @@ def _find_asked_days(filters: Iterable[Condition], way: Level) -> tuple[date | N
     """Return the first and the last day that filters on the dates or years of a calendar name."""
     firsts = list[date]()
     lasts = list[date]()
-    for one in filters:
-        if not isinstance(one, Predicate) or one.level.date != way.date:
+    for condition in filters:
+        if not isinstance(condition, Predicate) or condition.level.date != way.date:
             continue
-        low, high = _find_ends(one)
-        if is_date(one.level) and not one.level.timed:
+        low, high = _find_ends(condition)
+        if is_date(condition.level) and not condition.level.timed:
             firsts += [low] if isinstance(low, date) else []
             lasts += [high] if isinstance(high, date) else []
-        elif one.level.part is not None and one.level.part[0] == "year" and isinstance(high, int):
+        elif condition.level.part is not None and condition.level.part[0] == "year" and isinstance(high, int):
             lasts.append(date(max(FIRST_DAY.year, min(high, LAST_DAY.year)), 12, 31))
     return max(firsts, default=None), min(lasts, default=None)
 

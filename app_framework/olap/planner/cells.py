@@ -4,7 +4,7 @@ The aggregation is the first step of a statement, and the only one that reads ta
 as a single array, so that a long filter is as fast as a join.
 
 Arrays are added up element by element: they are unnested, grouped by position and built again. The engine streams the
-elements, so the memory needed depends on the size of the answer, not on the number of arrays. Building an array is the
+elements, so the memory needed depends on the size of the result, not on the number of arrays. Building an array is the
 slow part, so the only array of a cell is taken as it is.
 """
 
@@ -546,10 +546,10 @@ def _aggregate_elements(
     details = [*groupings] == [0]
     group_by = ", ".join([*names, *laid_out, PLACE])
     if not details and not laid_out:
-        written = (", ".join([*one, PLACE]) for one in sets)
-        group_by = f"GROUPING SETS ({', '.join(f'({one})' for one in written)})"
+        written = (", ".join([*grouping_set, PLACE]) for grouping_set in sets)
+        group_by = f"GROUPING SETS ({', '.join(f'({grouping_set})' for grouping_set in written)})"
     # A level that all groupings roll up is not among the grouped columns.
-    grouped = [name for name in names if laid_out or any(name in one for one in sets)]
+    grouped = [name for name in names if laid_out or any(name in grouping_set for grouping_set in sets)]
     flags = (f"{2**i} * GROUPING({name})" if name in grouped else f"{2**i}" for i, name in enumerate(names))
     bits = quote(GROUPING) if laid_out else "0" if details else f"CAST({' + '.join(flags)} AS BIGINT)"
     columns = [name if name in grouped else f"NULL AS {name}" for name in names]
@@ -615,7 +615,9 @@ def with_rowless_members(
     """
     place = place_of(keys[0].level)
     own = [condition for condition in conditions if {place_of(level) for level in read_by(condition)} == {place}]
-    rows = ReferencedRows.of(tree, [*(key.level for key in keys), *(level for each in own for level in read_by(each))])
+    rows = ReferencedRows.of(
+        tree, [*(key.level for key in keys), *(level for condition in own for level in read_by(condition))]
+    )
     if rows is None:
         return cells
     expressions = key_expressions(keys, rows)

@@ -3,7 +3,7 @@
 A cuboid is a set of cells with the same keys. A view of a cuboid reads only the rows that pass the conditions of the
 surrounding filters.
 
-A grouping is a number as in answers: bit i is set if key i is rolled up.
+A grouping is a number as in results: bit i is set if key i is rolled up.
 """
 
 from __future__ import annotations
@@ -69,10 +69,13 @@ def is_calculated(measure: Measure, known: Mapping[str, Measure]) -> bool:
     over another formula that is not written out.
     """
     return any(
-        isinstance(each, CalculatedMeasure)
-        or (isinstance(each, AggregateMeasure) and each.by_element)
-        or (isinstance(each, FormulaMeasure) and any(isinstance(known[used], FormulaMeasure) for used in each.uses))
-        for each in built_on([measure.name], known)
+        isinstance(used_measure, CalculatedMeasure)
+        or (isinstance(used_measure, AggregateMeasure) and used_measure.by_element)
+        or (
+            isinstance(used_measure, FormulaMeasure)
+            and any(isinstance(known[used], FormulaMeasure) for used in used_measure.uses)
+        )
+        for used_measure in built_on([measure.name], known)
     )
 
 
@@ -102,7 +105,9 @@ def missing_levels(name: str, known: Mapping[str, Measure], levels: tuple[Level,
     They are needed if the query has finer levels of the hierarchy. Without them, the place of a cell is unknown.
     """
     calculations = _calculations(name, known, levels)
-    return tuple(dict.fromkeys(level for each, within in calculations for level in _missing_for(each, within)))
+    return tuple(
+        dict.fromkeys(level for calculation, within in calculations for level in _missing_for(calculation, within))
+    )
 
 
 def combined_slices(name: str, known: Mapping[str, Measure], levels: tuple[Level, ...]) -> set[Level]:
@@ -126,7 +131,9 @@ def why_out_of_order(name: str, known: Mapping[str, Measure], levels: tuple[Leve
             in_time = isinstance(calculation, Cumulative) and isinstance(calculation.window, TimeWindow)
             last = calculation.partition if in_time else calculation.level
             path = [
-                each for each in within if last and place_of(each) == place_of(last) and each.ordinal <= last.ordinal
+                other
+                for other in within
+                if last and place_of(other) == place_of(last) and other.ordinal <= last.ordinal
             ]
             if why := why_cut(path):
                 return why
@@ -193,11 +200,11 @@ Window = Cumulative | DateShift | AtEnd
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A level in the answer."""
+    """A level in the result."""
 
     name: str  # the name of its column in the tables of the statement
     level: Level
-    label: str = ""  # its name in the answer, if that differs because SQL ignores case and `x` and `X` would collide
+    label: str = ""  # its name in the result, if that differs because SQL ignores case and `x` and `X` would collide
     # Its members are those of the days after this number of shifts. So `per: [date]` inside a shift has the days that
     # are read, while the levels of the query have those that are shown.
     shifts: int = 0
@@ -205,7 +212,7 @@ class Key:
 
     @property
     def shown(self) -> str:
-        """The name of the level in the answer."""
+        """The name of the level in the result."""
         return self.label or self.name
 
 
@@ -249,12 +256,12 @@ class Cuboid:
             return ()
         left = dict(self.instead)
         found = []
-        for one in conditions:
-            kept = one
-            while kept in left and kept not in self.without:
-                kept = left[kept]
-            if kept in self.holding if isinstance(kept, Slice) else kept not in self.without:
-                found.append(replace_levels(kept, self._mark_kept) if self.kept else kept)
+        for condition in conditions:
+            current = condition
+            while current in left and current not in self.without:
+                current = left[current]
+            if current in self.holding if isinstance(current, Slice) else current not in self.without:
+                found.append(replace_levels(current, self._mark_kept) if self.kept else current)
         return tuple(found)
 
     def keeping(self, names: frozenset[str]) -> Cuboid:
@@ -360,13 +367,15 @@ class Cuboid:
 
     def moves_along(self, way: Level) -> tuple[DateShift, ...]:
         """Return the shifts that move the days of the calendar of a level, the outermost first."""
-        return tuple(one for one in self.windows if isinstance(one, DateShift) and is_along(one.level, way))
+        return tuple(window for window in self.windows if isinstance(window, DateShift) and is_along(window.level, way))
 
     def unmoved(self, way: Level) -> Cuboid:
         """Return the cuboid whose cells have their own days of the calendar of a level."""
         moves = self.moves_along(way)
         keys = tuple(replace(key, shifts=0) if key.shifts and is_along(key.level, way) else key for key in self.keys)
-        return replace(self, keys=keys, windows=tuple(one for one in self.windows if one not in moves), beside_of=None)
+        return replace(
+            self, keys=keys, windows=tuple(window for window in self.windows if window not in moves), beside_of=None
+        )
 
     def beyond(self, calculation: Ancestor | Unfiltered | AtEnd) -> Cuboid:
         """Return the cuboid of the same cells without the filters that a calculation leaves behind."""
@@ -396,8 +405,8 @@ class Cuboid:
 
     def only(self, path: Iterable[Key]) -> Cuboid:
         """Return the cuboid of all members of some of the keys."""
-        kept = set(path)
-        return Cuboid(tuple(key for key in self.keys if key in kept), everything=True)
+        wanted = set(path)
+        return Cuboid(tuple(key for key in self.keys if key in wanted), everything=True)
 
     def projected(self, grouping: int, onto: Cuboid) -> int:
         """Return a grouping of this cuboid as a grouping of a cuboid with some of its keys."""
@@ -408,7 +417,7 @@ class Cuboid:
 def is_among(level: Level, names: frozenset[str]) -> bool:
     """Return whether a level has one of some full names, or is computed only from such levels."""
     read = level.computed.of if level.computed else ()
-    return level.full_name in names or (bool(read) and all(each.full_name in names for each in read))
+    return level.full_name in names or (bool(read) and all(other.full_name in names for other in read))
 
 
 def _detach_from_hierarchy(key: Key) -> Key:
@@ -434,17 +443,17 @@ class CuboidView:
         """Return the view in which a calculation reads its measure."""
         if isinstance(calculation, Filtered | At):
             new = calculation.conditions
-            kept = [c for c in self.context if not (isinstance(c, Slice) and filters_of(c.level, new))]
+            context = [c for c in self.context if not (isinstance(c, Slice) and filters_of(c.level, new))]
             if isinstance(calculation, Filtered):
-                return replace(self, context=(*kept, *new))
+                return replace(self, context=(*context, *new))
             # It has its own member, whatever member a surrounding `at` has chosen. Filters on the rows stay.
             away = {(hierarchy.dimension, hierarchy.name) for hierarchy in calculation.hierarchies}
             chosen = [c for c in self.chosen if away.isdisjoint(map(place_of, levels_of(c)))]
             for condition in self.chosen:
                 if condition not in chosen:
-                    kept.remove(condition)
+                    context.remove(condition)
             replaced = self.replaced + len(self.chosen) - len(chosen)
-            return CuboidView(self.cuboid, (*kept, *new), (*chosen, *new), replaced)
+            return CuboidView(self.cuboid, (*context, *new), (*chosen, *new), replaced)
         if isinstance(calculation, Unfiltered) and calculation.kept:
             return replace(self, cuboid=self.cuboid.keeping(calculation.kept))
         if isinstance(calculation, Unfiltered) and calculation.with_rows:
@@ -454,12 +463,12 @@ class CuboidView:
             rivals = (self.cuboid, calculation.rivals)
             return replace(self, cuboid=replace(cuboid, reached=rivals, ends=None, beside_of=None))
         if isinstance(calculation, Unfiltered) and (calculation.holding or calculation.applications):
-            kept = [one for one in self.context if one not in calculation.holding]
+            context = [condition for condition in self.context if condition not in calculation.holding]
             holding = (*self.cuboid.holding, *calculation.holding)
             cuboid = replace(self.cuboid, holding=holding).of(calculation.applications)
             if cuboid.reached and cuboid.compares_periods:  # a day that only other applications have is no rival
                 cuboid = replace(cuboid, reached=(cuboid.reached[0].of(calculation.applications), cuboid.reached[1]))
-            return replace(self, cuboid=cuboid, context=tuple(kept))
+            return replace(self, cuboid=cuboid, context=tuple(context))
         if isinstance(calculation, Ancestor) and calculation.unmoved:
             cuboid = self.cuboid.unmoved(calculation.unmoved).beyond(calculation)
             return replace(self, cuboid=replace(cuboid, apart=cuboid.apart + 1, ends=None, reached=None))
@@ -488,15 +497,17 @@ class CuboidView:
 def target(calculation: Calculation, cuboid: Cuboid, grouping: int) -> int:
     """Return the grouping at which a calculation reads its measure for a cell."""
     if isinstance(calculation, Ancestor):
-        everything = cuboid.bits(level for each in calculation.hierarchies for level in each.levels)
-        if calculation.unmoved:  # also the keys that are set aside
+        everything = cuboid.bits(level for hierarchy in calculation.hierarchies for level in hierarchy.levels)
+        if calculation.unmoved:  # also the keys that are shifted
             everything |= cuboid.bits(key.level for key in cuboid.keys if is_along(key.level, calculation.unmoved))
         if not calculation.parent:
             return grouping | everything
         if calculation.in_order:
             shown = everything & ~grouping  # its highest bit is the last of these levels
             return grouping | (1 << shown.bit_length() >> 1)
-        finest = [key for each in calculation.hierarchies if (key := cuboid.finest(each, grouping)) is not None]
+        finest = [
+            key for hierarchy in calculation.hierarchies if (key := cuboid.finest(hierarchy, grouping)) is not None
+        ]
         last = max(finest, key=cuboid.keys.index, default=None)
         return grouping if last is None else grouping | cuboid.bits([last.level])
     if isinstance(calculation, At):

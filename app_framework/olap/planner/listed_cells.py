@@ -16,7 +16,9 @@ def find_finer(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
         return None
     levels = {key.level for key in cuboid.keys}
     # Each cuboid is listed only from later ones, so that no two wait for each other.
-    ordered = sorted(plan.cuboids, key=lambda each: (bool(plan.cuboids[each].aggregates), len(each.keys)))
+    ordered = sorted(
+        plan.cuboids, key=lambda candidate: (bool(plan.cuboids[candidate].aggregates), len(candidate.keys))
+    )
     computed = {view.cuboid for view in plan.views}
     for other in ordered[ordered.index(cuboid) + 1 :]:
         is_finer = other in computed and _has_all_rows(other) and levels <= {key.level for key in other.keys}

@@ -36,15 +36,17 @@ def left_behind(
     passed = {level.full_name for level in path if level.date or not is_placed(path)} | walk.ignored
     keeps_start = isinstance(walk, Shift) and _looks_ahead(walk) and not is_moved
     found: dict[Condition, Condition | None] = {}
-    for one in filters:
-        if all(level.full_name in passed or decides(path, level) for level in read_by(one)):
-            found[one] = None
-        elif (dates := _dates_below(one, walk)) is not None:
+    for condition in filters:
+        if all(level.full_name in passed or decides(path, level) for level in read_by(condition)):
+            found[condition] = None
+        elif (dates := _dates_below(condition, walk)) is not None:
             end = None if _looks_ahead(walk) else _move_end(dates, moves)
-            found[one] = None if end is None else Predicate(read_by(one)[0], Between(None, end, below=dates.below))
+            found[condition] = (
+                None if end is None else Predicate(read_by(condition)[0], Between(None, end, below=dates.below))
+            )
             if keeps_start and dates.low is not None:
-                found[one] = Predicate(read_by(one)[0], Between(dates.low, above=dates.above))
-    return {one: left for one, left in found.items() if left != one}
+                found[condition] = Predicate(read_by(condition)[0], Between(dates.low, above=dates.above))
+    return {condition: left for condition, left in found.items() if left != condition}
 
 
 def _move_end(dates: Between, moves: Sequence[DateShift]) -> object:

@@ -62,7 +62,11 @@ def with_all(
         size = f"SELECT sum(c.n * m.n) FROM {sizes} ON {' AND '.join(same)}"
         few = f"CASE WHEN ({size}) > {REACHED_MAX} THEN error({literal(TOO_MANY_REACHED)}) ELSE true END"
         values = {quote(GROUPING): str(to)}
-        values |= {e: f"{'m' if key in members.keys else 'c'}.{e}" for key in cuboid.keys for e in columns_of(key)}
+        values |= {
+            column: f"{'m' if key in members.keys else 'c'}.{column}"
+            for key in cuboid.keys
+            for column in columns_of(key)
+        }
         source = f"{rough} AS c JOIN {known} AS m ON {' AND '.join(same)}"
         parts.append(f"{_missing(cuboid, values, source, cells, counts)} AND {few}")
     return "\nUNION BY NAME\n".join(parts)

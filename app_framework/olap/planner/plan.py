@@ -90,7 +90,7 @@ MEASURED_FILTERS_MAX = 4
 
 @dataclass(frozen=True, slots=True)
 class TopPerGroup:
-    """The number of detail rows to keep for each combination of members of some keys, in the order of the answer."""
+    """The number of detail rows to keep for each combination of members of some keys, in the order of the result."""
 
     count: int
     keys: tuple[Key, ...]
@@ -118,16 +118,16 @@ class MeasureCondition:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class QueryPlan:
-    """The steps that compute an answer, before they are written as SQL.
+    """The steps that compute a result, before they are written as SQL.
 
     Args:
         joins: the tables besides the base table, in an order in which they can be joined.
         aggregates: all measures that must be aggregated, including those that only formulas use.
-        measures: the measures of the answer, in its order.
+        measures: the measures of the result, in its order.
         top: the number of detail rows to keep for each combination of members; None for all.
         calculations: the additional cells and aggregates for calculated measures; None if there are none.
         facts: the aggregates that replace the base table as the source of some cuboids.
-        having: the conditions on measures, which may be others than those of the answer.
+        having: the conditions on measures, which may be others than those of the result.
         time_zone: the time zone of times with a zone; an empty text for UTC.
         measured: for each level from a measure that the query reads, the plan of its members.
         calendars: the calendars that are known already, so that the statement does not compute them.
@@ -169,7 +169,7 @@ class QueryPlan:
 
     @property
     def computed(self) -> tuple[Measure, ...]:
-        """The measures of the answer, and those that only conditions read."""
+        """The measures of the result, and those that only conditions read."""
         conditions = (condition.measure for condition in self.having)
         return tuple({measure.name: measure for measure in (*self.measures, *conditions)}.values())
 
@@ -237,7 +237,7 @@ class QueryPlan:
 
     @property
     def tables(self) -> frozenset[str]:
-        """The tables that are read. The answer stays the same while their rows do."""
+        """The tables that are read. The result stays the same while their rows do."""
         beside = () if self.calculations is None else (lookup.table for lookup in self.calculations.lookups)
         within = (table for _, plan in self.measured for table in plan.tables)
         return self.tree.base_tables | {join.table.name for join in self.joins} | {*beside, *within}
@@ -254,13 +254,13 @@ class QueryPlan:
 
     @property
     def columns(self) -> tuple[CellColumn, ...]:
-        """The columns of the answer: levels, then measures."""
+        """The columns of the result: levels, then measures."""
         levels = [CellColumn(key.shown, "level", self._type(key.level.type), key.level.format) for key in self.keys]
         measures = [CellColumn(m.name, "measure", self._type(m.type), m.format) for m in self.measures]
         return (*levels, *measures)
 
     def _type(self, kind: DataType) -> str:
-        """Return the name of a type in the answer."""
+        """Return the name of a type in the result."""
         shown = DataType.in_time_zone(self.time_zone) if self.time_zone and kind.family == "zoned" else kind.answered
         return shown.name
 
@@ -273,7 +273,9 @@ class QueryPlan:
 
     def measuring(self, others: Mapping[str, Measure]) -> QueryPlan:
         """Return the plan with measures replaced by `others` of the same names and kinds."""
-        aggregates = tuple(cast("AggregateMeasure", others.get(each.name, each)) for each in self.aggregates)
+        aggregates = tuple(
+            cast("AggregateMeasure", others.get(aggregate.name, aggregate)) for aggregate in self.aggregates
+        )
         names = [measure.name for measure in self.computed]
         calculations = self.calculations and self.calculations.measuring(others, names)
         return replace(self, aggregates=aggregates, calculations=calculations)
@@ -312,7 +314,7 @@ class QueryPlan:
         yield from self._describe_scans(len(steps))
 
     def _describe_output(self) -> list[str]:
-        """Return the steps that choose and sort the rows of the answer."""
+        """Return the steps that choose and sort the rows of the result."""
         columns = [*(key.shown for key in self.keys), *(measure.name for measure in self.measures)]
         steps = [f"Output {', '.join(columns)}"]
         if self.bounded:
@@ -362,17 +364,17 @@ def plan_query(
     Args:
         model: the model of the cube.
         query: the query.
-        known: mistakes found when the query was read, which are raised together with the new ones.
+        known: errors found when the query was read, which are raised together with the new ones.
 
     Raises:
-        QueryError: the query has mistakes, such as unknown names or members of the wrong type. The error has all of
-            them.
+        QueryError: the query has errors, such as unknown names or members of the wrong type. All of them are
+            reported.
     """
     return _Planner(model, query, known).plan()
 
 
 def plan_members(model: CubeModel, level: str, prefix: str | None, known: Sequence[QueryProblem] = ()) -> QueryPlan:
-    """Return the plan that lists the members of a level. Mistakes in `known` are raised together with the new ones.
+    """Return the plan that lists the members of a level. Errors in `known` are raised together with the new ones.
 
     Raises:
         QueryError: the level does not exist, or `prefix` is given for a level that is not text.
@@ -389,7 +391,7 @@ def plan_cell(
         model: the model of the cube.
         coordinates: the cell's member of each level that is not rolled up in it.
         query: the query that the cell is from. Only its filters and branch are used.
-        known: mistakes found before, which are raised together with the new ones.
+        known: errors found before, which are raised together with the new ones.
 
     Raises:
         QueryError: a level does not exist, or cannot have the given member.
@@ -545,7 +547,7 @@ class _Planner:
 
     def _find_measure(self, field: str, name: str) -> Measure | None:
         measure = self._model.measures.get(name) if find_owner(name) == name else None
-        if measure is None and name not in self._query.define:  # else the mistakes in its definition are reported
+        if measure is None and name not in self._query.define:  # else the errors in its definition are reported
             self._add_problem(UNKNOWN_MEASURE, field, *unknown_measure(self._model, name))
         return measure
 
@@ -700,7 +702,7 @@ class _Planner:
                 self._add_problem(INVALID_QUERY, f"order[{position}].by", text)
 
     def _possible_columns(self) -> Iterator[str]:
-        """Yield the columns that names with mistakes may stand for. If a list could not be read, yield every name."""
+        """Yield the columns that names with errors may stand for. If a list could not be read, yield every name."""
         if any(problem.concerns("measures") or problem.concerns("levels") for problem in self._known):
             yield from (*self._model.measures, *self._model.level_names)
         for problem in self._problems:

@@ -59,7 +59,7 @@ def _find_way(step: AnyCalculation) -> Level | None:
     if isinstance(step, Shift):
         return step.level if step.strict and step.level.date else None
     if isinstance(step, At) or (isinstance(step, Ancestor) and not step.share):
-        levels = [level for each in step.hierarchies for level in each.levels]
+        levels = [level for hierarchy in step.hierarchies for level in hierarchy.levels]
         return levels[-1] if levels and all(level.date for level in levels) else None
     return None
 
@@ -78,7 +78,7 @@ def is_compared(step: AnyCalculation, level: Level) -> bool:
     if isinstance(step, Rank | Siblings):
         return step.hierarchy is None or level in step.hierarchy.levels
     if isinstance(step, Ancestor):
-        return any(level in each.levels for each in step.hierarchies)
+        return any(level in hierarchy.levels for hierarchy in step.hierarchies)
     return isinstance(step, Shift) and place_of(step.level) == place_of(level)
 
 
@@ -92,7 +92,9 @@ def needs_no_rows(name: str, known: Measures, way: Level) -> bool:
         if isinstance(step, Cumulative | Closing | DateShift):
             return True
         rolled_up = step.hierarchies if isinstance(step, At | Ancestor) else ()
-        if not isinstance(step, Shift) and not any(is_along(e, way) for each in rolled_up for e in each.levels):
+        if not isinstance(step, Shift) and not any(
+            is_along(level, way) for hierarchy in rolled_up for level in hierarchy.levels
+        ):
             left += (more := {*uses_of(measure)} - seen)
             seen |= more
     return False
@@ -115,7 +117,7 @@ def mask_for_window(name: str, known: Measures, way: Level) -> tuple[FormulaMeas
     of = known[name]
     if isinstance(of, FormulaMeasure) and is_arithmetic(of):
         operands = map(known.__getitem__, of.uses)
-        if any(isinstance(each, AggregateMeasure) and each.kind not in COUNTS for each in operands):
+        if any(isinstance(operand, AggregateMeasure) and operand.kind not in COUNTS for operand in operands):
             return None
     if not (parts := [part for part in _list_operands(name, known) if _reads_calendar(part, known, way)]):
         return None
@@ -139,7 +141,7 @@ def _reads_calendar(measure: CalculatedMeasure, known: Measures, way: Level) -> 
     if isinstance(measure.calculation, Lookup):
         return any(is_in_calendar(level, way) for level, _ in measure.calculation.by)
     ways = list_ways(find_reach(measure.name, known))
-    return needs_no_rows(measure.name, known, way) and any(is_along(each, way) for each in ways)
+    return needs_no_rows(measure.name, known, way) and any(is_along(other_way, way) for other_way in ways)
 
 
 def _list_operands(name: str, known: Measures) -> Iterator[CalculatedMeasure]:
@@ -158,7 +160,7 @@ def _list_operands(name: str, known: Measures) -> Iterator[CalculatedMeasure]:
 def _mask(name: str, of: Measure, parts: Sequence[Measure], known: Measures) -> FormulaMeasure:
     tests = [f"{quote(part.name)} {'<> 0' if _is_count(part, known) else 'IS NOT NULL'}" for part in parts]
     sql = f"CASE WHEN {' OR '.join([f'{quote(EMPTY)} IS NULL', *tests])} THEN {quote(of.name)} END"
-    uses = tuple(dict.fromkeys(each.name for each in (of, *parts)))
+    uses = tuple(dict.fromkeys(operand.name for operand in (of, *parts)))
     return FormulaMeasure(name, of.kind, of.text, of.type, of.partial, sql=sql, uses=uses)
 
 

@@ -108,7 +108,7 @@ class CuboidNeeds:
 
     groupings: set[int] = field(default_factory=lambda: {0})
     aggregates: dict[tuple[tuple[Condition, ...], str], AggregateMeasure] = field(default_factory=dict)
-    # those whose answers are needed, and those whose partial states are needed because windows merge them
+    # those whose results are needed, and those whose partial states are needed because windows merge them
     answered: set[tuple[tuple[Condition, ...], str]] = field(default_factory=set)
     merged: set[tuple[tuple[Condition, ...], str]] = field(default_factory=set)
     # the distinct counts of which it only matters whether they are 0
@@ -120,9 +120,9 @@ class CalculationPlan:
 
     Args:
         known: the measures of the cube.
-        keys: the levels of the answer.
-        asked: the groupings of the answer.
-        names: the measures of the answer.
+        keys: the levels of the result.
+        asked: the groupings of the result.
+        names: the measures of the result.
         slices: the defaults of slicing hierarchies that do not hold for some of the measures.
         filters: the filters of the query.
         complete: the levels of which all members are shown.
@@ -162,7 +162,7 @@ class CalculationPlan:
         self.filters = filters
         self._required: dict[tuple[CuboidView, str], set[int]] = {}
         self._final: set[str] = set()  # derived measures that are computed from the cells of their view as they are
-        self._beside_total: set[str] = set()  # derived windows whose grand total is already kept apart
+        self._beside_total: set[str] = set()  # derived windows whose grand total is already computed separately
         self._need(self.top, asked)
         for name in names:
             self._require(self.top, name, set(asked))
@@ -358,8 +358,8 @@ class CalculationPlan:
 
     def _require_calculated(self, view: CuboidView, name: str, measure: CalculatedMeasure, groupings: set[int]) -> None:
         """Require a calculated measure in the first way that applies to it. The order of these ways matters."""
-        if (kept := self._find_kept(view.cuboid, measure)) is not None:
-            self._require_in_other_view(view, name, measure, kept, groupings)
+        if (with_kept_levels := self._find_kept(view.cuboid, measure)) is not None:
+            self._require_in_other_view(view, name, measure, with_kept_levels, groupings)
             return
         if isinstance(measure.calculation, Shift):
             shifted = self._shift_along_finest(view, measure, measure.calculation)
@@ -648,10 +648,10 @@ class CalculationPlan:
         rows = self.rows_of(view.cuboid)
         window = view.cuboid.windows[-1]
         if isinstance(window, DateShift):
-            groupings = {self.time.group_moved(view.cuboid, one) for one in groupings}
+            groupings = {self.time.group_moved(view.cuboid, grouping) for grouping in groupings}
             self._need_calendar(self.time.find_moved(view.cuboid)[0])
         if isinstance(window, AtEnd):
-            groupings = {group_at_ends(view.cuboid, window.last, rows, one) for one in groupings}
+            groupings = {group_at_ends(view.cuboid, window.last, rows, grouping) for grouping in groupings}
         return replace(view, cuboid=rows), groupings
 
     def rows_of(self, cuboid: Cuboid) -> Cuboid:
@@ -684,7 +684,7 @@ class CalculationPlan:
         cuboid = view.cuboid
         if not isinstance(walk, DateShift):
             return False
-        if any(is_along(level, walk.level) for one in view.chosen for level in read_by(one)):
+        if any(is_along(level, walk.level) for condition in view.chosen for level in read_by(condition)):
             return False  # `at` reads only the rows of its member, and none of them comes from another period
         ignored = self._list_ignored_filters(cuboid, walk.ignored)
         has_value_without_rows = needs_no_rows(walk.of, self._known, walk.level)
@@ -766,7 +766,7 @@ class CalculationPlan:
     def _over_own_cells(self, cuboid: Cuboid, calculation: OneMeasure) -> OneMeasure:
         """Return a calculation that reads its measure only in cells of the applications on which that is built.
 
-        In cells of other applications, most aggregates are null and leave no trace. A count is 0 there, and a formula
+        In cells of other applications, most aggregates are null and have no effect. A count is 0 there, and a formula
         may have any value.
         """
         own = self._find_own_applications(cuboid, calculation.of)
@@ -835,7 +835,7 @@ class CalculationPlan:
         if not isinstance(walk, Cumulative) or name in self._beside_total or total not in required:
             return False
         own = self._find_own_applications(cuboid, name)
-        if not own or not any(filters_calendar(one, walk.level) for one in cuboid.held(self.filters)):
+        if not own or not any(filters_calendar(condition, walk.level) for condition in cuboid.held(self.filters)):
             return False
         alone = f"#own total {name}"
         cells = f"#cells {name}"
@@ -954,7 +954,7 @@ class CalculationPlan:
             self._derive(replace(measure, name=end.of))
             self._require(view, end.of, shown)
         groupings = self._required[view, name] - shown
-        self._require(view.of(end), end.read, {target(end, view.cuboid, one) for one in groupings})
+        self._require(view.of(end), end.read, {target(end, view.cuboid, grouping) for grouping in groupings})
         self.views[view][name] = replace(measure, calculation=end)
 
     def _shift_along_finest(
@@ -1001,7 +1001,9 @@ class CalculationPlan:
         if len(shifts) == len(reach) and is_across:
             return [*map(plain.over, shifts)], None
         held = cuboid.held(self.filters)
-        times = tuple(one for one in held if any(is_along(each, way) for each in read_by(one) for way in ways))
+        times = tuple(
+            condition for condition in held if any(is_along(level, way) for level in read_by(condition) for way in ways)
+        )
         for way in ways:
             plain = plain.unmoved(way)
         return [], replace(plain, keys=keys, without=(*cuboid.without, *times), apart=cuboid.apart + 1, ends=None)
@@ -1019,7 +1021,7 @@ class CalculationPlan:
         keys = tuple(key for key in cuboid.keys if key not in members.keys)
         if not {key.level for key in keys} & {*cuboid.reached[1].levels}:
             return None
-        others = tuple(one for one in self.filters if not holds_along(one, keys[0].level))
+        others = tuple(condition for condition in self.filters if not holds_along(condition, keys[0].level))
         without = (*cuboid.without, *others)
         return replace(
             cuboid, reached=None, keys=keys, without=without, apart=cuboid.apart + 1, ends=None, beside_of=None
@@ -1031,14 +1033,16 @@ class CalculationPlan:
         names = [
             part.name for part in parts if isinstance(part.calculation, Walk) and _reads_elsewhere(part.calculation)
         ]
-        return [each for each in names if each in self.views[view]]
+        return [operand for operand in names if operand in self.views[view]]
 
     def _list_ignored_filters(self, cuboid: Cuboid, ignored: frozenset[str]) -> tuple[Condition, ...]:
         """Return the filters of the query that are only on ignored levels."""
         if not ignored:
             return ()
         filters = cuboid.held(self.filters)
-        return tuple(one for one in filters if all(level.full_name in ignored for level in read_by(one)))
+        return tuple(
+            condition for condition in filters if all(level.full_name in ignored for level in read_by(condition))
+        )
 
     def _require_of(self, view: CuboidView, calculation: Calculation, groupings: set[int]) -> None:
         inner = view.of(calculation)
@@ -1118,7 +1122,7 @@ def _is_grouping(groupings: Iterable[int]) -> str:
 
 
 def asked_groupings(keys: int, totals: str) -> frozenset[int]:
-    """Return the groupings of an answer with this number of keys."""
+    """Return the groupings of a result with this number of keys."""
     every = (1 << keys) - 1
     if totals == "all":
         return frozenset(every >> length << length for length in range(keys + 1))

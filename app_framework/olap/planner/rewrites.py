@@ -1,4 +1,4 @@
-"""The rewrites of the planner: faster ways to compute the same answer, each with a name that `explain` shows."""
+"""The rewrites of the planner: faster ways to compute the same result, each with a name that `explain` shows."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Rewrite = Literal[
 REWRITES: tuple[Rewrite, ...] = get_args(Rewrite)
 
 RewriteMode = Literal["auto", "always", "never"]
-"""`auto` applies a rewrite where it is expected to be faster, `always` wherever it gives the same answer."""
+"""`auto` applies a rewrite where it is expected to be faster, `always` wherever it gives the same result."""
 
 
 @dataclass(frozen=True, slots=True)

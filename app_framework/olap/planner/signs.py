@@ -33,7 +33,7 @@ def write_signed(
     for grouping in sorted(groupings):
         shown = [key.level.ordinal + 1 for tree in signed.alike if (key := cuboid.finest(tree, grouping))]
         if depths := shown or selected:
-            depth = "NULL" if None in depths else max(each or 0 for each in depths)
+            depth = "NULL" if None in depths else max(node_depth or 0 for node_depth in depths)
             cases.append(f"WHEN {grouping} THEN {depth}")
     net = quote(signed.of)
     sql = net

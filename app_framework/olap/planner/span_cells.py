@@ -70,7 +70,7 @@ class SpanPlan:
     @property
     def routes(self) -> tuple[Route, ...]:
         """The routes of the measures. The first one leads to the days of the cell itself."""
-        return tuple(dict.fromkeys([Route(), *(each.route for each in self.measures.values())]))
+        return tuple(dict.fromkeys([Route(), *(measure.route for measure in self.measures.values())]))
 
     @property
     def shown(self) -> Mapping[int, tuple[Level, ...]]:
@@ -86,7 +86,9 @@ def plan_spans(plan: CalculationPlan, names: Sequence[str]) -> SpanPlan | None:
     """Return the steps that compute the measures of a query from spans, None if some of them need other steps."""
     top = plan.top.cuboid
     measures = None if plan.top.context or plan.completing(top) else _find_routes(plan, names)
-    steps = [step for each in (measures or {}).values() for step in (*each.route.moves, each.route.end) if step]
+    steps = [
+        step for measure in (measures or {}).values() for step in (*measure.route.moves, measure.route.end) if step
+    ]
     if measures is None or not steps or len(measures) >= ROUTES_MAX or any(view.cuboid.kept for view in plan.views):
         return None
     way = steps[0].level
@@ -94,16 +96,18 @@ def plan_spans(plan: CalculationPlan, names: Sequence[str]) -> SpanPlan | None:
     source = plan.time.find_calendar(top.plus(partitions), (way,))
     by_members = (step for step in steps if isinstance(step, DateShift) and step.members)
     placed = {move: plan.time.find_calendar(top.over(move), move.path) for move in by_members}
-    filters = tuple(one for one in plan.filters if any(is_in_calendar(level, way) for level in read_by(one)))
+    filters = tuple(
+        condition for condition in plan.filters if any(is_in_calendar(level, way) for level in read_by(condition))
+    )
     if any(step.level != way for step in steps) or not _has_plain_days(source.calendar, top.keys, plan.filters):
         return None
-    if any(each.calendar.clock != (way,) for each in placed.values()):
+    if any(time_source.calendar.clock != (way,) for time_source in placed.values()):
         return None
-    if not all(_has_plain_window(each.route, top.keys) for each in measures.values()):
+    if not all(_has_plain_window(measure.route, top.keys) for measure in measures.values()):
         return None
     aggregates = {
-        name: replace(each.base, name=name, kind=plan.valued(name).kind, type=plan.measure(name).type)
-        for name, each in measures.items()
+        name: replace(measure.base, name=name, kind=plan.valued(name).kind, type=plan.measure(name).type)
+        for name, measure in measures.items()
     }
     calculations = plan.measuring(aggregates, names)
     is_alone = [*calculations.cuboids] == [top] and len(calculations.views) == 1
@@ -121,8 +125,8 @@ def _ignores_empty_cells(plan: CalculationPlan, measures: Mapping[str, RoutedMea
             return is_arithmetic(part)
         return part.name in measures and measures[part.name].base.kind not in COUNTS
 
-    for each in plan.views[plan.top].values():
-        step = each.calculation if isinstance(each, CalculatedMeasure) else None
+    for measure in plan.views[plan.top].values():
+        step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
         if isinstance(step, FunctionCall) or (isinstance(step, Siblings) and step.window):
             return False
         if isinstance(step, Rank | Siblings) and not all(map(is_strict, plan.list_parts(step.of))):
@@ -188,7 +192,7 @@ def _has_plain_days(calendar: Calendar, keys: Sequence[Key], filters: Sequence[C
 
 
 def _has_plain_window(route: Route, keys: Sequence[Key]) -> bool:
-    """Return whether the levels of a window alone tell its partition, and the cells are longer than a day."""
+    """Return whether the levels of a window alone determine its partition, and the cells are longer than a day."""
     running = route.end
     if not isinstance(running, Cumulative):
         return True
@@ -215,7 +219,9 @@ class SpanCells:
     def lines(self) -> Iterator[str]:
         """Yield the steps, the last step first."""
         levels = self.plan.source.calendar.levels
-        bases = dict.fromkeys(f"{e.base.name} = {e.base.kind}({e.base.text})" for e in self.plan.measures.values())
+        bases = dict.fromkeys(
+            f"{measure.base.name} = {measure.base.kind}({measure.base.text})" for measure in self.plan.measures.values()
+        )
         others = "".join(f", {key.level.full_name}" for key in self.plan.cuboid.keys if key.level not in levels)
         yield f"Merge {', '.join(self.plan.measures)} from the spans that each cell reads"
         yield f"Calendar of {', '.join(level.full_name for level in levels)}"
@@ -224,9 +230,9 @@ class SpanCells:
     def write(self, facts: RowSource, where: ConditionWriter) -> str:
         """Write the query for the cells of all groupings."""
         columns: dict[str, str] = {}
-        measures = [self._write_measure(name, each, facts, columns) for name, each in self.plan.measures.items()]
+        measures = [self._write_measure(name, measure, facts, columns) for name, measure in self.plan.measures.items()]
         groups = indented(self._write_groups(facts, where, columns))
-        parts = [self._write_grouping(*each, measures, where.bind) for each in self.plan.shown.items()]
+        parts = [self._write_grouping(*shown, measures, where.bind) for shown in self.plan.shown.items()]
         once = " MATERIALIZED" if len(parts) > 1 else " NOT MATERIALIZED"
         return f"WITH {_GROUPS} AS{once} (\n{groups}\n)\n" + "\nUNION ALL BY NAME\n".join(parts)
 

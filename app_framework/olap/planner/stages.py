@@ -227,13 +227,13 @@ class StageWriter:
         self._states: dict[tuple[Cuboid, str], PartialState] = {}
 
     def write(self, readers: int) -> tuple[list[str], str]:
-        """Return the tables, and the name of the table with the answer, which is read `readers` times."""
+        """Return the tables, and the name of the table with the result, which is read `readers` times."""
         name = self._write_view(self._plan.top)
         asked = self._plan.asked
         known = self._groupings(self._plan.top)
         if set(known) != asked:
-            kept = f"SELECT * FROM {self._read(name)} WHERE {quote(GROUPING)} IN ({_numbers(asked)})"
-            name = self._add_table("answer", kept)
+            selected = f"SELECT * FROM {self._read(name)} WHERE {quote(GROUPING)} IN ({_numbers(asked)})"
+            name = self._add_table("answer", selected)
         if self._spans is not None and self._spans.plan.has_rivals:
             name = self._add_table("answer", f"SELECT * FROM {self._read(name)} WHERE NOT {quote(EMPTY)}")
         self._tables[name].readers = readers
@@ -414,7 +414,7 @@ class StageWriter:
         if cuboid.beside_of is not None and not rows_have_them:
             self._add_cells(cuboid, cuboid.beside_of)
         if completing := self._plan.completing(cuboid):
-            members = [self._time.write_gaps(each, self._read(self._cells(each))) for each in completing]
+            members = [self._time.write_gaps(other, self._read(self._cells(other))) for other in completing]
             self._cells_of[cuboid] = self._add_rowless_members(cuboid, self._cells_of[cuboid], completing, members)
         if cuboid.reached is not None and cuboid.has_vanished and cuboid.window_periods:
             self._add_periods(cuboid, cuboid.reached[0])
@@ -642,7 +642,11 @@ class StageWriter:
     def _with_ends(self, cuboid: Cuboid, coarse: Cuboid, last: LastMember) -> str:
         end = AtEnd("", "", last)
         known = self._plan.needs(cuboid).groupings
-        groupings = [one for one in sorted(self._plan.needs(coarse).groupings) if target(end, coarse, one) in known]
+        groupings = [
+            grouping
+            for grouping in sorted(self._plan.needs(coarse).groupings)
+            if target(end, coarse, grouping) in known
+        ]
         names = self._share(self._cells_of[cuboid]), self._share(self._cells(coarse)), self._last_members(coarse, last)
         return write_empty_ends(last, coarse, groupings, cuboid, names)
 
@@ -898,7 +902,7 @@ def _part(place: int, column: str) -> str:
 
 def _grouping_sets(keys: Sequence[str], groupings: Iterable[int]) -> str:
     sets = [", ".join(key for i, key in enumerate(keys) if not grouping >> i & 1) for grouping in groupings]
-    return f"GROUPING SETS ({', '.join(f'({one})' for one in sets)})"
+    return f"GROUPING SETS ({', '.join(f'({grouping_set})' for grouping_set in sets)})"
 
 
 def _numbers(groupings: Iterable[int]) -> str:

@@ -69,7 +69,7 @@ def write_sql(
 
     The cells are aggregated in one pass, with totals by GROUPING SETS. Formulas, order and limit are added around it
     only if the query needs them, and the limit does not apply to totals. With `rows_max`, the statement returns at most
-    one row more, which shows that the answer is too large. With `counted`, the last column of each row has the number
+    one row more, which shows that the result is too large. With `counted`, the last column of each row has the number
     of rows before limit and offset. `run_functions` computes the measures of Python functions, and `aggregate` the
     cells of rows that are elsewhere.
     """
@@ -158,7 +158,7 @@ class _Writer:
         source = self._source
         where = self._where.over(BaseRows(self._plan.tree))
         self._source = quote(PASSING)
-        conditions = [where.write(each.over(self._finite(each.measure))) for each in plan.having]
+        conditions = [where.write(condition.over(self._finite(condition.measure))) for condition in plan.having]
         passes = " AND ".join(conditions)
         if not self.grouped:
             return f"SELECT * FROM {source}\nWHERE {passes}"
@@ -184,7 +184,7 @@ class _Writer:
         columns = write_key_columns(plan.keys, keys, facts, grouped=self.grouped)
         columns += [f"{facts.measure(aggregate)} AS {quote(aggregate.name)}" for aggregate in plan.aggregates]
         if self.grouped:
-            # GROUPING reads its arguments from the highest bit down. In answers, bit i stands for level i.
+            # GROUPING reads its arguments from the highest bit down. In results, bit i stands for level i.
             columns.append(f"GROUPING({', '.join(reversed(keys))}) AS {quote(GROUPING)}")
         if not plan.aggregates and (not plan.keys or (self.grouped and self._aggregate is not None)):
             columns.append(f"count(*) AS {quote(ROWS)}")  # a formula over constants still needs its total
@@ -241,8 +241,8 @@ class _Writer:
         details = f"{details if plan.top is None else self._best(plan.top)}\nORDER BY {order}{limit}"
         totals = f"SELECT * FROM {self._source} WHERE {quote(GROUPING)} <> 0"
         # The limit applies to detail rows. Totals are added.
-        kept = f"(\n{indented(f'({details})')}\n  UNION ALL\n{indented(f'({totals})')}\n) AS kept"
-        return f"{select}\nFROM {kept}\nORDER BY {self._order()}{self._limit(None, 0)}"
+        selected = f"(\n{indented(f'({details})')}\n  UNION ALL\n{indented(f'({totals})')}\n) AS kept"
+        return f"{select}\nFROM {selected}\nORDER BY {self._order()}{self._limit(None, 0)}"
 
     def _best(self, top: TopPerGroup) -> str:
         """Write the first detail rows of each combination of members."""
@@ -320,7 +320,7 @@ def measured_tables(plan: QueryPlan, parameters: list[object]) -> list[Statement
 
 
 def tables_read(plan: QueryPlan) -> frozenset[str]:
-    """Return the tables whose rows may affect an answer.
+    """Return the tables whose rows may affect a result.
 
     Measures that read other cells, and defaults that must be looked up, may read any table of the cube.
     """
@@ -329,19 +329,19 @@ def tables_read(plan: QueryPlan) -> frozenset[str]:
 
 
 def may_be_untouched(plan: QueryPlan, changed: frozenset[str]) -> bool:
-    """Return whether it is useful to look at the changed rows. Without a filter, every row changes the answer."""
+    """Return whether it is useful to look at the changed rows. Without a filter, every row changes the result."""
     read = changed & tables_read(plan)
     return not read or (read == {plan.tree.base.name} and bool(plan.conditions) and _rows_decide(plan))
 
 
 def write_touched(plan: QueryPlan, rows: Mapping[str, str]) -> Statement:
-    """Return the statement that tells whether an answer may have changed.
+    """Return the statement that shows whether a result may have changed.
 
     Plain aggregates depend only on the base rows that pass the filters, and on the rows that these refer to. If only
-    the base table has changed, the answer is the same unless an added or removed row passes the filters.
+    the base table has changed, the result is the same unless an added or removed row passes the filters.
 
     Args:
-        plan: the plan of the answer.
+        plan: the plan of the result.
         rows: for each changed table, the SQL source of its added and removed rows.
     """
     base = plan.tree.base.name
@@ -362,5 +362,5 @@ def _rows_decide(plan: QueryPlan) -> bool:
     return (
         plan.calculations is None
         and not plan.measured
-        and all(isinstance(each, Predicate | AnyPath | AnyOf) for each in plan.conditions)
+        and all(isinstance(condition, Predicate | AnyPath | AnyOf) for condition in plan.conditions)
     )

@@ -86,8 +86,8 @@ class TimeStageWriter:
             calendar = source.calendar
             write_filter = self.where.over(CalendarRows(source.calendar, {})).write
             days = write_calendar(calendar, *tables, write_filter)
-            # Only a finished calendar tells where a shift by members leads.
-            for move in (each for each in reversed(calendar.moves) if each.members and calendar.has_times):
+            # Only a finished calendar shows where a shift by members leads.
+            for move in (move for move in reversed(calendar.moves) if move.members and calendar.has_times):
                 times = self.add("times", write_shifted_times(calendar, move, self.add("days", days)))
                 days = write_calendar(calendar, *tables, write_filter, times)
             return days
@@ -146,7 +146,10 @@ class TimeStageWriter:
         days = self._write_calendar(source)
         groupings = sorted(self.plan.needs(cuboid).groupings) if is_moved else [0]
         read = [f"s.{NUMBER} = p.{READ}"]
-        read += [f"f.{quote(names[e])} IS NOT DISTINCT FROM {calendar.column(e, 's.')}" for e in list_grain(calendar)]
+        read += [
+            f"f.{quote(names[other_level])} IS NOT DISTINCT FROM {calendar.column(other_level, 's.')}"
+            for other_level in list_grain(calendar)
+        ]
         joins = {}
         for grouping in groupings:
             shown = [key for _, key in cuboid.shown(grouping)]
@@ -167,14 +170,17 @@ class TimeStageWriter:
             found += [
                 f"min({members.read_order(key)}) AS {quote(sort_key(key.name))}" for key in keys if key.level.order.key
             ]
-            filters = [self.where.over(members).write(one) for one in time.list_moved_filters(cuboid, calendar)]
+            filters = [
+                self.where.over(members).write(condition) for condition in time.list_moved_filters(cuboid, calendar)
+            ]
             filters.append(f"f.{_GROUPING} = {time.group_moved(cuboid, grouping)}")
-            kept = write_cell_days(
+            where = write_cell_days(
                 calendar, [key.level for key in keys if calendar.has(key.level) and not key.shifts], filters
             )
             by = f"GROUP BY {', '.join(values)}" if values else "HAVING count(*) > 0"
             parts.append(
-                f"SELECT {', '.join([*found, *columns, f'{grouping} AS {_GROUPING}'])}\nFROM {join}\nWHERE {kept}\n{by}"
+                f"SELECT {', '.join([*found, *columns, f'{grouping} AS {_GROUPING}'])}"
+                f"\nFROM {join}\nWHERE {where}\n{by}"
             )
         return "\nUNION ALL BY NAME\n".join(parts)
 
@@ -203,20 +209,22 @@ class TimeStageWriter:
         decided = [key.level for key in list_decided(cuboid, last) if key.level not in last.path]
         found += [f"{calendar.column(level, 'm.')} AS {_at(level)}" for level in decided]
         found += [
-            f"{calendar.sort_column(e, 'm.')} AS {_at(e, 'order ')}" for e in (*last.path, *decided) if e.order.key
+            f"{calendar.sort_column(other_level, 'm.')} AS {_at(other_level, 'order ')}"
+            for other_level in (*last.path, *decided)
+            if other_level.order.key
         ]
-        filters = [one for one in cuboid.held(self.plan.filters) if filters_calendar(one, last.level)]
+        filters = [condition for condition in cuboid.held(self.plan.filters) if filters_calendar(condition, last.level)]
         parts = []
         for keys, of in alike.items():
             cell_days = _CellDays(calendar, last, keys, apart[keys] if calendar.moves else [])
-            conditions = [self.where.over(CalendarRows(calendar, {})).write(one) for one in filters]
+            conditions = [self.where.over(CalendarRows(calendar, {})).write(condition) for condition in filters]
             # A weekday is not a period: along years, it ends with the last year in which it has facts.
             read = [
                 *(key.level for key in keys if key.level not in last.own),
-                *(e for one in filters for e in read_by(one)),
+                *(other_level for condition in filters for other_level in read_by(condition)),
             ]
             is_known = last.carried and {*last.path} <= {key.level for key in keys}  # also in a year without facts
-            recurs = any(not last.decides(each) and not divides(each, last.level) for each in read)
+            recurs = any(not last.decides(level) and not divides(level, last.level) for level in read)
             tables = days, pairs.get(keys, ""), places, valued
             ends = cell_days.write_ends(tables, conditions, with_facts=recurs and not is_known and not calendar.moves)
             columns = [f"e.{quote(key.name)}" if key in keys else f"NULL AS {quote(key.name)}" for key in times]
@@ -252,12 +260,18 @@ class TimeStageWriter:
         days = self._write_calendar(source)
         levels = [key.level for key in members.keys]
         rows = CalendarRows(source.calendar, {})
-        filters = [one for one in self.plan.filters if filters_calendar(one, calendar.levels[len(levels) - 1])]
+        filters = [
+            condition
+            for condition in self.plan.filters
+            if filters_calendar(condition, calendar.levels[len(levels) - 1])
+        ]
         columns = [f"{rows.level(key.level)} AS {quote(key.name)}" for key in members.keys]
         ordered = [key for key in members.keys if key.level.order.key]
         columns += [f"{rows.sort_key(key.level, '')} AS {quote(sort_key(key.name))}" for key in ordered]
-        kept = write_cell_days(calendar, levels, [self.where.over(rows).write(one) for one in filters])
-        both = f"SELECT * FROM {cells}\nUNION ALL BY NAME\nSELECT {', '.join(columns)} FROM {days} AS t WHERE {kept}"
+        predicate = write_cell_days(calendar, levels, [self.where.over(rows).write(condition) for condition in filters])
+        both = (
+            f"SELECT * FROM {cells}\nUNION ALL BY NAME\nSELECT {', '.join(columns)} FROM {days} AS t WHERE {predicate}"
+        )
         names = [quote(key.name) for key in members.keys]
         names += [f"min({quote(sort_key(key.name))}) AS {quote(sort_key(key.name))}" for key in ordered]
         return self.add("members", f"SELECT {', '.join(names)}, 0 AS {_GROUPING} FROM ({both}) GROUP BY ALL")
@@ -270,19 +284,25 @@ class TimeStageWriter:
         reach = self._write_reach(source, calendar.path, [key.level for key in apart])
         times = [key for key in cuboid.keys if calendar.has(key.level)]
         rows = CalendarRows(calendar, {})
-        filters = [one for one in cuboid.held(self.plan.filters) if all(map(calendar.has, read_by(one)))]
+        filters = [
+            condition for condition in cuboid.held(self.plan.filters) if all(map(calendar.has, read_by(condition)))
+        ]
         groupings = sorted(self.plan.needs(cuboid).groupings)
         parts = []
         coarse = Cuboid((*times, *apart))
-        for grouping in sorted({cuboid.projected(one, coarse) for one in groupings}):
+        for grouping in sorted({cuboid.projected(grouping, coarse) for grouping in groupings}):
             shown = [key for _, key in coarse.shown(grouping) if key in times]
             columns = [f"{rows.level(key.level)} AS {quote(key.name)}" for key in shown]
-            columns += [f"min({rows.read_order(e)}) AS {quote(sort_key(e.name))}" for e in shown if e.level.order.key]
+            columns += [
+                f"min({rows.read_order(key)}) AS {quote(sort_key(key.name))}" for key in shown if key.level.order.key
+            ]
             columns += [f"r.{_apart(i)} AS {quote(key.name)}" for i, key in enumerate(apart)]
-            kept = write_cell_days(calendar, [key.level for key in shown], [*map(self.where.over(rows).write, filters)])
+            predicate = write_cell_days(
+                calendar, [key.level for key in shown], [*map(self.where.over(rows).write, filters)]
+            )
             parts.append(
                 f"SELECT DISTINCT {', '.join([*columns, f'{grouping} AS {_GROUPING}'])}"
-                f"\nFROM {days} AS t JOIN {reach} AS r ON {write_is_reached('t')} WHERE {kept} GROUP BY ALL"
+                f"\nFROM {days} AS t JOIN {reach} AS r ON {write_is_reached('t')} WHERE {predicate} GROUP BY ALL"
             )
         periods = self.add("periods", "\nUNION ALL BY NAME\n".join(parts))
         others = Cuboid(tuple(key for key in cuboid.keys if key not in times))
@@ -290,7 +310,7 @@ class TimeStageWriter:
         orders = [quote(sort_key(key.name)) for key in others.keys if key.level.order.key]
         columns += [f"min({name}) AS {name}" for name in orders]
         members = self.add("members", f"SELECT {', '.join(columns)} FROM {cells} GROUP BY ALL")
-        pairs = [(cuboid.projected(one, coarse), one, one) for one in groupings]
+        pairs = [(cuboid.projected(grouping, coarse), grouping, grouping) for grouping in groupings]
         return with_all(coarse, cuboid, others, pairs, (cells, periods, members), counts)
 
     def write_order(self, cuboid: Cuboid, order: TimeOrder, cells: str) -> str:
@@ -304,7 +324,8 @@ class TimeStageWriter:
             if needs_order(cuboid, order, grouping):
                 paths.setdefault(cuboid.path(order.level, grouping), []).append(grouping)
         parts = [
-            f"SELECT *, unnest({of}) AS {OF} FROM ({write_starts(calendar, days, [e.level for e in path], order.unit)})"
+            f"SELECT *, unnest({of}) AS {OF}"
+            f" FROM ({write_starts(calendar, days, [key.level for key in path], order.unit)})"
             for path, of in paths.items()
         ]
         same = [f"m.{calendar.column(key.level)} IS NOT DISTINCT FROM c.{quote(key.name)}" for key in keys]
@@ -338,13 +359,13 @@ class _CellDays:
             source = (
                 f"{days} AS t JOIN {pairs} AS p ON p.{NUMBER} = t.{NUMBER} JOIN {places} AS m ON m.{NUMBER} = p.{READ}"
             )
-        kept = write_cell_days(self.calendar, [key.level for key in times if not key.shifts], filters)
+        predicate = write_cell_days(self.calendar, [key.level for key in times if not key.shifts], filters)
         if with_facts and self.calendar.asked is None:
-            kept += f" AND t.{COUNTS}"
+            predicate += f" AND t.{COUNTS}"
         elif with_facts:
             cell = ", ".join(self.calendar.column(key.level, "t.") for key in times) or "true"
-            kept += f"\nQUALIFY t.{HAS_FACTS} OR NOT bool_or(t.{HAS_FACTS}) OVER (PARTITION BY {cell})"
-        read = f"(SELECT {', '.join([*columns, f'm.{PLACE}'])}\nFROM {source}\nWHERE {kept})"
+            predicate += f"\nQUALIFY t.{HAS_FACTS} OR NOT bool_or(t.{HAS_FACTS}) OVER (PARTITION BY {cell})"
+        read = f"(SELECT {', '.join([*columns, f'm.{PLACE}'])}\nFROM {source}\nWHERE {predicate})"
         names = [*(quote(key.name) for key in times), *map(_apart, range(len(self.apart)))]
         accounts = {quote(key.name): quote(f"#own {own.index(key.level)}") for key in self.keys if key.level in own}
         same = [
@@ -389,7 +410,9 @@ def _read_members(calendar: Calendar, keys: Sequence[Key]) -> dict[str, str]:
     """Return the SQL of the members and sort keys that a day `s` has, by their columns among the cells."""
     known = [key for key in keys if calendar.has(key.level)]
     found = {quote(key.name): calendar.column(key.level, "s.") for key in known}
-    return found | {quote(sort_key(e.name)): calendar.sort_column(e.level, "s.") for e in known if e.level.order.key}
+    return found | {
+        quote(sort_key(key.name)): calendar.sort_column(key.level, "s.") for key in known if key.level.order.key
+    }
 
 
 def write_empty_ends(

@@ -64,9 +64,13 @@ def siblings(calculation: Siblings, of: Measure, kind: DataType, cuboid: Cuboid,
     def aggregated(grouping: int) -> str:
         time = calculation.window and _time_of(calculation.hierarchy, cuboid, grouping)
         if calculation.window and time:
-            kept = cuboid.path(calculation.hierarchy.levels[0], grouping) if calculation.hierarchy.slicing else ()
+            partition_keys = (
+                cuboid.path(calculation.hierarchy.levels[0], grouping) if calculation.hierarchy.slicing else ()
+            )
             path = cuboid.path(time.level, grouping)
-            window = " ".join(_near(calculation.window, cuboid, path, [key for key in path if key not in kept]))
+            window = " ".join(
+                _near(calculation.window, cuboid, path, [key for key in path if key not in partition_keys])
+            )
             exclude = " EXCLUDE CURRENT ROW"
         else:
             alone = calculation.window is not None
@@ -139,11 +143,13 @@ def _around(calculation: Cumulative, cuboid: Cuboid, grouping: int, there: str) 
     """
     if isinstance(calculation.window, TimeWindow):
         path = cuboid.path(calculation.level, grouping)
-        kept = _within(calculation, cuboid, grouping)
-        left = _left(calculation, cuboid, path, kept)
+        partition_keys = _within(calculation, cuboid, grouping)
+        left = _left(calculation, cuboid, path, partition_keys)
         is_listed = needs_order(cuboid, TimeOrder.of(calculation), grouping)
         start = TimeOrder.of(calculation).column if is_listed else ""
-        return _near(calculation.window, cuboid, path, left, *_own_period(calculation, path, kept), start=start)
+        return _near(
+            calculation.window, cuboid, path, left, *_own_period(calculation, path, partition_keys), start=start
+        )
     first, last = calculation.window
     rows = f"ROWS BETWEEN {_bound(first, 'PRECEDING')} AND {_bound(last, 'FOLLOWING')}"
     return _along(calculation, cuboid, grouping, *filter(None, [there])), rows
@@ -258,8 +264,10 @@ def time_of(path: Sequence[Key], table: str = "") -> str:
 
 def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
     path = cuboid.path(calculation.level, grouping)
-    kept = _within(calculation, cuboid, grouping)
-    window = partition(cuboid, _left(calculation, cuboid, path, kept), *more, *_own_period(calculation, path, kept))
+    partition_keys = _within(calculation, cuboid, grouping)
+    window = partition(
+        cuboid, _left(calculation, cuboid, path, partition_keys), *more, *_own_period(calculation, path, partition_keys)
+    )
     is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, TimeOrder.of(calculation), grouping)
     first = f"{TimeOrder(calculation.level).column}, " if is_placed else ""
     return f"{window} ORDER BY {first}{in_order(path)}" if path else window
@@ -331,21 +339,21 @@ def cell_join(calculation: CellReading, table: str, cuboid: Cuboid, groupings: G
             continue
         if level is not None and key.level.full_name == level.full_name:
             conditions.append(f"{alias}.{quote(key.name)} = {_shifted(calculation, key)}")
-        elif kept := _write_key_value(calculation, cuboid, groupings, i):
-            conditions.append(f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM {kept}")
+        elif key_value := _write_key_value(calculation, cuboid, groupings, i):
+            conditions.append(f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM {key_value}")
     return left_join(table, alias, conditions)
 
 
 def _write_key_value(calculation: CellReading, cuboid: Cuboid, groupings: Groupings, i: int) -> str:
     """Write the value of a key in the cell that is read: the same member, or null if that cell rolls the level up."""
     shown = [grouping for grouping in groupings if not grouping >> i & 1]
-    kept = [grouping for grouping in shown if not target(calculation, cuboid, grouping) >> i & 1]
-    if not kept:
+    with_key = [grouping for grouping in shown if not target(calculation, cuboid, grouping) >> i & 1]
+    if not with_key:
         return ""
     name = f"c.{quote(cuboid.keys[i].name)}"
-    if kept == shown:
+    if with_key == shown:
         return name
-    return f"CASE WHEN c.{quote(GROUPING)} IN ({', '.join(map(str, kept))}) THEN {name} END"
+    return f"CASE WHEN c.{quote(GROUPING)} IN ({', '.join(map(str, with_key))}) THEN {name} END"
 
 
 def _shifted(calculation: CellReading, key: Key) -> str:
@@ -353,7 +361,7 @@ def _shifted(calculation: CellReading, key: Key) -> str:
     assert calculation.period is not None
     name = f"c.{quote(key.name)}"
     if key.level.type.family == "zoned" and not calculation.period.is_exact:
-        # Calendars differ between time zones. Answers use UTC, so periods do as well.
+        # Calendars differ between time zones. Results use UTC, so periods do as well.
         return f"CAST({calculation.period.before(f'CAST({name} AS TIMESTAMP)')} AS {key.level.type.sql})"
     return f"CAST({calculation.period.before(name)} AS {key.level.type.sql})"
 
@@ -404,8 +412,10 @@ def members_before(calculation: Shift, members: Cuboid, cells: str) -> str:
         step = f"{abs(offset)}"
         function = "lag" if offset >= 0 else "lead"
         columns.append(f"{function}({value}, {step}) OVER steps AS {quote(_before(name))}")
-    kept = () if calculation.partition is None else members.path(calculation.partition)
-    window = partition(members, [key for key in path if key not in kept], *_own_period(calculation, path, kept))
+    partition_keys = () if calculation.partition is None else members.path(calculation.partition)
+    window = partition(
+        members, [key for key in path if key not in partition_keys], *_own_period(calculation, path, partition_keys)
+    )
     return f"SELECT *, {', '.join(columns)}\nFROM {cells}\nWINDOW steps AS ({window} ORDER BY {in_order(path)})"
 
 
