@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 BRANCH_LEVEL = "@branch"
 BRANCHES_MAX = 1_000
-"""The largest number of branches in one answer."""
+"""The largest number of branches in one result."""
 
 
 def uses_branch_level(query: CubeQuery) -> bool:

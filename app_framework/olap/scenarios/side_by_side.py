@@ -49,7 +49,7 @@ from app_framework.security.closed_tables import ClosedBranches
 T = TypeVar("T")
 ATTEMPTS_MAX = 10
 ANNOUNCEMENT_S = 0.05
-"""The pause before another attempt, in which a query cube can learn of the newer version."""
+"""The backoff before another attempt, in which a query cube can learn of the newer version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class SideBySide(FrameworkCube):
 
     cube: Queryable
     closed: ClosedBranches
-    rows_max: int  # for the answers of all branches together
+    rows_max: int  # for the results of all branches together
 
     @property
     def name(self) -> str:
@@ -98,51 +98,51 @@ class SideBySide(FrameworkCube):
         return join_versions({part.branch: versions for part, versions in self._find_versions(query)})
 
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return the mistakes in a query, including those in `known`."""
+        """Return the errors in a query, including those in `known`."""
         try:
             for part in self._split(query) or [narrow_query(query, MASTER)]:
                 if problems := self.cube.check(part, known):
-                    return tuple(each if each in known else self._locate(each, query) for each in problems)
+                    return tuple(problem if problem in known else self._locate(problem, query) for problem in problems)
         except QueryError as error:
             return (*known, *error.problems)
         return ()
 
     def tables(self, query: CubeQuery) -> frozenset[str]:
-        """Return the tables whose rows may affect the answer to a query."""
+        """Return the tables whose rows may affect the result of a query."""
         return self.cube.tables(narrow_query(query, MASTER))
 
     async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> int | None:
-        """Return None: only another query shows whether an answer has changed."""
+        """Return None: only another query shows whether a result has changed."""
         return None
 
     async def query(self, query: CubeQuery) -> CellSet:
-        """Answer a query."""
+        """Run a query."""
         query = as_base(self.cube).with_timeout(query)
         started = time.perf_counter()
         deadline_s = loop_time_s() + query.timeout_s
         ask = partial(self._ask, self.cube.query, query, deadline_s)
         template = await self._prepare(query)
-        answers = await self._run_together(query, ask, template)
+        results = await self._run_together(query, ask, template)
         if template is None:
-            template = next(iter(answers.values())) if answers else await ask(_probe_master(query))
-        if any(cells.columns != template.columns for cells in answers.values()):
+            template = next(iter(results.values())) if results else await ask(_probe_master(query))
+        if any(cells.columns != template.columns for cells in results.values()):
             raise ServiceUnavailableError("The model changed while the branches were read. Repeat the query.")
-        stacked = stack_answers(query, answers, template)
+        stacked = stack_answers(query, results, template)
         stacked.elapsed_ms = milliseconds_since(started)
         return stacked
 
     query_arrow = query
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
-        """Answer a query in batches of Arrow."""
+        """Run a query in batches of Arrow."""
         return cell_stream(await self.query(query))
 
     def query_sync(self, query: CubeQuery) -> CellSet:
-        """Answer a query and block this thread until then."""
+        """Run a query and block this thread until then."""
         return as_base(self.cube).run_from_thread(self.query(query))
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Return how each branch is answered."""
+        """Return how each branch is executed."""
         query = as_base(self.cube).with_timeout(query)
         ask = partial(self._ask, self.cube.explain, query, loop_time_s() + query.timeout_s)
         await self._prepare(query)
@@ -150,16 +150,16 @@ class SideBySide(FrameworkCube):
         parts = found.values()
         return {
             "cube": self.name,
-            "plan": "\n\n".join(f"branch {name}: {each['plan']}" for name, each in found.items()),
-            "rewrites": [*dict.fromkeys(name for each in parts for name in each.get("rewrites", ()))],
-            "sql": ";\n\n".join(each["sql"] for each in parts),
-            "parameters": [value for each in parts for value in each["parameters"]],
-            "nodes": [{**node, "branch": name} for name, each in found.items() for node in each["nodes"]],
-            **{key: sum(each[key] for each in parts) for key in ("bytes", "elapsed_ms")},
+            "plan": "\n\n".join(f"branch {name}: {explanation['plan']}" for name, explanation in found.items()),
+            "rewrites": [*dict.fromkeys(name for part in parts for name in part.get("rewrites", ()))],
+            "sql": ";\n\n".join(part["sql"] for part in parts),
+            "parameters": [value for part in parts for value in part["parameters"]],
+            "nodes": [{**node, "branch": name} for name, explanation in found.items() for node in explanation["nodes"]],
+            **{key: sum(part[key] for part in parts) for key in ("bytes", "elapsed_ms")},
         }
 
     def check_drillthrough(self, cell: Drillthrough, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return the mistakes in a drillthrough, including those in `known`."""
+        """Return the errors in a drillthrough, including those in `known`."""
         try:
             return self.cube.check_drillthrough(self._narrow_cell(cell), known)
         except QueryError as error:
@@ -220,7 +220,7 @@ class SideBySide(FrameworkCube):
             await catch_up(self.cube, query._copy_with(branch=name, min_version=pick_versions(least, name)))
 
     async def _prepare(self, query: CubeQuery) -> CellSet | None:
-        """Wait for the changes that a query must see. For `fresh`, return an answer of the nodes that have them."""
+        """Wait for the changes that a query must see. For `fresh`, return a result of the nodes that have them."""
         await self._catch_up(query)
         await read_ahead(lambda: self.check(query), if_long=is_long(query))
         with self._locating(query):
@@ -229,16 +229,18 @@ class SideBySide(FrameworkCube):
     async def _run_together(
         self, query: CubeQuery, ask: Callable[[CubeQuery], Awaitable[CellSet]], fresh: CellSet | None
     ) -> dict[str, CellSet]:
-        """Return the answer of each branch at one moment. Start again if a version, branch or replica goes away."""
+        """Return the result of each branch at one moment. Start again if a version, branch or replica goes away."""
         if fresh is not None:
             query = query._copy_with(min_version=fresh.versions)
         for attempts_left in reversed(range(ATTEMPTS_MAX)):
             with self._keep_versions():
                 parts = self._pin(query)
-                results = await run_queries([(self.name, each) for each in parts], lambda _, q: ask(q), self.rows_max)
-            failed = next((each for each in results if isinstance(each, Exception)), None)
+                results = await run_queries([(self.name, part) for part in parts], lambda _, q: ask(q), self.rows_max)
+            failed = next((result for result in results if isinstance(result, Exception)), None)
             if failed is None:
-                return {q.branch: each for q, each in zip(parts, results, strict=True) if isinstance(each, CellSet)}
+                return {
+                    q.branch: result for q, result in zip(parts, results, strict=True) if isinstance(result, CellSet)
+                }
             is_gone = isinstance(failed, UserError) and failed.code in (UNKNOWN_VERSION, UNKNOWN_BRANCH)
             if query.version or not (is_gone or isinstance(failed, ServiceUnavailableError)):
                 raise failed
@@ -285,7 +287,7 @@ class SideBySide(FrameworkCube):
                 return found
 
     def _split(self, query: CubeQuery) -> list[CubeQuery]:
-        """Return the query of each branch. The `versions` of an answer give the branches that it had."""
+        """Return the query of each branch. The `versions` of a result give the branches that it had."""
         versions = query.version if isinstance(query.version, Mapping) else {}
         names = select_branches(query, map(read_branch, versions) if versions else self.list_branches())
         if len(names) > BRANCHES_MAX:
@@ -307,7 +309,7 @@ class SideBySide(FrameworkCube):
         try:
             yield
         except QueryError as error:
-            error.problems = tuple(self._locate(each, query) for each in error.problems)
+            error.problems = tuple(self._locate(problem, query) for problem in error.problems)
             raise
 
     def _locate(self, problem: QueryProblem, query: CubeQuery) -> QueryProblem:
@@ -317,5 +319,5 @@ class SideBySide(FrameworkCube):
 
 
 def _probe_master(query: CubeQuery) -> CubeQuery:
-    """Return the query for the columns and marks of an answer, without its rows."""
+    """Return the query for the columns and warnings of a result, without its rows."""
     return narrow_query(query, MASTER)._copy_with(limit=0, totals="none")

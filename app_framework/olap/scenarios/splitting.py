@@ -1,4 +1,4 @@
-"""Turns a query with `@branch` into ordinary ones, and their answers into one. It is pure."""
+"""Turns a query with `@branch` into ordinary ones, and their results into one. It is pure."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ FILTER_FIELD = f"where.{BRANCH_LEVEL}"
 
 
 def select_branches(query: CubeQuery, listed: Iterable[str]) -> list[str]:
-    """Return the branches that a query names, or the listed ones that pass its filter, in the order of the answer."""
-    if any(BRANCH_LEVEL in each for each in query.any):
+    """Return the branches that a query names, or the listed ones that pass its filter, in the order of the result."""
+    if any(BRANCH_LEVEL in alternative for alternative in query.any):
         raise refuse("any", f"alternatives cannot choose branches. Filter {BRANCH_LEVEL!r} in `where`.")
     if query.branch != MASTER:
         raise refuse("branch", f"{BRANCH_LEVEL!r} chooses the branches. Name {query.branch!r} in `{FILTER_FIELD}`.")
@@ -28,15 +28,15 @@ def select_branches(query: CubeQuery, listed: Iterable[str]) -> list[str]:
     if BRANCH_LEVEL not in query.levels and len(names) != 1:
         text = f"branches are never added up. Choose exactly one, or group by {BRANCH_LEVEL!r}."
         raise refuse(FILTER_FIELD, text)
-    is_descending = any(each.by == BRANCH_LEVEL and each.descending for each in query.orders)
+    is_descending = any(order.by == BRANCH_LEVEL and order.descending for order in query.orders)
     return sorted(names, key=lambda name: (name != MASTER, name), reverse=is_descending)
 
 
 def _filter_names(wanted: Filter, listed: Iterable[str]) -> set[str]:
     match wanted:
-        case In(members) if all(isinstance(each, str) for each in members):
+        case In(members) if all(isinstance(member, str) for member in members):
             return {*map(str, members)}
-        case NotIn(members) if all(isinstance(each, str | None) for each in members):
+        case NotIn(members) if all(isinstance(member, str | None) for member in members):
             return {name for name in listed if name not in members}
         case StartsWith(prefix):
             return {name for name in listed if name.startswith(prefix)}
@@ -54,7 +54,7 @@ def narrow_query(query: CubeQuery, branch: str) -> CubeQuery:
         raise refuse("version", "each branch has its own version. Pass the `versions` of an answer.")
     part = query._copy_with(
         branch=branch,
-        where={name: each for name, each in query.where.items() if name != BRANCH_LEVEL},
+        where={name: filter_ for name, filter_ in query.where.items() if name != BRANCH_LEVEL},
         version=(pick_versions(version, branch) or None) if isinstance(version, Mapping) else version,
         min_version={},
         fresh=False,
@@ -70,7 +70,7 @@ def narrow_query(query: CubeQuery, branch: str) -> CubeQuery:
     return part._copy_with(
         levels=_drop_level(query.levels),
         all_members=_drop_level(query.all_members),
-        order=tuple(each for each in query.orders if each.by != BRANCH_LEVEL),
+        order=tuple(order for order in query.orders if order.by != BRANCH_LEVEL),
         top=top,
         limit=limit,
     )
@@ -81,10 +81,10 @@ def _drop_level(names: Sequence[str]) -> tuple[str, ...]:
 
 
 def locate_problem(problem: QueryProblem, query: CubeQuery) -> QueryProblem:
-    """Return a mistake in the query of one branch with its place in the whole query."""
+    """Return an error in the query of one branch with its place in the whole query."""
     if problem.field == "branch":
         return replace(problem, field=FILTER_FIELD)
-    lists = {"levels": query.levels, "all-members": query.all_members, "order": [each.by for each in query.orders]}
+    lists = {"levels": query.levels, "all-members": query.all_members, "order": [order.by for order in query.orders]}
     found = re.fullmatch(r"([\w-]+)\[(\d+)\](.*)", problem.field)
     if found and BRANCH_LEVEL in query.levels and BRANCH_LEVEL in lists.get(found[1], ())[: int(found[2]) + 1]:
         return replace(problem, field=f"{found[1]}[{int(found[2]) + 1}]{found[3]}")
@@ -92,7 +92,7 @@ def locate_problem(problem: QueryProblem, query: CubeQuery) -> QueryProblem:
 
 
 def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: CellSet) -> CellSet:
-    """Return the answers of branches one below the other. Columns and further marks are those of `template`."""
+    """Return the results of branches one below the other. Columns and further warnings are those of `template`."""
     columns = [*template.columns]
     parts = [template, *answers.values()]
     if BRANCH_LEVEL in query.levels:
@@ -111,18 +111,18 @@ def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: Ce
         grouping=grouping,
         versions=join_versions({name: cells.versions for name, cells in answers.items()}),
         partial=any(cells.partial for cells in parts),
-        missing=merge_warnings(mark for cells in parts for mark in cells.missing),
+        missing=merge_warnings(warning for cells in parts for warning in cells.missing),
     )
     stacked.periods = _drop_repeats([period for cells in answers.values() for period in cells.periods])
     return stacked
 
 
 def _drop_repeats(values: Sequence[T]) -> list[T]:
-    return [each for at, each in enumerate(values) if each not in values[:at]]
+    return [value for at, value in enumerate(values) if value not in values[:at]]
 
 
 def join_versions(by_branch: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
-    """Return the versions of several branches as an answer has them.
+    """Return the versions of several branches as a result has them.
 
     >>> join_versions({"master": {"a": 7}, "plan": {"a": 8}})
     {'a': 7, 'a@plan': 8}
@@ -145,5 +145,5 @@ def read_branch(key: str) -> str:
 
 
 def refuse(field: str, text: str, code: str = INVALID_QUERY) -> QueryError:
-    """Return the error for one mistake."""
+    """Return the exception for one problem."""
     return QueryError.of([QueryProblem(code, field, text)])
