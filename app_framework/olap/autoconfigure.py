@@ -75,7 +75,7 @@ class ModelRefusedError(UserError):
     """Raised when the current configuration cannot replace the running model. Nothing was changed.
 
     Attributes:
-        errors: every mistake, as shown to a client.
+        errors: all errors, as shown to a client.
     """
 
     code = "INVALID_MODEL"
@@ -85,14 +85,14 @@ class ModelRefusedError(UserError):
         self.errors = tuple(RefusedPart(str(problem), problem.key or None, problem.near) for problem in problems)
 
     def __str__(self) -> str:
-        return "\n".join(each.detail for each in self.errors)
+        return "\n".join(error.detail for error in self.errors)
 
 
 @dataclass(frozen=True, slots=True)
 class RefusedPart:
-    """One mistake in a model that was refused."""
+    """One error in a model that was refused."""
 
-    detail: str  # the place of the mistake, and a sentence about it
+    detail: str  # the place of the error, and a sentence about it
     field: str | None  # the key in the configuration
     near: tuple[str, ...] = ()  # the name that was probably meant
 
@@ -118,7 +118,7 @@ class CubesEndpoint(Endpoint):
         """Replace the cubes by those in the configuration files.
 
         Raises:
-            ModelRefusedError: the model has mistakes. It names each with its place, and nothing was changed.
+            ModelRefusedError: the model has errors. It names each with its place, and nothing was changed.
         """
         environment = self._environment
         try:
@@ -168,11 +168,13 @@ def _refuse_restarts(old: Environment, new: Environment) -> None:
 
 def _warn_of_built_beans(context: ApplicationContext) -> None:
     """Warn of finished cubes and catalogs, which the starter's manager does not serve, unless they come from it."""
-    for each in context.definitions.values():
-        if each.provides in (Catalog, Cube) and all(parameter.type is not Manager for parameter in each.parameters):
+    for definition in context.definitions.values():
+        if definition.provides in (Catalog, Cube) and all(
+            parameter.type is not Manager for parameter in definition.parameters
+        ):
             _log.warning(
                 "the manager does not serve the bean %r (%s). Return a %sDefinition, or define a Manager bean with it",
-                *(each.name, each.origin, each.provides.__name__),
+                *(definition.name, definition.origin, definition.provides.__name__),
             )
 
 
@@ -181,7 +183,7 @@ def _apply_component_queries(manager: Manager, context: ApplicationContext) -> N
     if manager._unrestricted is not None or not context.environment.contains(_COMPONENT_QUERIES):
         return
     security = context.environment.bind(SecurityProperties)
-    has_rules = manager._rules or any(each.rule().is_within("database") for each in security.access_rules)
+    has_rules = manager._rules or any(rule.rule().is_within("database") for rule in security.access_rules)
     if security.component_queries == "as-user" and has_rules:
         manager._follow_caller(core_of(context).loop)
 
@@ -189,11 +191,12 @@ def _apply_component_queries(manager: Manager, context: ApplicationContext) -> N
 def _warn_of_unrestricted_components(context: ApplicationContext) -> None:
     """Name the components of the application that read all rows although there are cube rules."""
     kinds = ("app_framework.client.async_cubes:AsyncCubes", "app_framework.client.cubes:Cubes", Manager)
-    cubes = {name for name, each in context.definitions.items() if any(map(each.satisfies, kinds))}
+    cubes = {name for name, definition in context.definitions.items() if any(map(definition.satisfies, kinds))}
     users = [
-        f"{name} ({type_name(each.provides)})"
-        for name, each in context.definitions.items()
-        if not is_ours(each) and any(cubes.intersection(one.names) for one in context.wiring.bindings.get(name, ()))
+        f"{name} ({type_name(definition.provides)})"
+        for name, definition in context.definitions.items()
+        if not is_ours(definition)
+        and any(cubes.intersection(binding.names) for binding in context.wiring.bindings.get(name, ()))
     ]
     if users:
         _log.warning(
@@ -288,7 +291,7 @@ class OlapAutoConfiguration:
         from app_framework.olap.model.reader import read_model
 
         check = PartialCheck([*read_model(properties.schemas, properties.catalogs).cubes, *contributed])
-        if all(is_ours(each) for each in context.definitions.values() if each.satisfies(Manager)):
+        if all(is_ours(definition) for definition in context.definitions.values() if definition.satisfies(Manager)):
             rehearsal.checks.append(check.run)
         return check
 
@@ -299,8 +302,8 @@ class OlapAutoConfiguration:
         """The connection of `AsyncCubes` and `Cubes` with the manager."""
         from app_framework.olap.node_cubes import Followers, NodeCubeAccess
 
-        for each in managers:  # beans of the application
-            _apply_component_queries(each, context)
+        for other_manager in managers:  # beans of the application
+            _apply_component_queries(other_manager, context)
         if manager._rules and context.environment.bind(SecurityProperties).component_queries is None:
             _warn_of_unrestricted_components(context)
         followers = Followers(manager, properties.olap.follow.max_rows, properties.olap.follow.pace.total_seconds())
@@ -360,5 +363,5 @@ class OlapAutoConfiguration:
 
     @failure_analyzer
     def explain_cubes(self, error: ModelError, environment: Environment) -> FailureAnalysis:
-        """Show every mistake in the cubes with its place."""
+        """Show every error in the cubes with its place."""
         return explain_model(error, environment)

@@ -72,5 +72,5 @@ class CubeSource(ABC):
         return None
 
     def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
-        """Return the cubes that answer instead of some cubes of the database, by name."""
+        """Return the cubes that serve queries instead of some cubes of the database, by name."""
         return {}

@@ -1,4 +1,4 @@
-"""Answers: levels and measures as columns, one row per cell, and a number per row for the levels that are rolled up."""
+"""Results: levels and measures as columns, one row per cell, and a number per row for the levels that are rolled up."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ARRAY_SHOWN_MAX = 40
 
 @dataclass(frozen=True, slots=True)
 class CellColumn:
-    """A column of an answer.
+    """A column of a result.
 
     Args:
         type: ``string``, ``int64``, ``double``, ``decimal(38,2)``, ``date``, ``timestamp[UTC]``, …
@@ -43,14 +43,14 @@ class CellColumn:
     format: str | None = None
 
     def to_dict(self) -> dict[str, object]:
-        """Return the column as an answer's JSON describes it."""
+        """Return the column as a result's JSON describes it."""
         document: dict[str, object] = {"name": self.name, "role": self.role, "type": self.type}
         # Few levels have a format. Measures always have the key.
         return document if self.role == "level" and not self.format else {**document, "format": self.format}
 
 
 class CellSet(JsonAnswer):
-    """The answer to a `CubeQuery`.
+    """The result of a `CubeQuery`.
 
     It keeps either rows or columns, as received, and converts them when the other form is first used.
 
@@ -58,8 +58,8 @@ class CellSet(JsonAnswer):
         rows: the cells by row, or
         data: the cells by column.
         grouping: for each row, the bits of the levels that are rolled up; None if there are no totals.
-        versions: the data version that each node answered from.
-        missing: the parts that a partial answer lacks.
+        versions: the data version that each node read.
+        missing: the parts that a partial result lacks.
 
     Attributes:
         periods: for each relative period in the filters, its field, its words, and the days that it stood for.
@@ -135,7 +135,7 @@ class CellSet(JsonAnswer):
         raise KeyError(name)
 
     def to_dict(self) -> dict[str, object]:
-        """Return the JSON document of the answer. Rows stay tuples, dates and decimals stay values."""
+        """Return the JSON document of the result. Rows stay tuples, dates and decimals stay values."""
         document: dict[str, object] = {
             "cube": self.cube,
             "columns": [column.to_dict() for column in self.columns],
@@ -155,11 +155,11 @@ class CellSet(JsonAnswer):
         return self.to_dict()
 
     def to_csv(self) -> str:
-        """Return the answer as CSV. A missing member is ``N/A``. Rolled-up members and missing numbers are empty."""
+        """Return the result as CSV. A missing member is ``N/A``. Rolled-up members and missing numbers are empty."""
         return "".join(self.csv_pieces())
 
     def csv_pieces(self, rows_each: int = CSV_PIECE_ROWS, *, for_spreadsheet: bool = False) -> Iterator[str]:
-        """Yield the CSV text in pieces, for answers that are sent while they are written.
+        """Yield the CSV text in pieces, for results that are sent while they are written.
 
         Args:
             rows_each: the number of rows per piece.

@@ -1,7 +1,7 @@
 """Explanations of why a measure changed between two periods: the members that moved it, by level.
 
 The effect of a member is how much smaller the change would be if the member still had its rows of the first period. For
-a sum, that is the change of the member itself. For a mean or a distinct count, the cube answers over these rows.
+a sum, that is the change of the member itself. For a mean or a distinct count, the cube is queried over these rows.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from app_framework.olap.query import DEFINED_MAX, is_period
 from app_framework.olap.relative_dates import dates_of, pin_periods
 
 ESTIMATED = frozenset({"avg", "formula"})
-"""The kinds of measures for which the values and rows of the members tell which of them have the largest effects."""
+"""The kinds of measures for which the values and rows of the members show which of them have the largest effects."""
 MEMBERS_MAX = 500, 10_000
-"""The most members of a level, and of one that the question names."""
+"""The most members of a level, and of one that the query names."""
 COMPUTED_MAX = 20, 200
 """The same for other measures, such as distinct counts. The effect of each member is a query over rows of its own."""
 CANDIDATES = 1
@@ -35,7 +35,7 @@ NUMERIC = ("int", "uint", "decimal", "double", "float")
 
 @dataclass(frozen=True, slots=True)
 class ChangeQuery:
-    """A question why a measure changed.
+    """A query why a measure changed.
 
     Args:
         measure: the measure.
@@ -65,7 +65,7 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
     """Return the values of a measure in two periods, and the members that changed it by level, largest effect first.
 
     Raises:
-        QueryError: the question has mistakes, or the measure is not a number.
+        QueryError: the query has errors, or the measure is not a number.
     """
     described: Mapping[str, Any] = manager.describe(cube)
     for period in (change_query.before, change_query.after):
@@ -82,9 +82,9 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
     with localcontext(prec=80):  # decimals have up to 38 digits, and Python would round their differences to 28
         before, after = await explainer.totals()
         change = _difference(before, after)
-        levels = [await explainer.explain(*each) for each in asked]
+        levels = [await explainer.explain(*arguments) for arguments in asked]
     found = [level for level in levels if level is not None]
-    found.sort(key=lambda level: -max((abs(each["effect"]) for each in level["members"]), default=0))
+    found.sort(key=lambda level: -max((abs(member["effect"]) for member in level["members"]), default=0))
     return {
         "cube": cube,
         "measure": change_query.measure,
@@ -101,8 +101,8 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
 async def _describe_measure(
     manager: Manager, cube: str, change_query: ChangeQuery, described: Mapping[str, Any]
 ) -> Mapping[str, Any]:
-    """Return the type and the kind of the measure. Only an answer tells the type of one that the question defines."""
-    if known := next((each for each in described["measures"] if each["name"] == change_query.measure), None):
+    """Return the type and the kind of the measure. Only a result shows the type of one that the query defines."""
+    if known := next((measure for measure in described["measures"] if measure["name"] == change_query.measure), None):
         return {"type": known["type"], "kind": known["kind"]}
     cells = await manager.query(cube, manager.read(cube, {**change_query.query_of(change_query.after), "limit": 0}))
     kind = next((key for key in change_query.scope["define"][change_query.measure] if key in ADDITIVE | ESTIMATED), "")
@@ -110,7 +110,7 @@ async def _describe_measure(
 
 
 async def _pinned(manager: Manager, cube: str, change_query: ChangeQuery) -> ChangeQuery:
-    """Return a question with dates in its relative periods, so that its queries agree also around midnight."""
+    """Return a query with dates in its relative periods, so that its queries agree also around midnight."""
 
     async def pinned(where: Mapping[str, Any]) -> Any:
         if not any(map(is_period, where.values())):
@@ -184,9 +184,9 @@ class _Explainer:
             for member in largest
             if effects[member]
         ]
-        members = [each["member"] for each in listed]
+        members = [entry["member"] for entry in listed]
         if self._is_additive:
-            rest = _difference(*self._totals) - sum(each["effect"] for each in listed)
+            rest = _difference(*self._totals) - sum(entry["effect"] for entry in listed)
         else:
             rest = _difference(self._totals[0], *await self._without_change(level, members))
         return {"level": level, "members": listed, "rest": {"members": len(rows) - len(members), "change": rest}}
@@ -219,14 +219,14 @@ class _Explainer:
 
     async def _without_change(self, level: str, *groups: Sequence[Any]) -> Sequence[Any]:
         """Return the measure in the second period for each group of members, as if they had their rows of the first."""
-        question = self._change_query
+        change_query = self._change_query
         found = list[Any]()
-        at_once = max(1, DEFINED_MAX - len(question.scope.get("define", ())))
+        at_once = max(1, DEFINED_MAX - len(change_query.scope.get("define", ())))
         for first in range(0, len(groups), at_once):
             define = {
                 f"without {number}": {
-                    "filter": question.measure,
-                    "any": [{**question.after, level: {"not": members}}, {**question.before, level: members}],
+                    "filter": change_query.measure,
+                    "any": [{**change_query.after, level: {"not": members}}, {**change_query.before, level: members}],
                 }
                 for number, members in enumerate(groups[first : first + at_once])
             }
@@ -235,10 +235,10 @@ class _Explainer:
 
     async def _ask_both(self, levels: Sequence[str]) -> CellSet:
         """Return the measure in both periods, and the numbers of rows."""
-        question = self._change_query
+        change_query = self._change_query
         define: dict[str, Any] = {"all rows": {"count": "*"}}
-        for name, measure in (("value", question.measure), ("rows", "all rows")):
-            for period, where in (("before", question.before), ("after", question.after)):
+        for name, measure in (("value", change_query.measure), ("rows", "all rows")):
+            for period, where in (("before", change_query.before), ("after", change_query.after)):
                 define[f"{name} {period}"] = {"filter": measure, "where": where}
         measures = [name for name in define if name != "all rows"]
         query = {"measures": measures, "levels": levels, "define": define, "limit": self._members_max + 1}
@@ -248,13 +248,13 @@ class _Explainer:
         return await self._ask(query)
 
     async def _ask(self, query: Mapping[str, Any]) -> CellSet:
-        """Return cells with the filters of the question, of the version that the first answer had."""
-        question = self._change_query
-        shared = question.query_of({}) | {"levels": []} | ({"version": self.versions} if self.versions else {})
-        shared |= {"any": [question.before, question.after]} if self._reads_periods else {}
+        """Return cells with the filters of the query, of the version that the first result had."""
+        change_query = self._change_query
+        shared = change_query.query_of({}) | {"levels": []} | ({"version": self.versions} if self.versions else {})
+        shared |= {"any": [change_query.before, change_query.after]} if self._reads_periods else {}
         document = {**shared, **query, "define": {**shared.get("define", {}), **query["define"]}}
         cells = await self._manager.query(self._cube, self._manager.read(self._cube, document))
-        self.missing += [each for each in cells.missing if each not in self.missing]
+        self.missing += [warning for warning in cells.missing if warning not in self.missing]
         return cells
 
 
@@ -265,10 +265,13 @@ def _other_levels(described: Mapping[str, Any], change_query: ChangeQuery) -> It
     """
     periods = {*change_query.before, *change_query.after}
     names_of_all = Counter(
-        level["name"] for each in described["dimensions"] for part in each["hierarchies"] for level in part["levels"]
+        level["name"]
+        for dimension in described["dimensions"]
+        for part in dimension["hierarchies"]
+        for level in part["levels"]
     )
     for dimension in described["dimensions"]:
-        parts = [level["full_name"] for each in dimension["hierarchies"] for level in each["levels"]]
+        parts = [level["full_name"] for hierarchy in dimension["hierarchies"] for level in hierarchy["levels"]]
         is_filtered = any(not periods.isdisjoint(_names_of(name)) for name in parts)
         for hierarchy in dimension["hierarchies"]:
             names = {name for level in hierarchy["levels"] for name in _names_of(level["full_name"])}

@@ -186,8 +186,8 @@ class DateLevels:
         parts: list[tuple[str, str]] = []
         unit = ""
         own = self.read_part(level)
-        for each in hierarchy.levels:
-            part = self.read_part(each)
+        for definition in hierarchy.levels:
+            part = self.read_part(definition)
             if part is None or own is None or part[1] != own[1] or part[0] not in _STEPS.get(unit, ()):
                 break
             unit = _STEPS[unit][part[0]]

@@ -1,7 +1,7 @@
 """Errors of queries and cube models.
 
 UserError
-├── QueryError               all mistakes in one query, with their code or INVALID_QUERY
+├── QueryError               all errors in one query, with their code or INVALID_QUERY
 │   ├── UnknownMeasureError      UNKNOWN_MEASURE
 │   ├── UnknownLevelError        UNKNOWN_LEVEL
 │   ├── UnknownBranchError       UNKNOWN_BRANCH
@@ -36,12 +36,12 @@ UNKNOWN_VERSION = "UNKNOWN_VERSION"
 
 @dataclass(frozen=True, slots=True)
 class QueryProblem:
-    """One mistake in a query.
+    """One error in a query.
 
     Args:
         code: the kind, as HTTP clients see it.
         field: where in the request: ``levels[1]``, ``where.year.from``.
-        detail: a description of the mistake and its cure.
+        detail: a description of the error and its hint.
         near: the names that were probably meant.
     """
 
@@ -51,7 +51,7 @@ class QueryProblem:
     near: tuple[str, ...] = ()
 
     def concerns(self, name: str) -> bool:
-        """Return whether the mistake concerns a field of the query, a part of it, or a misspelling of its key."""
+        """Return whether the error concerns a field of the query, a part of it, or a misspelling of its key."""
         whole = self.field.partition("[")[0].partition(".")[0]
         return whole in (name, "") or name in self.near
 
@@ -68,10 +68,10 @@ PROBLEMS_MAX = 20
 
 
 class QueryError(UserError):
-    """Raised when a query cannot be answered because it has mistakes.
+    """Raised when a query cannot be answered because it has errors.
 
     Attributes:
-        problems: the mistakes, at most `PROBLEMS_MAX`.
+        problems: the errors, at most `PROBLEMS_MAX`.
         code: the code that all problems share, or ``INVALID_QUERY``.
     """
 
@@ -101,7 +101,7 @@ class QueryError(UserError):
 
 
 class ProblemList(list[QueryProblem]):
-    """The mistakes found in a query so far. The search ends when there are many."""
+    """The errors found in a query so far. The search ends when there are many."""
 
     def append(self, problem: QueryProblem) -> None:
         """Keep a problem.
@@ -127,7 +127,7 @@ class UnknownBranchError(QueryError):
 
 
 class UnknownVersionError(QueryError):
-    """Raised when a data version is no longer kept, or never existed."""
+    """Raised when a data version is no longer retained, or never existed."""
 
 
 class MeasureOverflowError(QueryError):
@@ -156,7 +156,7 @@ class MeasureFunctionError(UserError):
 
 
 class TooManyCellsError(TooLargeError):
-    """Raised when a Python function would have to compute a measure for more cells than an answer may have.
+    """Raised when a Python function would have to compute a measure for more cells than a result may have.
 
     Attributes:
         measure: the measure's name.
@@ -193,10 +193,10 @@ class TooManyQuestionsError(UserError):
 
 @dataclass(eq=False)
 class IncompleteAnswerError(ServiceUnavailableError):
-    """Raised in the place of a marked answer, if the cube or the client accepts none."""
+    """Raised in the place of a partial result, if the cube or the client accepts none."""
 
     missing: Sequence[ResultWarning]
-    action: str  # how to get the answer anyway
+    action: str  # how to get the result anyway
 
     def __str__(self) -> str:
         return f"{describe_warnings(self.missing)} {self.action}"

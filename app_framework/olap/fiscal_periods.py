@@ -43,8 +43,8 @@ class FiscalCalendar:
         """
         levels = model.find_levels(name)
         hierarchy = model.hierarchy_of(levels[0]) if levels else model.find_hierarchies(name)[0]
-        day = next((each for each in hierarchy.levels if is_date(each) and each.type.family == "date"), None)
-        above = [each for each in hierarchy.levels[: day.ordinal] if each.date == day.date] if day else []
+        day = next((level for level in hierarchy.levels if is_date(level) and level.type.family == "date"), None)
+        above = [level for level in hierarchy.levels[: day.ordinal] if level.date == day.date] if day else []
         if day is None or not above or (levels and levels[0].date != day.date):
             raise FilterShapeError(
                 f"fiscal periods are counted in the hierarchy of {name!r}, which has no periods above a date. "

@@ -1,4 +1,4 @@
-"""The state of a cube beside its model and its versions, for callers that keep answers."""
+"""The state of a cube beside its model and its versions, for callers that cache results."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def read_state(cube: Queryable) -> str:
-    """Return a text that changes with the model, and whenever the same versions may give other values or marks."""
+    """Return a text that changes with the model, and whenever the same versions may give other values or warnings."""
     return cube.fingerprint + as_base(cube).read_condition()
 
 
@@ -27,12 +27,12 @@ def has_same_rows(cube: Queryable, query: CubeQuery, old: Mapping[str, int], new
 
 
 async def catch_up(cube: Queryable, query: CubeQuery) -> None:
-    """Wait until a cube knows the commits that a query must see. Call it before looking for a kept answer."""
+    """Wait until a cube knows the commits that a query must see. Call it before looking for a cached result."""
     await as_base(cube).catch_up(query)
 
 
 def is_cacheable(cells: CellSet | CellStream) -> bool:
-    """Return whether the versions of an answer decide its rows and its marks, so that it can be kept."""
+    """Return whether the versions of a result decide its rows and its warnings, so that it can be cached."""
     return not has_faults(cells.missing) if cells.missing else not cells.partial
 
 
@@ -43,7 +43,7 @@ class MarkedMembers(tuple[object, ...]):
 
 
 def attach_warnings(members: Iterable[object], missing: Sequence[ResultWarning]) -> tuple[object, ...]:
-    """Return members with their marks."""
+    """Return members with their warnings."""
     if not missing:
         return tuple(members)
     marked = MarkedMembers(members)
@@ -52,5 +52,5 @@ def attach_warnings(members: Iterable[object], missing: Sequence[ResultWarning])
 
 
 def list_result_warnings(members: tuple[object, ...]) -> Sequence[ResultWarning]:
-    """Return the marks of a list of members."""
+    """Return the warnings of a list of members."""
     return members.missing if isinstance(members, MarkedMembers) else ()

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from app_framework.security.cube_rules import ReadablePart
 
 ROWS_MAX = 1_000_000
-"""The default for the number of rows in the largest answer of a cube."""
+"""The default for the number of rows in the largest result of a cube."""
 
 CubeRequest: TypeAlias = "tuple[str, CubeQuery] | Exception"
 """A cube and a query, or the error of a query that could not be read."""
@@ -32,42 +32,42 @@ class Queryable(Protocol):
 
     @property
     def fingerprint(self) -> str:
-        """The fingerprint of the model. While it is the same, the same data gives the same answers."""
+        """The fingerprint of the model. While it is the same, the same data gives the same results."""
 
     def versions(self, query: CubeQuery | None = None) -> Mapping[str, int]:
         """Return the data version of each node that a query would read now."""
 
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
-        """Return every mistake in a query, including those in `known`."""
+        """Return every error in a query, including those in `known`."""
 
     def listen(self) -> CommitListener:
         """Return a listener that receives every commit to the data of this cube."""
 
     def tables(self, query: CubeQuery) -> frozenset[str]:
-        """Return the tables whose rows may affect the answer to a query."""
+        """Return the tables whose rows may affect the result of a query."""
 
     async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> int | None:
-        """Return a later version in which the answer is the same as in `since`, None if this cannot be determined."""
+        """Return a later version in which the result is the same as in `since`, None if this cannot be determined."""
 
     async def query(self, query: CubeQuery) -> CellSet:
-        """Answer a query. Cancelling the task stops the work."""
+        """Run a query. Cancelling the task stops the work."""
 
     async def query_arrow(self, query: CubeQuery) -> CellSet:
-        """Answer a query with rows fetched as Arrow, for many rows."""
+        """Run a query with rows fetched as Arrow, for many rows."""
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
-        """Answer a query in batches, for many rows that are passed on. The caller closes the stream."""
+        """Run a query in batches, for many rows that are passed on. The caller closes the stream."""
 
     def query_sync(self, query: CubeQuery) -> CellSet:
-        """Answer a query and block this thread until then."""
+        """Run a query and block this thread until then."""
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Return how a query is answered: plan, SQL, nodes, milliseconds."""
+        """Return how a query is executed: plan, SQL, nodes, milliseconds."""
 
     def check_drillthrough(
         self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()
     ) -> tuple[QueryProblem, ...]:
-        """Return every mistake in a drillthrough, including those in `known`."""
+        """Return every error in a drillthrough, including those in `known`."""
 
     async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts. The caller closes them."""
@@ -90,17 +90,17 @@ class Queryable(Protocol):
         """Describe dimensions, hierarchies, levels and measures."""
 
     def readable(self, part: ReadablePart) -> Queryable:
-        """Return the cube that answers as if only a part of its rows and names existed."""
+        """Return the cube that behaves as if only a part of its rows and names existed."""
 
 
 class CubeBatch(Protocol):
     """The queries of a batch to a cube that shares their work itself, as a cube over several nodes does."""
 
     async def query(self, query: CubeQuery) -> CellSet:
-        """Answer one of the queries."""
+        """Run one of the queries."""
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
-        """Return how one of the queries is answered."""
+        """Return how one of the queries is executed."""
 
     async def aclose(self) -> None:
         """Stop the shared work."""

@@ -44,7 +44,7 @@ BATCH_MAX = 100
 BATCH_ROWS_MAX = 1_000_000
 
 SEEN_MAX = 1_000
-"""The number of managers that are kept for users, one for each combination of rules and values."""
+"""The number of managers that are cached for users, one for each combination of rules and values."""
 
 
 @dataclass(eq=False)
@@ -79,7 +79,7 @@ class Manager:
         catalogs: the groups of cubes.
         name: the name of this manager, for users of several managers.
         batch_max: the largest number of queries in a batch.
-        batch_rows_max: the largest number of rows in the answers of a batch together.
+        batch_rows_max: the largest number of rows in the results of a batch together.
         modeler: replaces the cubes; None if they cannot be changed.
         sources: other sources of cubes, which add to their descriptions.
         rules: the parts of the cubes that users may read.
@@ -123,7 +123,10 @@ class Manager:
         """The catalogs by name."""
         if self._unrestricted is None:
             return self._current.catalogs
-        return {name: each._with_cubes(self._of_caller(each.cubes)) for name, each in self._current.catalogs.items()}
+        return {
+            name: catalog._with_cubes(self._of_caller(catalog.cubes))
+            for name, catalog in self._current.catalogs.items()
+        }
 
     @property
     def cubes(self) -> Mapping[str, Queryable]:
@@ -143,7 +146,7 @@ class Manager:
         self._unrestricted = self._unrestricted or WholeManager(self)
 
     def _for_caller(self) -> Manager:
-        """Return the manager that answers the running code. It keeps its rights wherever it is used."""
+        """Return the manager that serves the running code. It keeps its rights wherever it is used."""
         if self._unrestricted is None:
             return self
         caller = self._find_caller()
@@ -157,7 +160,7 @@ class Manager:
     def seen_by(self, principal: Principal | None) -> Manager:
         """Return the manager with the parts of the cubes that a user may read, None for somebody without a login.
 
-        Handlers of requests receive this manager. With ``security.component-queries: as-user``, it also answers the
+        Handlers of requests receive this manager. With ``security.component-queries: as-user``, it also serves the
         components that they call.
         """
         rules = self._rules
@@ -188,11 +191,15 @@ class Manager:
         return tables_behind(found.model, origins) if found is not None else set()
 
     def _find_local(self, cube: str) -> Cube | None:
-        """Return the cube over the rows of this node. If its table is placed, another one answers in its name."""
+        """Return the cube over the rows of this node. If its table is placed, another one serves queries for it."""
         found = self.cubes.get(cube)
         if found is None or isinstance(found, Cube):
             return found
-        return next((each for each in self._modeler.cubes if each.name == cube), None) if self._modeler else None
+        return (
+            next((local_cube for local_cube in self._modeler.cubes if local_cube.name == cube), None)
+            if self._modeler
+            else None
+        )
 
     def _find_forwarder(self, cube: str) -> WriteForwarder | None:
         """Return the sender of the writes through a cube; None if this node commits them alone."""
@@ -229,7 +236,7 @@ class Manager:
         return cube
 
     def _route_query(self, cube: str, query: CubeQuery) -> Queryable:
-        """Return the cube that answers a query. Only a wrapper of the cube knows the level `@branch`."""
+        """Return the cube that serves a query. Only a wrapper of the cube knows the level `@branch`."""
         return self._add_branch_level(cube) if uses_branch_level(query) else self._for_caller().cube(cube)
 
     def _route_cell(self, cube: str, cell: Drillthrough) -> Queryable:
@@ -251,7 +258,7 @@ class Manager:
 
         Raises:
             UnknownCubeError: there is no such cube.
-            QueryError: the document has mistakes, including names that the cube does not know.
+            QueryError: the document has errors, including names that the cube does not know.
         """
         from app_framework.olap.query import read_query
 
@@ -272,18 +279,18 @@ class Manager:
         return drillthrough
 
     async def query(self, cube: str, query: CubeQuery) -> CellSet:
-        """Answer a query. Cancelling the task stops the work.
+        """Run a query. Cancelling the task stops the work.
 
         Raises:
             UnknownCubeError: there is no such cube.
-            QueryError: the query has mistakes; the error has all of them.
-            TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, takes too long, or the node is
+            QueryError: the query has errors; all of them are reported.
+            TooLargeError, QueryTimeoutError, OverloadedError: the result is too large, takes too long, or the node is
                 busy.
         """
         return await self._route_query(cube, query).query(query)
 
     async def query_all(self, questions: Sequence[CubeRequest]) -> list[CellSet | Exception]:
-        """Answer several queries concurrently. Each has an answer or an error of its own.
+        """Run several queries concurrently. Each has a result or an error of its own.
 
         Queries to a large cube with the same filters read its rows together.
 
@@ -291,7 +298,7 @@ class Manager:
             questions: pairs of cube and query, or errors, which are returned in their place.
 
         Raises:
-            TooManyQuestionsError: there are more queries than a batch may have; none is answered.
+            TooManyQuestionsError: there are more queries than a batch may have; none is run.
         """
         from app_framework.olap.batch import answer_batch
 
@@ -300,23 +307,23 @@ class Manager:
         return await self._for_caller()._run_batch(answer_batch, questions)
 
     def query_sync(self, cube: str, query: CubeQuery) -> CellSet:
-        """Answer a query and block this thread until then. See `query`."""
+        """Run a query and block this thread until then. See `query`."""
         return self._route_query(cube, query).query_sync(query)
 
     async def query_arrow(self, cube: str, query: CubeQuery) -> CellSet:
-        """Answer a query with rows fetched as Arrow. See `query`."""
+        """Run a query with rows fetched as Arrow. See `query`."""
         return await self._route_query(cube, query).query_arrow(query)
 
     async def query_stream(self, cube: str, query: CubeQuery) -> CellStream:
-        """Answer a query in batches of Arrow while its rows are read. The caller closes the stream. See `query`."""
+        """Run a query in batches of Arrow while its rows are read. The caller closes the stream. See `query`."""
         return await self._route_query(cube, query).query_stream(query)
 
     async def explain(self, cube: str, query: CubeQuery) -> dict[str, object]:
-        """Return how a query is answered: plan, SQL, nodes, milliseconds."""
+        """Return how a query is executed: plan, SQL, nodes, milliseconds."""
         return await self._route_query(cube, query).explain(query)
 
     async def explain_all(self, questions: Sequence[CubeRequest]) -> list[dict[str, object] | Exception]:
-        """Return how each query of a batch is answered, which shows the scans that they share. See `query_all`."""
+        """Return how each query of a batch is executed, which shows the scans that they share. See `query_all`."""
         from app_framework.olap.batch import explain_batch
 
         if len(questions) > self.batch_max:
@@ -333,8 +340,8 @@ class Manager:
 
         Raises:
             UnknownCubeError: there is no such cube.
-            QueryError: the drillthrough has mistakes; the error has all of them.
-            TooLargeError, QueryTimeoutError, OverloadedError: the answer is too large, takes too long, or the node is
+            QueryError: the drillthrough has errors; all of them are reported.
+            TooLargeError, QueryTimeoutError, OverloadedError: the result is too large, takes too long, or the node is
                 busy.
         """
         return await self._route_cell(cube, drillthrough).drillthrough(drillthrough)
@@ -394,7 +401,7 @@ class Manager:
         self._listeners = (*self._listeners, listener)
 
     def announce_meanings(self) -> None:
-        """Report to the listeners that every answer may differ, although no model has changed."""
+        """Report to the listeners that every result may differ, although no model has changed."""
         self._announce(ModelChange(changed=tuple(self.unrestricted().cubes)))
 
     def _announce(self, change: ModelChange) -> None:
@@ -433,7 +440,8 @@ class Manager:
             {
                 "name": dimension.name,
                 "hierarchies": [
-                    {"levels": [{"name": level.name} for level in each.levels]} for each in dimension.hierarchies
+                    {"levels": [{"name": level.name} for level in hierarchy.levels]}
+                    for hierarchy in dimension.hierarchies
                 ],
             }
             for dimension in model.dimensions

@@ -39,7 +39,7 @@ class ModelChange:
 
     Args:
         added: the new cubes.
-        changed: the cubes whose answers may differ.
+        changed: the cubes whose results may differ.
         removed: the removed cubes.
     """
 
@@ -66,8 +66,8 @@ class Modeler:
         contributed: the cubes of user code, which are added to those of a configuration.
         catalogs: the catalogs of user code. A configuration replaces those whose names it uses.
         sources: other sources of cubes, which may need cubes of the configuration.
-        node: the name of this node in the data versions of answers.
-        rows_max: the largest answer, in rows.
+        node: the name of this node in the data versions of results.
+        rows_max: the largest result, in rows.
         limits: the limits on the cost of aggregates.
         aggregations: the aggregations that measures may use.
         cluster: has no effect. Earlier releases changed the meaning of queries in clusters with older nodes.
@@ -128,11 +128,13 @@ class Modeler:
         added = {name: cube for name, cube in self._added.items() if name not in listed}
         own = [*(cube for cube in self._contributed if cube.name not in added), *added.values()]
         catalogs = list(model.catalogs)
-        for each in self._contributed_catalogs:
-            if any(each.name == other.name for other in catalogs):
-                _log.warning("a bean of the catalog %r is not used, because another catalog has this name", each.name)
+        for catalog in self._contributed_catalogs:
+            if any(catalog.name == other.name for other in catalogs):
+                _log.warning(
+                    "a bean of the catalog %r is not used, because another catalog has this name", catalog.name
+                )
             else:
-                catalogs.append(each)
+                catalogs.append(catalog)
         done = self._exchange([*model.cubes, *own], catalogs, model.problems)
         self._added = added
         return done
@@ -144,9 +146,9 @@ class Modeler:
             ModelError: the model has problems; nothing was changed.
         """
         new = {cube.name: cube for cube in definitions}
-        kept = [new.get(cube.name, cube) for cube in self._definitions]
-        names = {cube.name for cube in kept}
-        done = self._exchange([*kept, *(cube for cube in new.values() if cube.name not in names)], self._catalogs)
+        updated = [new.get(cube.name, cube) for cube in self._definitions]
+        names = {cube.name for cube in updated}
+        done = self._exchange([*updated, *(cube for cube in new.values() if cube.name not in names)], self._catalogs)
         self._added |= new
         return done
 
@@ -189,16 +191,16 @@ class Modeler:
         for name, cube in before.items():
             if after.get(name) is not cube:
                 cube.close()
-        instead = {name: each for source in self._sources for name, each in source._take_over(cubes).items()}
+        instead = {name: cube for source in self._sources for name, cube in source._take_over(cubes).items()}
         return build_catalogs(catalogs, [instead.get(cube.name, cube) for cube in (*cubes, *others)]), change
 
     def _check_models(self, others: Iterable[Queryable], models: Sequence[CubeModel]) -> list[ModelProblem]:
         assert self._database is not None, "there are no models without one"
-        problems = [each for source in self._sources for each in source._check_models(models, self._database)]
+        problems = [problem for source in self._sources for problem in source._check_models(models, self._database)]
         return [*problems, *self._rule_problems(others)(models)]
 
     def _rule_problems(self, others: Iterable[Queryable]) -> CheckModels:
-        """Return the function that finds the mistakes in the cube rules for new models."""
+        """Return the function that finds the errors in the cube rules for new models."""
         if not self._rules:
             return lambda models: ()
         from app_framework.olap.access.restricted_model import rule_problems

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 ROWS_IN_LOOP_MAX = 20_000
-"""Longer answers are converted in a thread, so that the node serves other requests meanwhile."""
+"""Longer results are converted in a thread, so that the node serves other requests meanwhile."""
 
 JSON = "application/json"
 CSV = "text/csv"
@@ -141,22 +141,22 @@ class NodeCubeAccess(CubeAccess):
     @in_node
     async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
         """Run several queries as one batch."""
-        answers: list[Answer | ProblemError] = []
-        for each in await self._manager.query_all([self._read_request(query) for query in queries]):
-            answer = self.convert_error(each) if isinstance(each, Exception) else await _convert_cells(each)
-            if not isinstance(answer, Answer | ProblemError):
-                raise answer
-            answers.append(answer)
-        refused = [each for each in answers if isinstance(each, ProblemError) and each.code == "OVERLOADED"]
-        if refused and len(refused) == len(answers):
+        results: list[Answer | ProblemError] = []
+        for outcome in await self._manager.query_all([self._read_request(query) for query in queries]):
+            converted = self.convert_error(outcome) if isinstance(outcome, Exception) else await _convert_cells(outcome)
+            if not isinstance(converted, Answer | ProblemError):
+                raise converted
+            results.append(converted)
+        refused = [result for result in results if isinstance(result, ProblemError) and result.code == "OVERLOADED"]
+        if refused and len(refused) == len(results):
             raise refused[0]
-        return answers
+        return results
 
     def _read_request(self, query: Document) -> CubeRequest:
         if not isinstance(cube := query.get("cube"), str):
             return QueryError.of([QueryProblem(INVALID_REQUEST, "cube", "`cube` is required: the name of a cube.")])
         try:
-            return cube, self._manager.read(cube, {name: each for name, each in query.items() if name != "cube"})
+            return cube, self._manager.read(cube, {name: value for name, value in query.items() if name != "cube"})
         except (UserError, FrameworkError) as error:
             return error
 
@@ -167,7 +167,7 @@ class NodeCubeAccess(CubeAccess):
             return await asyncio.to_thread(_convert_row_set, rows)
 
     async def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
-        """Encode an answer as the endpoint does."""
+        """Encode a response as the endpoint does."""
         if accept == XLSX and find_spec("xlsxwriter") is None:
             raise MissingLibraryError("xlsxwriter", "workbooks")
         return await self._export(cube, endpoint, query, accept or JSON)
@@ -206,7 +206,7 @@ class NodeCubeAccess(CubeAccess):
         least = options.pop("min-version", {})
         await catch_up(found, CubeQuery(["-"], branch=options["branch"], min_version=least))
         members = await found.members(**options)
-        in_utc = [shown_in(UTC, each) if getattr(each, "tzinfo", None) else each for each in members]
+        in_utc = [shown_in(UTC, member) if getattr(member, "tzinfo", None) else member for member in members]
         return dict(to_json_value({"members": in_utc, **write_warnings(list_result_warnings(members))}))
 
     @in_node
@@ -249,7 +249,7 @@ class NodeCubeAccess(CubeAccess):
         """Create or delete a branch here, or let a query cube do so on its nodes."""
         forwarder = self._manager._find_forwarder(cube)
         restricting = filter(self._manager.restricts, self._whole.cubes)
-        if any(each == cube or self._whole._tables_behind(each) for each in restricting):  # a branch has all tables
+        if any(name == cube or self._whole._tables_behind(name) for name in restricting):  # a branch has all tables
             text = "security.cube-rules show you only a part of this data, so you cannot change its branches."
             raise WriteRefusedError(text, "FORBIDDEN")
         with self._using_branch(change.name):
@@ -269,12 +269,12 @@ class NodeCubeAccess(CubeAccess):
     def _check_rules(self, cube: str, table: str) -> None:
         """Refuse a user who sees only a part of this cube, or of another one with the same table."""
         restricting = filter(self._manager.restricts, self._whole.cubes)
-        if any(each == cube or table in self._whole._tables_behind(each) for each in restricting):
+        if any(name == cube or table in self._whole._tables_behind(name) for name in restricting):
             text = f"security.cube-rules show you only a part of this data, so you cannot change table {table!r}."
             raise WriteRefusedError(text, "FORBIDDEN")
 
     async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
-        """Follow a query until the node stops. A slow reader skips outdated answers."""
+        """Follow a query until the node stops. A slow reader skips outdated results."""
         from app_framework.olap.continuous.service import AnswerMessage
 
         inbox = asyncio.Queue["AnswerMessage | FailureMessage | None"]()
@@ -291,9 +291,9 @@ class NodeCubeAccess(CubeAccess):
         try:
             while (message := await inbox.get()) is not None:
                 if isinstance(message, AnswerMessage):
-                    answer = await _convert_cells(message.cells)
-                    answer.versions = message.versions
-                    yield answer
+                    result = await _convert_cells(message.cells)
+                    result.versions = message.versions
+                    yield result
                 elif not message.passing:
                     yield self.convert_error(message.error)
                 follow.delivered()
@@ -332,11 +332,11 @@ class Followers:
 
 
 def to_answer(cells: CellSet) -> Answer:
-    """Return cells as the answer that a client reads from their JSON."""
+    """Return cells as the result that a client reads from their JSON."""
     document = cells.to_dict()
     if cells.partial:
         document["missing"] = to_json_value(cells.missing, Decimal)
-    return Answer._of_values(document, _convert_rows(cells.rows, [each.type for each in cells.columns]))
+    return Answer._of_values(document, _convert_rows(cells.rows, [column.type for column in cells.columns]))
 
 
 async def _convert_cells(cells: CellSet) -> Answer:
@@ -344,7 +344,7 @@ async def _convert_cells(cells: CellSet) -> Answer:
 
 
 def _convert_row_set(rows: RowSet) -> CellRows:
-    types = [each.type for each in rows.columns]
+    types = [column.type for column in rows.columns]
     converted = (row for piece in rows.pieces() for row in _convert_rows(piece, types))
     return CellRows._of_values(to_json_value(rows.head(), Decimal), converted)
 

@@ -145,7 +145,7 @@ class FollowProperties(ConfigProperties):
 
 
 class AggregatesProperties(ConfigProperties):
-    """The aggregates that are kept for large cubes."""
+    """The aggregates that are materialized for large cubes."""
 
     min_rows: int = Field(
         default=_AGGREGATE_LIMITS.rows_min,
@@ -178,7 +178,7 @@ class AggregatesProperties(ConfigProperties):
 
 
 class OlapLimitsProperties(ConfigProperties):
-    """The limits on answers, and on the memory for computing them faster."""
+    """The limits on results, and on the memory for computing them faster."""
 
     max_rows: int = Field(
         default=ROWS_MAX,
@@ -204,7 +204,7 @@ class OlapLimitsProperties(ConfigProperties):
 class OlapProperties(ConfigProperties, prefix=""):
     """Cubes: schemas declare them, catalogs group them.
 
-    `app_framework.olap.model.reader` reads the contents of schemas and catalogs, and collects their mistakes.
+    `app_framework.olap.model.reader` reads the contents of schemas and catalogs, and collects their errors.
     """
 
     schemas: Annotated[dict[str, object], WithJsonSchema(_mapping(_SCHEMA))] = Field(

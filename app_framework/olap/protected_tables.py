@@ -25,7 +25,7 @@ def table_origins(properties: DatabaseProperties, tables: Iterable[Table]) -> Or
     for table in tables:
         if (files := table.source) is not None:
             part = [files.settings.path, files.settings.range, files.settings.sheet]
-            places = (each if is_remote(each) else Path(each).resolve() for each in files.files)
+            places = (file if is_remote(file) else Path(file).resolve() for file in files.files)
             found[table.name] = {f"{files.format} {part} {place}" for place in places}
         elif table.name in properties.tables and (source := properties.tables[table.name].source):
             found[table.name] = {str([source.documents, source.engine, source.table, source.database, source.sql])}
@@ -51,7 +51,7 @@ def unruled_cubes(
         others: the cubes without rules.
         origins: the origins of the tables.
     """
-    aggregates = [each for each in model.measures.values() if isinstance(each, AggregateMeasure)]
+    aggregates = [measure for measure in model.measures.values() if isinstance(measure, AggregateMeasure)]
     paths = {(), *(path for measure in aggregates for path, _ in measure.columns)}
     paths |= {path for level in model.levels if level.full_name in hidden for path in level.joins}
     facts = {model.joins.joins[path].table.name for path in paths}
@@ -73,8 +73,8 @@ def unruled_cubes(
 
 def list_looked_up(measures: Iterable[Measure]) -> set[str]:
     """Return the tables in which some measures look up values."""
-    calculations = (each.calculation for each in measures if isinstance(each, CalculatedMeasure))
-    return {each.table for each in calculations if isinstance(each, Lookup)}
+    calculations = (measure.calculation for measure in measures if isinstance(measure, CalculatedMeasure))
+    return {calculation.table for calculation in calculations if isinstance(calculation, Lookup)}
 
 
 def _with_copies(tables: set[str], origins: Origins) -> set[str]:

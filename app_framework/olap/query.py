@@ -85,11 +85,11 @@ class CubeQuery:
         offset: the number of detail rows to skip.
         branch: the branch to read.
         version: the data version to read, a number or one for each node; by default the newest one.
-        timeout: the time for the answer, including waiting: ``30s``, ``500ms``, or seconds. By default, it is
+        timeout: the time for the result, including waiting: ``30s``, ``500ms``, or seconds. By default, it is
             `database.query-timeout`.
-        unavailable: whether the query fails if a node does not answer, or returns a ``partial`` answer.
+        unavailable: whether the query fails if a node does not respond, or returns a ``partial`` result.
         top: the number of detail rows to keep for each combination of members of some levels, in the order of the
-            answer: ``{"count": 3, "per": ["region"]}``. Totals are kept, and include the rows that are not.
+            result: ``{"count": 3, "per": ["region"]}``. Totals are kept, and include the rows that are not.
         any: alternatives to `where`. Rows must also match all filters of at least one of them.
         having: the filter for measures, written as in `where`: ``{"flights": {"above": 100}}``. It leaves out detail
             rows, and subtotals of which no detail row is left. Totals include the rows that are left out.
@@ -98,8 +98,8 @@ class CubeQuery:
         all_members: the levels of which all members are shown, also those without rows; ``all-members`` in JSON.
         time_zone: the time zone in which times with a zone are grouped, filtered and shown, such as ``Europe/Vienna``;
             by default UTC. It is ``time-zone`` in JSON.
-        min_version: the `versions` of a write that the answer must include; ``min-version`` in JSON.
-        fresh: whether tables read their sources first, so that the answer has everything that was committed there.
+        min_version: the `versions` of a write that the result must include; ``min-version`` in JSON.
+        fresh: whether tables read their sources first, so that the result has everything that was committed there.
 
     >>> CubeQuery(measures=["lines"], levels=["year"], where={"year": [1993, 1994]}).where["year"]
     In(members=(1993, 1994))
@@ -138,7 +138,7 @@ class CubeQuery:
         """Return the query in a decoded JSON document.
 
         Raises:
-            QueryError: the document has mistakes; the error has all of them.
+            QueryError: the document has errors; all of them are reported.
         """
         query, problems = read_query(document)
         if problems:
@@ -191,7 +191,7 @@ class CubeQuery:
         return self._copy_with(timeout=min(seconds, TIMEOUT_MAX_S)) if self.timeout is None else self
 
     def _copy_with(self, **values: object) -> CubeQuery:
-        """Return the query with other fields. It is not checked again, because it may have mistakes."""
+        """Return the query with other fields. It is not checked again, because it may have errors."""
         changed = copy(self)
         for name, value in values.items():
             object.__setattr__(changed, name, value)
@@ -258,12 +258,12 @@ _DEFAULTS: Mapping[str, object] = {
 
 
 def read_query(document: object) -> tuple[CubeQuery, tuple[QueryProblem, ...]]:
-    """Return the query in a decoded JSON document, as far as it can be read, and the mistakes in it.
+    """Return the query in a decoded JSON document, as far as it can be read, and the errors in it.
 
-    If there are mistakes, pass it only to `Cube.check`, which also finds wrong names.
+    If there are errors, pass it only to `Cube.check`, which also finds wrong names.
 
     Raises:
-        QueryError: there are so many mistakes that the rest was not read.
+        QueryError: there are so many errors that the rest was not read.
     """
     problems = ProblemList()
     if isinstance(document, Mapping):
@@ -273,7 +273,7 @@ def read_query(document: object) -> tuple[CubeQuery, tuple[QueryProblem, ...]]:
         problems.append(QueryProblem(INVALID_REQUEST, "", "a query is a JSON object."))
     completed = {**_DEFAULTS, **document}
     given = {key.replace("-", "_"): completed[key] for key in _DEFAULTS}
-    query = object.__new__(CubeQuery)  # the constructor would refuse a query with mistakes
+    query = object.__new__(CubeQuery)  # the constructor would refuse a query with errors
     for name, value in _read_fields(given, problems).items():
         object.__setattr__(query, name, value)
     return query, tuple(problems)
@@ -326,7 +326,7 @@ def _read_fields(given: Mapping[str, object], problems: list[QueryProblem]) -> d
 def read_cell(
     coordinates: object, columns: object, columns_max: int
 ) -> tuple[Mapping[str, object], tuple[str, ...], list[QueryProblem]]:
-    """Return the coordinates of a cell and the names of columns, as far as they can be read, and the mistakes."""
+    """Return the coordinates of a cell and the names of columns, as far as they can be read, and the errors."""
     problems: list[QueryProblem] = []
     read = _QueryReader(problems)
     members: Mapping[str, object] = {} if coordinates is None else read.coordinates(coordinates)

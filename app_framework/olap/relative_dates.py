@@ -1,6 +1,6 @@
 """Relative periods in the filters of queries. They become plain filters in two steps, before a query is planned.
 
-1. `pin` writes the day into each period: today, or the last day with data. Now the same data gives the same answer,
+1. `pin` writes the day into each period: today, or the last day with data. Now the same data gives the same result,
    so caches can use the query as their key. A fiscal period also gets its days, which only the calendar knows.
 2. `expand` replaces each period by a range or by paths. Aggregates, engines and data cubes see nothing else.
 """
@@ -47,7 +47,7 @@ class Expansion:
     """A query with plain filters in the place of its relative periods."""
 
     query: CubeQuery
-    periods: tuple[Mapping[str, str], ...] = ()  # the days of each period, as an answer reports them
+    periods: tuple[Mapping[str, str], ...] = ()  # the days of each period, as a result reports them
     problems: tuple[QueryProblem, ...] = ()
 
 
@@ -102,9 +102,9 @@ class RelativeDates:
             latest[name] = known[1]
         pinned = self._pinned(query, latest)
         found = {}
-        for each in await run_off_loop(lambda: self._list_fiscal(pinned), if_long=is_long(query)):
-            found[each.name, each.period] = self._recall_days(each) or self._count(
-                each, await self._cube.query(each.probe)
+        for fiscal in await run_off_loop(lambda: self._list_fiscal(pinned), if_long=is_long(query)):
+            found[fiscal.name, fiscal.period] = self._recall_days(fiscal) or self._count(
+                fiscal, await self._cube.query(fiscal.probe)
             )
         return _with_found(pinned, found)
 
@@ -119,9 +119,9 @@ class RelativeDates:
             latest[name] = known[1]
         pinned = self._pinned(query, latest)
         found = {}
-        for each in self._list_fiscal(pinned):
-            found[each.name, each.period] = self._recall_days(each) or self._count(
-                each, self._cube.query_sync(each.probe)
+        for fiscal in self._list_fiscal(pinned):
+            found[fiscal.name, fiscal.period] = self._recall_days(fiscal) or self._count(
+                fiscal, self._cube.query_sync(fiscal.probe)
             )
         return _with_found(pinned, found)
 
@@ -181,7 +181,7 @@ class RelativeDates:
                 with suppress(FilterShapeError, ValueError, OverflowError):  # `expand` reports it
                     if _is_known(model, name):
                         calendar = FiscalCalendar.find(model, name)
-                        levels = [each.full_name for each in calendar.levels]
+                        levels = [level.full_name for level in calendar.levels]
                         where = calendar.filter_around(period, day)
                         probe = replace(_count_rows(query, levels), where=where, all_members=levels)
                         found.append(_FiscalFilter(field, name, period, day, calendar, probe))
@@ -192,7 +192,7 @@ class RelativeDates:
         return known[1] if known is not None and self._is_current(known[0], fiscal.probe) else None
 
     def _count(self, fiscal: _FiscalFilter, cells: CellSet) -> Span:
-        """Return the days of a fiscal period, given the answer to its query."""
+        """Return the days of a fiscal period, given the result of its query."""
         try:
             days = fiscal.calendar.count(fiscal.period, fiscal.day, cells.rows)
         except FilterShapeError as error:
@@ -205,7 +205,11 @@ class RelativeDates:
         """Return a query whose rows end with the members of `levels`, followed by a count."""
         own = [level.full_name for level in levels.levels]
         # Without their first levels, slicing hierarchies would show only the rows of their default members.
-        slicing = [each.levels[0].full_name for each in dates.model.hierarchies if each.slicing and each.levels]
+        slicing = [
+            hierarchy.levels[0].full_name
+            for hierarchy in dates.model.hierarchies
+            if hierarchy.slicing and hierarchy.levels
+        ]
         define = {**(_defined_levels(query) if levels.levels[0].computed else {}), _ROWS: {"count": "*"}}
         probe = replace(_count_rows(query, [*(name for name in slicing if name not in own), *own]), define=define)
         level = levels.levels[0]
@@ -229,7 +233,7 @@ class RelativeDates:
         return known if known is not None and self._is_current(known[0], probe) else None
 
     def _is_current(self, versions: Mapping[str, int], probe: CubeQuery) -> bool:
-        with suppress(ServiceUnavailableError, UserError):  # the query reports it, or accepts a partial answer
+        with suppress(ServiceUnavailableError, UserError):  # the query reports it, or accepts a partial result
             return versions == self._cube.versions(probe)
         return False
 
@@ -257,7 +261,7 @@ class _Expander:
         self._left = PERIODS_MAX
 
     def expand(self, place: str, filters: Filters) -> Filters:
-        """Return filters without relative periods. Those with a mistake keep no rows."""
+        """Return filters without relative periods. Those with an error keep no rows."""
         plain = {name: body for name, body in filters.items() if not is_period(body)}
         for name, body in filters.items():
             if not is_period(body) or self._left < 0:
@@ -297,11 +301,11 @@ class _Expander:
         except (ValueError, OverflowError):
             raise FilterShapeError(f"{period.words!r} as of {day} is not within the years 1 to 9998.") from None
         own = (name,) if not levels.parts and model.find_levels(name) == levels.levels else levels.names
-        free = next((each for each in own if each not in taken), None)
+        free = next((candidate for candidate in own if candidate not in taken), None)
         if free is None:
             raise FilterShapeError(f"{own[-1]!r} has other filters already; leave out one of them.")
         days = {"as-of": day, "from": first, "to": last}
-        self.periods.append({"field": field, RELATIVE: period.words} | {key: str(each) for key, each in days.items()})
+        self.periods.append({"field": field, RELATIVE: period.words} | {key: str(bound) for key, bound in days.items()})
         return {free: plain}
 
 
@@ -363,7 +367,7 @@ def resolve_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:
     """Return a query to any cube with plain filters instead of its relative periods. This blocks the calling thread.
 
     Raises:
-        QueryError: a period has a mistake.
+        QueryError: a period has an error.
     """
     dates = dates_of(cube)
     plain = Expansion(query) if dates is None else dates.expand(dates.pin_sync(query))
@@ -385,14 +389,16 @@ def _filters_in(place: str, body: Mapping[str, object]) -> Iterator[tuple[str, F
     alternatives = body.get("any")
     if isinstance(where, Mapping):
         yield f"{place}where", where
-    for position, each in enumerate(alternatives if isinstance(alternatives, list | tuple) else ()):
-        if isinstance(each, Mapping):
-            yield f"{place}any[{position}]", each
+    for position, alternative in enumerate(alternatives if isinstance(alternatives, list | tuple) else ()):
+        if isinstance(alternative, Mapping):
+            yield f"{place}any[{position}]", alternative
 
 
 def _with_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -> CubeQuery:
     """Return a query in which `change` has replaced each mapping of filters that has a relative period."""
-    changed = {field: change(field, each) for field, each in _filters(query) if any(map(is_period, each.values()))}
+    changed = {
+        field: change(field, filters) for field, filters in _filters(query) if any(map(is_period, filters.values()))
+    }
 
     def written(field: str, before: object) -> object:
         if field not in changed:
@@ -405,9 +411,11 @@ def _with_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -
         if "where" in body:
             body["where"] = written(f"define.{name}.where", body["where"])
         if isinstance(body.get("any"), list | tuple):
-            body["any"] = [written(f"define.{name}.any[{at}]", each) for at, each in enumerate(body["any"])]
+            body["any"] = [
+                written(f"define.{name}.any[{at}]", alternative) for at, alternative in enumerate(body["any"])
+            ]
         define[name] = MappingProxyType(body)
-    alternatives = tuple(changed.get(f"any[{position}]", each) for position, each in enumerate(query.any))
+    alternatives = tuple(changed.get(f"any[{position}]", alternative) for position, alternative in enumerate(query.any))
     return query._copy_with(where=changed.get("where", query.where), any=alternatives, define=MappingProxyType(define))
 
 

@@ -49,7 +49,9 @@ class ReadableManager(Manager):
     @property
     def catalogs(self) -> Mapping[str, Catalog]:
         """The catalogs by name, with the readable cubes."""
-        return {name: each._with_cubes(self._readable(each.cubes)) for name, each in self._whole.catalogs.items()}
+        return {
+            name: catalog._with_cubes(self._readable(catalog.cubes)) for name, catalog in self._whole.catalogs.items()
+        }
 
     def unrestricted(self) -> Manager:
         """Return the manager with the whole cubes."""
@@ -81,13 +83,13 @@ class ReadableManager(Manager):
         """Check the branches here, because queries that share their work do not call the methods of their cube."""
         closed = self._closed_branches
         checked = [
-            each if isinstance(each, Exception) else find_branch_refusal(closed, each[1].branch) or each
-            for each in requests
+            request if isinstance(request, Exception) else find_branch_refusal(closed, request[1].branch) or request
+            for request in requests
         ]
         results = await run(self, checked)
         if closed:
-            for each in results:
-                hide_branches(closed, each)
+            for result in results:
+                hide_branches(closed, result)
         return results
 
     def _is_distributed(self, cube: str) -> bool:
@@ -166,7 +168,7 @@ def _names(cube: Queryable) -> list[str]:
     """Return the names of the levels and measures of a cube."""
     found = cube.discovery()
     dimensions = cast("list[dict[str, Any]]", found["dimensions"])
-    levels = [level["name"] for each in dimensions for h in each["hierarchies"] for level in h["levels"]]
+    levels = [level["name"] for dimension in dimensions for h in dimension["hierarchies"] for level in h["levels"]]
     return [*levels, *(measure["name"] for measure in cast("list[dict[str, Any]]", found["measures"]))]
 
 
