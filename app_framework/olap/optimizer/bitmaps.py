@@ -1,8 +1,8 @@
 """Exact distinct counts with bitmaps: one bit per value between the smallest and the largest, instead of a hash table.
 
 DuckDB sets bits several times as fast as it collects values. It needs the range of the values and
-refuses a value outside it. If the range has become too narrow, the statement fails instead of returning a wrong answer,
-and is repeated without bitmaps. So is one that runs out of memory, because it has more cells than were estimated.
+refuses a value outside it. If the range has become too narrow, the statement fails instead of returning a wrong result,
+and is retried without bitmaps. So is one that runs out of memory, because it has more cells than were estimated.
 """
 
 # ruff: noqa: S608 - the expressions come from the model
@@ -176,19 +176,19 @@ class DistinctBitmaps:
         values = _Values()
         changes = (last := self._database.changes(base)).rows_added + last.rows_removed
         by_version: dict[int, _Values] = {}
-        for each in wanted:
-            if (found := self._findings.get(each)) and changes <= found.changes_max:
+        for requested in wanted:
+            if (found := self._findings.get(requested)) and changes <= found.changes_max:
                 changed = ChangedRows(self._database, found.version, view)
-                joined = {*tree.base_tables, *(join.table.name for join in tree.needed(each.joins))} - {base}
+                joined = {*tree.base_tables, *(join.table.name for join in tree.needed(requested.joins))} - {base}
                 if changed.is_readable and not any(map(changed.may_differ, joined)):
-                    by_version.setdefault(found.version, {})[each] = found.value
+                    by_version.setdefault(found.version, {})[requested] = found.value
         for version, known in by_version.items():
             changed = ChangedRows(self._database, version, view)
             added = _Values()
             if changed.may_differ(base):
                 added = _read(run, tree.at({**view.sources, base: changed.write_added(base)}), [*known])
-            values |= {each: each.widen(value, added.get(each)) for each, value in known.items()}
-        if missing := [each for each in wanted if each not in values]:
+            values |= {statistic: statistic.widen(value, added.get(statistic)) for statistic, value in known.items()}
+        if missing := [statistic for statistic in wanted if statistic not in values]:
             values |= _read(run, tree, missing)
             changes_max = changes + CHANGED_SHARE_MAX * (values[_ROWS] or 0)
             if not (view.sources or view._branch):
@@ -201,8 +201,8 @@ class DistinctBitmaps:
 
 
 def _read(run: Run, tree: JoinTree, statistics: Sequence[_Statistic]) -> _Values:
-    columns = ", ".join(f"{each.function}({each.argument})" for each in statistics)
-    source = tree.from_clause(tree.needed(path for each in statistics for path in each.joins))
+    columns = ", ".join(f"{statistic.function}({statistic.argument})" for statistic in statistics)
+    source = tree.from_clause(tree.needed(path for statistic in statistics for path in statistic.joins))
     return dict(zip(statistics, map(_int, run(f"SELECT {columns}\nFROM {source}", ())[0]), strict=True))
 
 

@@ -100,9 +100,13 @@ def find_year_span(conditions: Sequence[Condition], column: Level, tree: JoinTre
     """Return the first and the last year in which rows may pass the conditions, None if they name no such years."""
     if years := _find_years(_list_filters_on_parts(conditions, tree).get(column, ())):
         return years[0], years[-1]
-    for one in conditions:
-        if isinstance(one, Predicate) and not one.level.part and find_date_column(one.level, tree) == column:
-            filter_ = one.filter
+    for condition in conditions:
+        if (
+            isinstance(condition, Predicate)
+            and not condition.level.part
+            and find_date_column(condition.level, tree) == column
+        ):
+            filter_ = condition.filter
             ends = (filter_.low, filter_.high) if isinstance(filter_, Between) else ()
             days = filter_.members if isinstance(filter_, In) else ends
             years = sorted(day.year if isinstance(day, date) else 0 for day in days)
@@ -114,26 +118,26 @@ def find_year_span(conditions: Sequence[Condition], column: Level, tree: JoinTre
 def _list_filters_on_parts(conditions: Sequence[Condition], tree: JoinTree) -> dict[Level, list[Predicate | AnyPath]]:
     """Return the filters that read only parts of one date, by its column."""
     found: dict[Level, list[Predicate | AnyPath]] = {}
-    for one in conditions:
-        if isinstance(one, Predicate) or (isinstance(one, AnyPath) and len(one.paths) <= PATHS_MAX):
-            columns = {find_date_column(level, tree) if level.part else None for level in read_by(one)}
+    for condition in conditions:
+        if isinstance(condition, Predicate) or (isinstance(condition, AnyPath) and len(condition.paths) <= PATHS_MAX):
+            columns = {find_date_column(level, tree) if level.part else None for level in read_by(condition)}
             if len(columns) == 1 and (column := columns.pop()) is not None:
-                found.setdefault(column, []).append(one)
+                found.setdefault(column, []).append(condition)
     return found
 
 
 def _find_years(filters: Sequence[Predicate | AnyPath]) -> list[int]:
     """Return the years of the first filter that lists them, in order. No row without a date passes this filter."""
-    for one in filters:
-        if _name_part(read_by(one)[0]) != "year":
+    for condition in filters:
+        if _name_part(read_by(condition)[0]) != "year":
             continue
         years: Sequence[object] = ()
-        if isinstance(one, AnyPath):
-            years = [path[0] if path else None for path in one.paths]
-        elif isinstance(one.filter, In):
-            years = one.filter.members
-        elif isinstance(one.filter, Between) and isinstance(low := one.filter.low, int):
-            high = one.filter.high
+        if isinstance(condition, AnyPath):
+            years = [path[0] if path else None for path in condition.paths]
+        elif isinstance(condition.filter, In):
+            years = condition.filter.members
+        elif isinstance(condition.filter, Between) and isinstance(low := condition.filter.low, int):
+            high = condition.filter.high
             years = range(low, min(high, low + YEARS_MAX) + 1) if isinstance(high, int) else ()
         known = {year for year in years if isinstance(year, int) and year in YEARS}
         if 0 < len(known) == len(set(years)) <= YEARS_MAX:
@@ -143,13 +147,13 @@ def _find_years(filters: Sequence[Predicate | AnyPath]) -> list[int]:
 
 def _list_passing_days(years: Sequence[int], filters: Sequence[Predicate | AnyPath]) -> Iterator[Days]:
     """Yield the months that pass all filters, or the days if a filter reads them."""
-    tests = [(one, [*map(_name_part, read_by(one))]) for one in filters]
+    tests = [(condition, [*map(_name_part, read_by(condition))]) for condition in filters]
     by_day = any("day" in names for _, names in tests)
     for year in years:
         for month in range(1, 13):
             for day in range(1, monthrange(year, month)[1] + 1 if by_day else 2):
                 parts = {"year": year, "quarter": (month + 2) // 3, "month": month, "day": day}
-                if all(_passes(one, tuple(map(parts.__getitem__, names))) for one, names in tests):
+                if all(_passes(condition, tuple(map(parts.__getitem__, names))) for condition, names in tests):
                     first = date(year, month, day)
                     yield first, first + timedelta(1 if by_day else monthrange(year, month)[1])
 

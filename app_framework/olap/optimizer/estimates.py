@@ -33,7 +33,9 @@ class ScanEstimates:
     def count_rows(self, grouping: FirstGrouping | None = None) -> float:
         """Return the number of rows that are grouped."""
         later = grouping.tested_after if grouping else ()
-        return self.all_rows * prod(self._find_share(one) for one in self.scan.conditions if one not in later)
+        return self.all_rows * prod(
+            self._find_share(condition) for condition in self.scan.conditions if condition not in later
+        )
 
     def count_keys(self, grouping: FirstGrouping) -> int:
         """Return the largest number of combinations of keys that have a match."""
@@ -58,7 +60,7 @@ class ScanEstimates:
     def _find_share(self, condition: Condition) -> float:
         """Return the share of the rows that pass a condition."""
         if isinstance(condition, AnyOf):
-            return min(1, sum(prod(map(self._find_share, each)) for each in condition.alternatives))
+            return min(1, sum(prod(map(self._find_share, alternative)) for alternative in condition.alternatives))
         if any(level.derived for level in read_by(condition)):
             return UNKNOWN_SHARE
         if isinstance(condition, AnyPath):

@@ -85,10 +85,10 @@ class GroupedRows(MergedRows):
     ) -> tuple[str, list[str]]:
         """Return the SQL after FROM, which applies most conditions before it groups, and that of the others."""
         grouping = self._grouping
-        before = [one for one in conditions if one not in grouping.tested_after]
+        before = [condition for condition in conditions if condition not in grouping.tested_after]
         groups = f"(\n{indented(self._write_groups(before, where.over(self._rows)))}\n) AS {self._alias}"
         source = self._tree.from_clause(self._tree.needed(grouping.joined_after), groups)
-        return source, [where.write(one) for one in conditions if one in grouping.tested_after]
+        return source, [where.write(condition) for condition in conditions if condition in grouping.tested_after]
 
     def _write_groups(self, conditions: Sequence[Condition], where: ConditionWriter) -> str:
         grouping = self._grouping
@@ -105,7 +105,7 @@ class GroupedRows(MergedRows):
         ]
         columns += [f"{sql} AS {name}" for sql, name in self._parts.items()]
         paths = {path for level in grouping.levels for path in level.joins | level.order.joins}
-        paths |= {path for one in conditions for level in levels_of(one) for path in level.joins}
+        paths |= {path for condition in conditions for level in levels_of(condition) for path in level.joins}
         paths |= {path for measure in grouping.measures for path in measure.joins}
         return select_cells(columns, *rows.select_rows(paths, conditions, where), group_by)
 

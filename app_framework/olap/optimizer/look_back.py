@@ -35,7 +35,7 @@ def find_look_back(plan: QueryPlan) -> DateRanges | None:
     columns = {find_date_column(shift.level, plan.tree) for shift in shifts or ()}
     if not shifts or len(columns) != 1 or (column := columns.pop()) is None or not has_plain_midnight(column):
         return None
-    # The levels of a cell must tell the time of this column, and of no other one.
+    # The levels of a cell must determine the time of this column, and of no other one.
     if any(find_date_column(level, plan.tree) != column for shift in shifts for level in shift.path):
         return None
     if (span := find_year_span(steps.top.cuboid.held(plan.conditions), column, plan.tree)) is None:

@@ -84,8 +84,12 @@ class Optimizer:
             return plan
         within = find_look_back(plan)
         scans = {cuboid: rewriter.rewrite(scan) for cuboid in frames if (scan := _find_scan(plan, cuboid, within))}
-        measured = tuple((level, self.rewrite_plan(each, run, view)) for level, each in plan.measured)
-        applied = (*plan.rewritten, *rewriter.applied, *(one for _, each in measured for one in each.rewritten))
+        measured = tuple((level, self.rewrite_plan(member_plan, run, view)) for level, member_plan in plan.measured)
+        applied = (
+            *plan.rewritten,
+            *rewriter.applied,
+            *(rewrite for _, member_plan in measured for rewrite in member_plan.rewritten),
+        )
         if not (rewritten := tuple(dict.fromkeys(applied))):
             return plan
         return replace(plan, scans=scans, measured=measured, rewritten=rewritten, array_bits=rewriter.array_bits)
@@ -137,8 +141,8 @@ class ScanRewriter:
 
     def _choose_ranges(self, scan: Scan) -> list[DateRanges]:
         ranges = find_date_ranges(scan.conditions, scan.tree) if self.allows("date-ranges") else []
-        for each in ranges:
-            self.record("date-ranges", str(each))
+        for date_ranges in ranges:
+            self.record("date-ranges", str(date_ranges))
         if scan.within is not None and self.allows("look-back-range"):
             ranges.append(scan.within)
             self.record("look-back-range", str(scan.within))
@@ -148,11 +152,11 @@ class ScanRewriter:
         if not self.allows("integer-lists"):
             return False
         names = [
-            one.level.full_name
-            for one in scan.list_filters()
-            if isinstance(one.filter, In | NotIn)
-            and write_integer_list(one.level, "", one.filter.members)
-            and not any(one in each.replaced for each in ranges)
+            condition.level.full_name
+            for condition in scan.list_filters()
+            if isinstance(condition.filter, In | NotIn)
+            and write_integer_list(condition.level, "", condition.filter.members)
+            and not any(condition in date_ranges.replaced for date_ranges in ranges)
         ]
         for name in names:
             self.record("integer-lists", name)
@@ -206,7 +210,7 @@ class ScanRewriter:
         first = grouping or scan.group_at_once()
         if first is None or not self.allows("member-codes"):
             return scan.tree, {}
-        columns = {level: each for level in first.levels if (each := TextColumn.of(level, scan.tree))}
+        columns = {level: text_column for level in first.levels if (text_column := TextColumn.of(level, scan.tree))}
         if columns and not self.is_forced("member-codes"):
             columns = self._keep_paying_codes(columns, estimates, first)
         texts = {}
@@ -315,7 +319,7 @@ def _find_scan(plan: QueryPlan, cuboid: Cuboid, within: DateRanges | None) -> Sc
         keys,
         conditions,
         tuple(needs.aggregates.values()),
-        tuple(one for context, _ in needs.aggregates for one in context),
+        tuple(condition for context, _ in needs.aggregates for condition in context),
         has_totals=needs.groupings != {0},
         needs_rows=cuboid.ends is not None or cuboid.members,
         within=within if cuboid.without or cuboid.instead else None,

@@ -30,38 +30,42 @@ class Scan:
 
     @property
     def levels(self) -> tuple[Level, ...]:
-        """The levels that tell apart the rows of different cells, and those of different measures."""
+        """The levels that distinguish the rows of different cells, and those of different measures."""
         return tuple(dict.fromkeys([*self.keys, *(level for one in self.contexts for level in levels_of(one))]))
 
     @property
     def paths(self) -> frozenset[Path]:
         """The tables that are read."""
         paths = {path for level in self.levels for path in level.joins | level.order.joins}
-        paths |= {path for one in self.conditions for level in levels_of(one) for path in level.joins}
+        paths |= {path for condition in self.conditions for level in levels_of(condition) for path in level.joins}
         return frozenset(paths | {path for measure in self.measures for path in measure.joins})
 
     def list_filters(self) -> Iterator[Predicate]:
         """Yield all filters on single levels, including those among alternatives."""
         left = [*self.conditions, *self.contexts]
         while left:
-            one = left.pop(0)
-            left += one.parts if isinstance(one, AnyOf) else ()
-            if isinstance(one, Predicate):
-                yield one
+            condition = left.pop(0)
+            left += condition.parts if isinstance(condition, AnyOf) else ()
+            if isinstance(condition, Predicate):
+                yield condition
 
     def group_by_keys(self) -> FirstGrouping | None:
         """Return the grouping by the keys of the joined tables, None if it is impossible or would save no join."""
         after = [level for level in self.levels if self._is_in_joined_tables(level)]
         # The engine turns the other filters into an inner join, which leaves out rows before they are grouped.
         tested = tuple(
-            one
-            for one in self.conditions
-            if isinstance(one, Predicate)
-            and _keeps_missing(one)
-            and self._is_in_joined_tables(one.level)
-            and not one.level.joins <= self.tree.inner
+            condition
+            for condition in self.conditions
+            if isinstance(condition, Predicate)
+            and _keeps_missing(condition)
+            and self._is_in_joined_tables(condition.level)
+            and not condition.level.joins <= self.tree.inner
         )
-        paths = {path for level in (*after, *(one.level for one in tested)) for path in level.joins | level.order.joins}
+        paths = {
+            path
+            for level in (*after, *(condition.level for condition in tested))
+            for path in level.joins | level.order.joins
+        }
         others = tuple(level for level in self.levels if level not in after)
         return self._group(others, paths, tested) if paths else None
 
@@ -76,7 +80,7 @@ class Scan:
     @property
     def _has_own_members(self) -> bool:
         """Whether each row has the members of all levels that are read, so that no query computes them."""
-        read = (*self.levels, *(level for one in self.conditions for level in levels_of(one)))
+        read = (*self.levels, *(level for condition in self.conditions for level in levels_of(condition)))
         return not any(level.derived for level in read)
 
     def _group(

@@ -32,10 +32,12 @@ class ScannedRows(BaseRows):
         self, joins: Iterable[Path], conditions: Sequence[Condition], where: ConditionWriter
     ) -> tuple[str, list[str]]:
         """Return the SQL after FROM, and that of the conditions, with ranges instead of the filters they replace."""
-        replaced = [one for each in self._ranges for one in each.replaced]
-        paths = {*joins, *(path for each in self._ranges for path in each.column.joins)}
-        source, others = super().select_rows(paths, [one for one in conditions if one not in replaced], where)
-        return source, [*(each.sql for each in self._ranges), *others]
+        replaced = [condition for date_ranges in self._ranges for condition in date_ranges.replaced]
+        paths = {*joins, *(path for date_ranges in self._ranges for path in date_ranges.column.joins)}
+        source, others = super().select_rows(
+            paths, [condition for condition in conditions if condition not in replaced], where
+        )
+        return source, [*(date_ranges.sql for date_ranges in self._ranges), *others]
 
     def code(self, level: Level) -> str:
         """Return the SQL of the codes of a level, "" if it has none."""

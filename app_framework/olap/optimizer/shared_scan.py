@@ -81,7 +81,11 @@ class ScanNeed:
         if calculations is not None:
             for needs in calculations.cuboids.values():
                 # The first member is that of all rows, which the groups do not have.
-                if any(isinstance(one, FirstMember | Slice) for context, _ in needs.aggregates for one in context):
+                if any(
+                    isinstance(condition, FirstMember | Slice)
+                    for context, _ in needs.aggregates
+                    for condition in context
+                ):
                     return None
                 measures += needs.aggregates.values()
         parts: dict[str, StatePart] = {}
@@ -101,7 +105,9 @@ def find_fixed_conditions(plan: QueryPlan) -> frozenset[Condition]:
     These are those on dates and numbers, with which the engine often skips most rows without reading them.
     """
     return frozenset(
-        one for one in plan.conditions if any(level.type.family not in ("text", "boolean") for level in levels_of(one))
+        condition
+        for condition in plan.conditions
+        if any(level.type.family not in ("text", "boolean") for level in levels_of(condition))
     )
 
 
@@ -153,14 +159,16 @@ class SharedScan:
     def plus(self, need: ScanNeed, count: CountGroups) -> SharedScan:
         """Return the scan for one more query, with the set that grows least, or with another set."""
         needs = (*self.needs, need)
-        if any(need.levels <= each for each in self.sets):
+        if any(need.levels <= grouping_set for grouping_set in self.sets):
             return SharedScan(needs, self.sets)
-        sets = [each for each in self.sets if not each <= need.levels]
+        sets = [grouping_set for grouping_set in self.sets if not grouping_set <= need.levels]
         if len(sets) == len(self.sets):
-            near = min(sets, key=lambda each: count(each | need.levels))
+            near = min(sets, key=lambda grouping_set: count(grouping_set | need.levels))
             if count(near | need.levels) <= MERGED_GROUPS_MAX:
                 merged = near | need.levels
-                return SharedScan(needs, (*(each for each in sets if not each <= merged), merged))
+                return SharedScan(
+                    needs, (*(grouping_set for grouping_set in sets if not grouping_set <= merged), merged)
+                )
         return SharedScan(needs, (*sets, need.levels))
 
     @cached_property
@@ -177,36 +185,43 @@ class SharedScan:
     def common(self) -> tuple[Condition, ...]:
         """The conditions that all queries have."""
         first, *others = (need.plan.conditions for need in self.needs)
-        return tuple(one for one in first if all(one in each for each in others))
+        return tuple(condition for condition in first if all(condition in conditions for conditions in others))
 
     @cached_property
     def flags(self) -> tuple[Condition, ...]:
         """The conditions that only some queries have, in the order of their columns."""
-        return tuple(dict.fromkeys(one for need in self.needs for one in self._list_own(need)))
+        return tuple(dict.fromkeys(condition for need in self.needs for condition in self._list_own(need)))
 
     def _list_own(self, need: ScanNeed) -> tuple[Condition, ...]:
-        return tuple(one for one in need.plan.conditions if one not in self.common)
+        return tuple(condition for condition in need.plan.conditions if condition not in self.common)
 
     def _write_passes(self, need: ScanNeed) -> str:
-        return " AND ".join(quote(f"#passes {self.flags.index(one)}") for one in self._list_own(need)) or "true"
+        return (
+            " AND ".join(quote(f"#passes {self.flags.index(condition)}") for condition in self._list_own(need))
+            or "true"
+        )
 
     def estimate_time(self, count: CountGroups) -> float:
         """Return the expected time per row."""
 
         def estimate_share(conditions: Iterable[Condition]) -> float:
-            return prod(_estimate_share(one, count) for one in conditions)
+            return prod(_estimate_share(condition, count) for condition in conditions)
 
         share = estimate_share(self.common) * min(1, sum(map(estimate_share, {*map(self._list_own, self.needs)})))
-        read = [*self.levels, *(level for one in self.flags for level in levels_of(one))]
+        read = [*self.levels, *(level for condition in self.flags for level in levels_of(condition))]
         references = {path[:1] for level in read for path in level.joins or [()]}
         if len(references) == 1 and references != {()}:  # the rows are grouped by one key, and joined afterwards
             grouping = _KEY + _PART * len(self.parts)
         else:
             grouping = _JOIN * len({path for level in read for path in level.joins})
-            grouping += sum(_JOINED_LEVEL if level.joins else _LEVEL for each in self.sets for level in each)
+            grouping += sum(
+                _JOINED_LEVEL if level.joins else _LEVEL for grouping_set in self.sets for level in grouping_set
+            )
             grouping += len(self.sets) * (_SET + _PART * (len(self.parts) + len(self.flags)))
-        tested = (levels_of(one)[:1] for one in (*self.common, *self.flags))
-        return _SCAN + sum(_FILTER * (2 if level.joins else 1) for each in tested for level in each) + share * grouping
+        tested = (levels_of(condition)[:1] for condition in (*self.common, *self.flags))
+        return (
+            _SCAN + sum(_FILTER * (2 if level.joins else 1) for levels in tested for level in levels) + share * grouping
+        )
 
     def find_scan(self) -> Scan:
         """Return what the queries need from the rows together."""
@@ -227,13 +242,18 @@ class SharedScan:
         columns += [f"{sql} AS p{i}" for i, sql in enumerate(parts or [ROWS.sql])]
         where = ConditionWriter(facts)
         flags = [quote(f"#passes {i}") for i in range(len(self.flags))]
-        columns += [f"({where.write(one)}) IS TRUE AS {name}" for one, name in zip(self.flags, flags, strict=True)]
-        sets = [", ".join([*flags, *(sql for level, sql in keys.items() if level in each)]) for each in self.sets]
+        columns += [
+            f"({where.write(condition)}) IS TRUE AS {name}" for condition, name in zip(self.flags, flags, strict=True)
+        ]
+        sets = [
+            ", ".join([*flags, *(sql for level, sql in keys.items() if level in grouping_set)])
+            for grouping_set in self.sets
+        ]
         bits = "0"
         group_by = sets[0]
         if len(sets) > 1:
             bits = f"GROUPING({', '.join(reversed(keys.values()))})"
-            group_by = f"GROUPING SETS ({', '.join(f'({each})' for each in sets)})"
+            group_by = f"GROUPING SETS ({', '.join(f'({set_columns})' for set_columns in sets)})"
         source, conditions = facts.select_rows({path for need in self.needs for path in need.joins}, self.common, where)
         if "true" not in (wanted := dict.fromkeys(map(self._write_passes, self.needs))):
             conditions.append(f"({' OR '.join(wanted)})")
@@ -241,7 +261,7 @@ class SharedScan:
 
     def rewrite(self, need: ScanNeed, table: str) -> QueryPlan:
         """Return the plan of a query over the groups in a table. They have passed its filters already."""
-        own = next(each for each in self.sets if need.levels <= each)
+        own = next(grouping_set for grouping_set in self.sets if need.levels <= grouping_set)
         grouping = sum(1 << i for i, level in enumerate(self.levels) if level not in own)
         rows = SharedRows(
             f"(SELECT * FROM {table} WHERE {quote(GROUPING)} = {grouping} AND {self._write_passes(need)})",
@@ -256,7 +276,7 @@ class SharedScan:
     @property
     def applied(self) -> AppliedRewrite:
         """The description of this step."""
-        sets = ", ".join(f"({', '.join(sorted(level.name for level in each))})" for each in self.sets)
+        sets = ", ".join(f"({', '.join(sorted(level.name for level in grouping_set))})" for grouping_set in self.sets)
         return AppliedRewrite("shared-scan", f"{len(self.needs)} queries read groups by {sets}")
 
 

@@ -66,7 +66,7 @@ class TopCells:
         return estimates.count_cells(scan.keys) >= max(CELLS_MIN, CELLS_PER_WANTED_MIN * wanted)
 
     def _list_candidates(self, plan: QueryPlan, wanted: int) -> Sequence[Row]:
-        """Return cells among which the first ones are, or none if they cannot be told from the others."""
+        """Return cells among which the first ones are, or none if they cannot be distinguished from the others."""
         measures: dict[str, Measure] = {measure.name: measure for measure in (*plan.aggregates, *plan.measures)}
         levels = {key.shown for key in plan.keys}
         sorted_by = [measures[order.by] for order in plan.order if order.by not in levels]
@@ -88,7 +88,7 @@ class TopCells:
         if not (probed := _write_filters(plan, bounded[: 2 * wanted])) or len(bounded) <= wanted:
             return ()
         best = self.read(replace(_rank_by(plan, count), conditions=(*plan.conditions, *probed)))
-        if len(best) < wanted:  # a commit has come between the statements, and the read is repeated
+        if len(best) < wanted:  # a commit has come between the statements, and the read is retried
             return ()
         least = cast("int", best[-1][-1])
         candidates = [cell for cell in bounded if cast("int", cell[-1]) >= least]
