@@ -52,25 +52,27 @@ class AggregateShape:
         measures = tuple(measures)
         parts: dict[str, tuple[StatePart, str]] = {ROWS.sql: (ROWS, "#rows")}
         joins = {path for level in levels for path in level.joins | level.order.joins}
-        answers = {measure.name for measure in measures if member_level(levels, measure) is not None}
+        measure_names = {measure.name for measure in measures if member_level(levels, measure) is not None}
         arrays: dict[str, ArraySum] = {}
         for measure in measures:
             if summed := ArraySum.of(measure):
                 arrays.setdefault(summed.array.sql, summed)
             if stored := list_stored_parts(measure):
-                answers.add(measure.name)
+                measure_names.add(measure.name)
                 joins |= measure.joins
                 for part in stored:
                     parts.setdefault(part.sql, (part, f"#{part.name} {measure.name}"))
         names = frozenset(level.full_name for level in levels)
-        kept_parts = MappingProxyType(parts)
-        return AggregateShape(levels, kept_parts, frozenset(joins), names, frozenset(answers), MappingProxyType(arrays))
+        frozen_parts = MappingProxyType(parts)
+        return AggregateShape(
+            levels, frozen_parts, frozenset(joins), names, frozenset(measure_names), MappingProxyType(arrays)
+        )
 
     @property
     def columns(self) -> tuple[str, ...]:
         """The columns of its table: levels, their sort keys, parts and sums of arrays."""
         keys = [sort_key(level.full_name) for level in self.levels if level.order.key]
-        values = [*(name for _, name in self.parts.values()), *(each.name for each in self._arrays.values())]
+        values = [*(name for _, name in self.parts.values()), *(array_sum.name for array_sum in self._arrays.values())]
         return (*(level.full_name for level in self.levels), *keys, *values)
 
     @property
@@ -155,7 +157,9 @@ def requirements_of(plan: QueryPlan) -> Iterator[tuple[Cuboid, AggregateRequirem
         levels += [level for condition in conditions for level in levels_of(condition)]
         yield (
             cuboid,
-            AggregateRequirement(frozenset(each.full_name for level in levels for each in level.of_rows), measures),
+            AggregateRequirement(
+                frozenset(row_level.full_name for level in levels for row_level in level.of_rows), measures
+            ),
         )
 
 
@@ -261,7 +265,7 @@ def groups_of_rows(shape: AggregateShape, tree: JoinTree) -> str:
     columns = ", ".join([*_key_columns(shape, keys, facts), *parts])
     source = facts.source(shape.joins).replace("\n", " ")
     grouping = f"GROUP BY {', '.join(keys)}" if keys else "HAVING count(*) > 0"
-    entries = {each.name: each.write_row_entries(keys, source) for each in shape._arrays.values()}
+    entries = {array_sum.name: array_sum.write_row_entries(keys, source) for array_sum in shape._arrays.values()}
     return join_entries(f"SELECT {columns} FROM {source} {grouping}", list_level_columns(shape), entries)
 
 
@@ -283,18 +287,20 @@ def _keep_narrow(part: StatePart, merged: str) -> str:
 
 def groups_of_groups(shape: AggregateShape, source: str, of: AggregateShape | None = None) -> str:
     """Return the SQL that groups the groups of a covering shape, or of the same shape."""
-    kept = [f"{ALIAS}.{quote(level.full_name)}" for level in shape.levels]
+    key_columns = [f"{ALIAS}.{quote(level.full_name)}" for level in shape.levels]
     parts = [
         f"{_keep_narrow(part, merged_part(part, of or shape, f'{ALIAS}.'))} AS {quote(name)}"
         for part, name in shape.parts.values()
     ]
-    keys = [f"{sql} AS {quote(level.full_name)}" for level, sql in zip(shape.levels, kept, strict=True)]
+    keys = [f"{sql} AS {quote(level.full_name)}" for level, sql in zip(shape.levels, key_columns, strict=True)]
     order = [sort_key(level.full_name) for level in shape.levels if level.order.key]
     keys += [f"min({ALIAS}.{quote(name)}) AS {quote(name)}" for name in order]
-    groups = f"SELECT {', '.join([*keys, *parts])} FROM {source} AS {ALIAS} GROUP BY {', '.join(kept)}"
+    groups = f"SELECT {', '.join([*keys, *parts])} FROM {source} AS {ALIAS} GROUP BY {', '.join(key_columns)}"
     levels = list_level_columns(shape)
     stored = (of or shape)._arrays
-    entries = {each.name: stored[sql].write_group_entries(levels, source) for sql, each in shape._arrays.items()}
+    entries = {
+        array_sum.name: stored[sql].write_group_entries(levels, source) for sql, array_sum in shape._arrays.items()
+    }
     return join_entries(groups, levels, entries)
 
 

@@ -29,7 +29,7 @@ class AheadBuilder:
     Args:
         adviser: chooses their levels.
         list_materialized: returns the aggregates of the cube.
-        refused: the levels of the aggregates that could not be kept.
+        refused: the levels of the aggregates that could not be materialized.
         keep: makes and keeps an aggregate for some advice, or adds it to `refused`.
     """
 
@@ -54,7 +54,7 @@ class AheadBuilder:
 
     @property
     def is_overdue(self) -> bool:
-        """Whether it must not wait for a pause any longer."""
+        """Whether it must not wait for an idle period any longer."""
         return self._misses.is_overdue
 
     def note_query(self, miss: Miss | None, plan: QueryPlan, run: Run) -> None:
@@ -100,7 +100,7 @@ class AheadBuilder:
         """Build an aggregate if one fits. Return whether it was refused, so that a narrower one may follow."""
         adviser = self._adviser
         run = cursor.rows
-        declared = [kept.aggregate for kept in self._list_materialized() if not kept.chosen]
+        declared = [materialized.aggregate for materialized in self._list_materialized() if not materialized.chosen]
         if rows * adviser.estimate_width(run) < adviser.limits.rows_min:
             return False
         limit = adviser.find_limit(run, declared)
@@ -115,6 +115,8 @@ class AheadBuilder:
 
     def _is_covered(self, miss: Miss) -> bool:
         return any(
-            miss.levels <= each.shape.names and miss.measures <= each.shape.answers and not miss.avoided & each.tables
-            for each in (kept.aggregate for kept in self._list_materialized())
+            miss.levels <= aggregate.shape.names
+            and miss.measures <= aggregate.shape.answers
+            and not miss.avoided & aggregate.tables
+            for aggregate in (materialized.aggregate for materialized in self._list_materialized())
         )

@@ -47,7 +47,7 @@ class ArraySum:
     def write_value(self, table: str, elements: str, arrays: str) -> str:
         """Return the SQL of the sum of a group, given the columns of its `parts`.
 
-        If its arrays have different lengths, only the rows can tell the answer or the error.
+        If its arrays have different lengths, only the rows can give the result or the error.
         """
         sums = f'list_transform({table}.{quote(self.name)}, lambda "#entry": "#entry".total)'
         return (

@@ -1,4 +1,4 @@
-"""The SQL with which a statement finds that an aggregate cannot give its answer. The query then reads the rows."""
+"""The SQL with which a statement finds that an aggregate cannot give its result. The query then reads the rows."""
 
 from __future__ import annotations
 

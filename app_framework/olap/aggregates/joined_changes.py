@@ -90,7 +90,10 @@ class JoinedChanges:
         earlier = self._tree.at({table: changed.write_earlier(table) for table in self.tables})
         rows = " UNION ALL ".join(self._write_changes(join, changed, run))
         if join.flat is not None:  # a node also changes the rows of its relatives
-            old, new = (join.flat.write_rows(each.source(name)) for each in (earlier, earlier.at(changed.view.sources)))
+            old, new = (
+                join.flat.write_rows(join_tree.source(name))
+                for join_tree in (earlier, earlier.at(changed.view.sources))
+            )
             rows = f"(FROM {old} EXCEPT FROM {new}) UNION ALL (FROM {new} EXCEPT FROM {old})"
         facts = earlier.from_clause(earlier.needed([parent.path]))
         same = join.reference.matches(parent.table, parent.alias, join.table, "#changed")

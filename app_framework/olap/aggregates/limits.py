@@ -10,12 +10,12 @@ class AggregateLimits:
     """The limits of the aggregates of one cube.
 
     Args:
-        rows_min: the smallest base table, in rows, for which aggregates are kept. If queries add up arrays, each
+        rows_min: the smallest base table, in rows, for which aggregates are built. If queries add up arrays, each
             element counts as a row.
         share_max: the largest number of groups in one aggregate, as a share of the rows of the base table.
         rows_max: the largest number of groups in all aggregates together.
         questions: after its first aggregates, a cube may build one more for this many queries. After this many
-            queries that had to read rows, a node without pauses builds one, too.
+            queries that had to read rows, a node without idle periods builds one, too.
         floor_rows: the number of groups below which a smaller aggregate is not faster, because every statement takes
             some time. Further levels are added to a chosen aggregate up to twice this size.
         tile_cells: has no effect.

@@ -81,11 +81,15 @@ class AggregateMaker:
 
     def remove_arrays(self, shape: AggregateShape) -> AggregateShape:
         """Return a shape without sums of arrays."""
-        return AggregateShape.of(shape.levels, (each for each in self._list_measures(shape) if not each.by_element))
+        return AggregateShape.of(
+            shape.levels, (measure for measure in self._list_measures(shape) if not measure.by_element)
+        )
 
     def _list_measures(self, shape: AggregateShape) -> list[AggregateMeasure]:
         measures = self.model.measures.values()
-        return [each for each in measures if isinstance(each, AggregateMeasure) and each.name in shape.answers]
+        return [
+            measure for measure in measures if isinstance(measure, AggregateMeasure) and measure.name in shape.answers
+        ]
 
     def _make_table(self, cursor: Cursor, build: Build, attempt: Attempt) -> MaterializedAggregate:
         shape = build.shape
@@ -124,12 +128,12 @@ class AggregateMaker:
     ) -> str | None:
         """Return the SQL of the groups over other aggregates. It never subtracts, so rounding errors do not add up."""
         tree = self.model.joins
-        for kept in self.list_materialized():
-            other = kept.aggregate
+        for materialized in self.list_materialized():
+            other = materialized.aggregate
             if (
                 other.shape.names > shape.names
                 and other.shape.covers(shape)
-                and kept.is_current(self.database, version)
+                and materialized.is_current(self.database, version)
             ):
                 return groups_of_groups(shape, other.table, other.shape)
         if old is None or not old.aggregate.shape.covers(shape):
@@ -150,7 +154,7 @@ class AggregateMaker:
         if shape._arrays or not attempt.may_rewrite:
             return groups_of_rows(shape, self.model.joins), 0
         attempt.has_rewritten = True  # the statements that choose a rewrite may fail, too
-        measures = tuple(each for each in self._list_measures(shape) if each.stored_state is not None)
+        measures = tuple(measure for measure in self._list_measures(shape) if measure.stored_state is not None)
         parts = tuple(part for part, _ in shape.parts.values())
         rewriter = ScanRewriter(self.optimizer, cursor.rows, DataView(version))
         facts = rewriter.rewrite(Scan(self.model.joins, shape.levels, (), measures, parts=parts))
@@ -164,7 +168,9 @@ class _TooManyElementsError(Exception):
 
 def _count_elements(cursor: Cursor, shape: AggregateShape, groups: str) -> int:
     """Refuse too many elements before they are added up. `groups` is the SQL of the groups without their arrays."""
-    lengths = (" // ".join(quote(shape.parts[part.sql][1]) for part in each.parts) for each in shape._arrays.values())
+    lengths = (
+        " // ".join(quote(shape.parts[part.sql][1]) for part in array_sum.parts) for array_sum in shape._arrays.values()
+    )
     total = " + ".join(f"coalesce(sum({length}), 0)" for length in lengths)
     if (count := int(str(cursor.rows(f"SELECT {total} FROM ({groups})")[0][0]))) > ELEMENTS_MAX:
         raise _TooManyElementsError(f"they have {count:,} elements; the limit is {ELEMENTS_MAX:,}. Use fewer levels.")

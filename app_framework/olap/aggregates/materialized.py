@@ -64,7 +64,7 @@ class MaterializedAggregate:
 
 def count_changes(database: Database, joined: JoinedChanges) -> int:
     """Return the number of rows that were added to some tables or removed from them."""
-    return sum(each.rows_added + each.rows_removed for each in map(database.changes, joined.tables))
+    return sum(changes.rows_added + changes.rows_removed for changes in map(database.changes, joined.tables))
 
 
 class SharedMemory:
@@ -76,10 +76,12 @@ class SharedMemory:
 
     def add(self, materialized: MaterializedAggregate, drop: Callable[[MaterializedAggregate], None]) -> None:
         """Count an aggregate with the function that drops it. Drop the least recently used ones that do not fit."""
-        self._drops = {each: known for each, known in self._drops.items() if each.chosen and not each.retired}
+        self._drops = {
+            aggregate: known for aggregate, known in self._drops.items() if aggregate.chosen and not aggregate.retired
+        }
         self._drops[materialized] = drop
-        surplus = sum(each.size for each in self._drops) - self.size
-        for each in sorted(self._drops, key=lambda each: each.last_use):
+        surplus = sum(aggregate.size for aggregate in self._drops) - self.size
+        for aggregate in sorted(self._drops, key=lambda aggregate: aggregate.last_use):
             if surplus > 0:
-                surplus -= each.size
-                self._drops.pop(each)(each)
+                surplus -= aggregate.size
+                self._drops.pop(aggregate)(aggregate)

@@ -2,7 +2,7 @@
 
 A build costs about as much as six such queries, and nobody may ever read its aggregate. So a cube has an allowance of
 builds, which its first visitors use up and which further queries renew slowly. It counts queries instead of seconds, so
-that the builds stay a small share of all work, however long the pauses are. A quick query must be repeated before it
+that the builds stay a small share of all work, even on an idle node. A quick query must be repeated before it
 causes a build, which costs as much as twenty of them.
 """
 
@@ -52,7 +52,7 @@ class Misses:
 
     @property
     def is_overdue(self) -> bool:
-        """Whether so many queries have read rows that a build must not wait for a pause any longer."""
+        """Whether so many queries have read rows that a build must not wait for an idle period any longer."""
         with self._lock:
             return sum(self._counts.values()) >= self._queries_per_build
 
