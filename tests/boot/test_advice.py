@@ -1,4 +1,4 @@
-"""Following the advice of an error solves the problem: each case has a mistake, its advice, and the advice followed."""
+"""Following the advice of an error solves the problem: each case has an error, its advice, and the advice followed."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ def check_summary(err: str) -> None:
     assert any("starters: " in line for line in summary)
 
 
-def test_a_mistake_shows_description_and_action_and_exits_with_1(
+def test_an_error_shows_description_and_action_and_exits_with_1(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """No traceback, nothing half-started."""

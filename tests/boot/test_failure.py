@@ -45,7 +45,7 @@ def test_the_line_of_the_application_is_named_and_not_that_of_a_library() -> Non
 
 
 def test_what_was_only_being_handled_is_no_cause(tmp_path: Path) -> None:
-    """A component that tries one thing and fails with another is told by the other."""
+    """A component that tries one thing and fails with another is reported with the second error."""
 
     @bean
     def rates() -> Rates:

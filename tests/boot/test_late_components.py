@@ -147,7 +147,7 @@ async def test_uses_at_the_same_time_begin_them_once_and_a_cancelled_one_does_no
 
 
 @runs
-async def test_a_failure_is_told_with_its_reason_and_the_next_use_tries_again() -> None:
+async def test_a_failure_is_reported_with_its_reason_and_the_next_use_retries() -> None:
     async with RUNNER.start() as context:
         context[Story].append("disk is full")
         with pytest.raises(LateStartError, match=r"'writer' .* could not be started: .*no space left"):

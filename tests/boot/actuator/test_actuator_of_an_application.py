@@ -344,7 +344,7 @@ def test_an_endpoint_of_ones_own_joins_the_others() -> None:
     assert ask(ALL.sources(GreetingEndpoint), "greeting") == {"greeting": "hello"}
 
 
-def test_everything_an_endpoint_answers_is_json() -> None:
+def test_everything_an_endpoint_returns_is_json() -> None:
     """No NaN, no object that an encoder has to guess at."""
 
     async def story() -> list[EndpointResponse]:
@@ -373,7 +373,7 @@ def test_two_applications_do_not_share_their_meters_or_their_watch() -> None:
 
 
 def test_the_probes_have_paths_of_their_own_when_asked_for() -> None:
-    """For a balancer that cannot be told another path."""
+    """For a balancer that cannot be configured with another path."""
     runner = ALL.properties({"management.endpoint.health.probes.add-additional-paths": True})
     with runner.run() as context:
         assert context[EndpointRegistry].additional_paths == {

@@ -1,4 +1,4 @@
-"""The registry: which endpoints are exposed, with which access, and what an answer may hold."""
+"""The registry: which endpoints are exposed, with which access, and what a response may hold."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from app_framework.boot.management.redaction import Redactor
 
 
 class Note(Endpoint):
-    """Keeps one text, and tells it."""
+    """Stores one text, and returns it."""
 
     id = "note"
     selectors = "name"
@@ -116,7 +116,7 @@ def test_a_write_is_done_or_refused_by_access() -> None:
     assert caught.value.status == 405
 
 
-def test_no_answer_holds_a_known_secret() -> None:
+def test_no_response_holds_a_known_secret() -> None:
     """Whatever an endpoint does."""
     assert read(registry(secrets=("canary-1",)), "note").body == {"text": "it is ******", "of": None}
 
@@ -163,6 +163,6 @@ def test_who_is_authorized(show: Show, needed: set[str], roles: set[str] | None,
     assert request.may_see(show, frozenset(needed)) is seen
 
 
-def test_a_body_that_makes_no_sense_is_the_callers_mistake() -> None:
+def test_a_body_that_makes_no_sense_is_a_client_error() -> None:
     """400 with the code of the contract."""
     assert (InvalidBodyError.status, InvalidBodyError.code) == (400, "INVALID_REQUEST")

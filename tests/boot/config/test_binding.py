@@ -1,4 +1,4 @@
-"""Values become typed properties; what they refuse is told all at once, in words, with places and without secrets."""
+"""Values become typed properties; all errors are reported at once, in words, with places and without secrets."""
 
 from __future__ import annotations
 
@@ -149,7 +149,7 @@ def test_every_kind_of_wrong_value_has_its_sentence(folder: ConfigFolder, golden
     assert "hunter2" not in describe(problems)
 
 
-def test_several_mistakes_of_several_sources_are_one_report(folder: ConfigFolder, golden: GoldenFiles) -> None:
+def test_several_errors_of_several_sources_are_one_report(folder: ConfigFolder, golden: GoldenFiles) -> None:
     """In the order of the files, with did-you-mean and advice."""
     folder.write(
         "application.yml",
@@ -193,7 +193,7 @@ database: {path: "${DB_PATH}"}
 
 
 def test_a_syntax_error_comes_alone(folder: ConfigFolder, golden: GoldenFiles) -> None:
-    """What may follow from the unread rest is not told."""
+    """What may follow from the unread rest is not reported."""
     folder.write("application.yml", "server:\n  port: 1\n  host: [a\nnats:\n  token: hunter2\n")
     problems = folder.load(environ={"APP_SEVER_PORT": "1"}).problems
     golden("syntax-error.txt", f"{describe(problems)}\n\n{advise(problems)}")
@@ -232,7 +232,7 @@ def test_a_required_value_of_a_section_nobody_mentions_waits_for_its_use(folder:
         environment.check(required=[RequiredProperties])
 
 
-def test_binding_one_model_tells_only_its_own_mistakes(folder: ConfigFolder) -> None:
+def test_binding_one_model_reports_only_its_own_errors(folder: ConfigFolder) -> None:
     """Unknown keys of its section are among them."""
     environment = folder.load(inline="server: {prt: 1}\nnats: {enabled: 7}\n")
     with pytest.raises(ConfigurationError) as caught:
@@ -240,7 +240,7 @@ def test_binding_one_model_tells_only_its_own_mistakes(folder: ConfigFolder) -> 
     assert [problem.key for problem in caught.value.problems] == ["server.prt"]
 
 
-def test_a_mistake_in_one_model_does_not_hide_those_of_another(folder: ConfigFolder) -> None:
+def test_an_error_in_one_model_does_not_hide_those_of_another(folder: ConfigFolder) -> None:
     """All models are bound before anything is raised."""
     keys = [problem.key for problem in folder.load(inline="server: {port: x}\nnats: {enabled: x}").problems]
     assert keys == ["server.port", "nats.enabled"]

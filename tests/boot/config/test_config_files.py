@@ -97,7 +97,7 @@ def test_an_imported_file_may_activate_profiles(folder: ConfigFolder) -> None:
     ],
 )
 def test_profiles_cannot_be_changed_by_a_profile(folder: ConfigFolder, name: str, text: str) -> None:
-    """The answer would depend on the order of reading."""
+    """The result would depend on the order of reading."""
     folder.write(name, text)
     (problem,) = folder.problems(profiles=["dev"])
     assert problem.startswith(f"{name}:")
@@ -113,7 +113,7 @@ def test_bad_names_and_expressions_are_problems(folder: ConfigFolder) -> None:
     ]
 
 
-def test_an_environment_answers_for_expressions(folder: ConfigFolder) -> None:
+def test_an_environment_evaluates_expressions(folder: ConfigFolder) -> None:
     """Conditions ask this."""
     environment = folder.load(profiles=["prod", "eu"])
     assert environment.accepts_profiles("prod & (us | eu)")
@@ -176,7 +176,7 @@ def test_an_import_may_use_placeholders(folder: ConfigFolder) -> None:
     assert ports(folder.load(environ={"ETC": "etc"})) == 5
 
 
-def test_a_placeholder_that_cannot_be_replaced_is_told_once(folder: ConfigFolder) -> None:
+def test_a_placeholder_that_cannot_be_replaced_is_reported_once(folder: ConfigFolder) -> None:
     """Neither twice nor as a missing file."""
     (problem,) = folder.problems(inline="app: {config: {import: '${NOWHERE}.yml'}}")
     assert problem == ("<inline>:1:24: app.config.import: nothing sets 'NOWHERE' for the placeholder '${NOWHERE}'")
@@ -225,7 +225,7 @@ def test_a_missing_config_tree_is_a_problem_unless_optional(folder: ConfigFolder
 
 
 def test_a_variable_may_hold_a_whole_document(folder: ConfigFolder) -> None:
-    """Its mistakes have lines too."""
+    """Its errors have lines too."""
     folder.write("application.yml", "app.config.import: env:SETTINGS")
     environment = folder.load(environ={"SETTINGS": "server:\n  port: 7\n"})
     assert ports(environment) == 7

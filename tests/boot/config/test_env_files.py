@@ -59,14 +59,14 @@ def test_the_process_wins_over_the_file_and_the_file_over_yaml(folder: ConfigFol
         ("\nAPP_SERVER_PROT=1", ".env:2: no property has the name APP_SERVER_PROT. Did you mean: APP_SERVER_PORT"),
     ],
 )
-def test_mistakes_name_the_line_and_show_no_secret(folder: ConfigFolder, text: str, told: str) -> None:
+def test_errors_name_the_line_and_show_no_secret(folder: ConfigFolder, text: str, told: str) -> None:
     folder.write(".env", text)
     (problem,) = folder.problems(environ={"APP_ENV_FILE": ".env"})
     assert problem == told
     assert "hunter2" not in problem
 
 
-def test_a_missing_file_is_a_mistake_unless_it_is_optional(folder: ConfigFolder) -> None:
+def test_a_missing_file_is_an_error_unless_it_is_optional(folder: ConfigFolder) -> None:
     folder.write("prod.env", "")
     (problem,) = folder.problems(arguments=["--app.env-file=prd.env"])
     assert problem == "command line: there is no file prd.env. Did you mean: prod.env"

@@ -25,7 +25,7 @@ def test_three_spellings_of_a_field_are_one(folder: ConfigFolder, key: str) -> N
 
 
 @pytest.mark.parametrize("key", ["connecttimeout", "Connect-Timeout", "CONNECT_TIMEOUT", "conect-timeout"])
-def test_other_spellings_are_mistakes(folder: ConfigFolder, key: str) -> None:
+def test_other_spellings_are_errors(folder: ConfigFolder, key: str) -> None:
     """A wrong letter is refused, with the right spelling."""
     assert folder.problems(inline=f"nats: {{{key}: 5s}}") == [
         f"<inline>:1:8: unknown key '{key}' in 'nats'. Did you mean: connect-timeout"
@@ -87,7 +87,7 @@ def test_unknown_keys_below_maps_and_lists_are_found(folder: ConfigFolder) -> No
     ]
 
 
-def test_every_place_of_an_unknown_key_is_told(folder: ConfigFolder) -> None:
+def test_every_place_of_an_unknown_key_is_reported(folder: ConfigFolder) -> None:
     """Also that of a source which another one covers."""
     folder.write("application.yml", "server: {prt: 1}")
     folder.write("config/application.yml", "server: {prt: 2}")
@@ -175,7 +175,7 @@ class ShortProperties(ConfigProperties, prefix="short"):
 
 
 def test_a_model_may_read_short_forms_itself(folder: ConfigFolder) -> None:
-    """What it does not understand is still told with its place."""
+    """What it does not understand is still reported with its place."""
     text = """\
 short:
   measures:

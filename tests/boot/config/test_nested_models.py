@@ -67,7 +67,7 @@ shop:
         ("age: {max-aeg: 1}", "unknown key 'max-aeg' in 'shop.age'. Did you mean: max-age"),
     ],
 )
-def test_a_mistake_in_them_is_told_with_its_place(text: str, told: str) -> None:
+def test_an_error_in_them_is_reported_with_its_place(text: str, told: str) -> None:
     assert told in ContextRunner(sources=[Till]).yaml(f"shop: {{{text}}}").fails().description
 
 

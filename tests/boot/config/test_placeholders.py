@@ -117,7 +117,7 @@ def test_what_cannot_be_replaced_is_a_problem(folder: ConfigFolder, written: str
     ]
 
 
-def test_an_unresolved_placeholder_hides_no_other_mistake(folder: ConfigFolder) -> None:
+def test_an_unresolved_placeholder_hides_no_other_error(folder: ConfigFolder) -> None:
     """But the number it should have become is not missed as well."""
     problems = folder.problems(inline="server: {port: '${PORT}', max-body: big}")
     assert len(problems) == 2

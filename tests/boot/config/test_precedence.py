@@ -72,7 +72,7 @@ def test_the_ladder(folder: ConfigFolder, top: int) -> None:
     assert shown == [*reversed(rungs), "127.0.0.1"]
 
 
-def test_a_value_below_is_kept_where_nothing_above_sets_it(folder: ConfigFolder) -> None:
+def test_a_value_below_is_retained_where_nothing_above_sets_it(folder: ConfigFolder) -> None:
     """Sections merge key by key."""
     folder.write("application.yml", "server: {port: 1, host: a}")
     folder.write("config/application.yml", "server: {port: 2}")
@@ -145,7 +145,7 @@ def test_a_folder_without_configuration_is_a_problem_when_asked_for(folder: Conf
     assert "no application.yml in etc" in problem
 
 
-def test_a_location_in_a_file_is_told_to_have_no_effect(folder: ConfigFolder) -> None:
+def test_a_location_in_a_file_is_reported_as_having_no_effect(folder: ConfigFolder) -> None:
     """By then the files are being read."""
     folder.write("application.yml", "app: {config: {location: other.yml}}")
     (problem,) = folder.problems()

@@ -40,7 +40,7 @@ def test_what_is_no_duration_is_refused(text: str) -> None:
 
 
 def test_a_negative_duration_needs_a_type_that_asks_for_it() -> None:
-    """A timeout of minus five seconds is a mistake."""
+    """A timeout of minus five seconds is an error."""
     with pytest.raises(ValidationError, match="must not be negative"):
         TypeAdapter(Duration).validate_python("-5s")
     assert TypeAdapter(SignedDuration).validate_python("-5s") == timedelta(seconds=-5)

@@ -147,7 +147,7 @@ def test_the_prefix_may_be_another(folder: ConfigFolder) -> None:
 
 
 def test_the_application_json_is_yaml_with_lines(folder: ConfigFolder) -> None:
-    """Its mistakes are told like those of a file."""
+    """Its errors are reported like those of a file."""
     environ = {"APP_APPLICATION_JSON": '{"server": {"prt": 1}}'}
     assert folder.problems(environ=environ) == [
         "environment variable APP_APPLICATION_JSON:1:13: unknown key 'prt' in 'server'. Did you mean: port"

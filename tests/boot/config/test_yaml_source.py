@@ -95,7 +95,7 @@ def test_a_format_that_yaml_takes_for_a_comment_is_refused(value: str) -> None:
     assert plain(f'a: "{value}"\nb: # words\nc: #words\nd: #8080\n') == {"a": value, "b": None, "c": None, "d": None}
 
 
-def test_several_mistakes_of_one_file_are_all_found() -> None:
+def test_several_errors_of_one_file_are_all_found() -> None:
     """Only a syntax error ends the reading."""
     codes = [problem.code for problem in read("a: 1\na: 2\nb: !odd 3\n---\n[1]\n").problems]
     assert codes == ["duplicate-key", "unknown-tag", "not-a-map"]
@@ -164,7 +164,7 @@ def test_a_large_text_is_refused_by_its_size() -> None:
         ('a: "\\q"\n', "a.yml:1:5: unknown escape sequence in double quotes"),
     ],
 )
-def test_syntax_errors_are_told_in_plain_words(text: str, expected: str) -> None:
+def test_syntax_errors_are_reported_in_plain_words(text: str, expected: str) -> None:
     """Place first, then what the reader can see there."""
     assert complaint(text) == expected
 

@@ -1,4 +1,4 @@
-"""Components as people write them: generic, decorated, static, with several marks, and with names that come twice."""
+"""Components as people write them: generic, decorated, static, with several markers, and with names that come twice."""
 
 import asyncio
 import functools
@@ -488,7 +488,7 @@ def test_a_request_scoped_listener_receives_the_events_of_its_request() -> None:
     assert heard[0] == heard[1] != heard[2] == heard[3]
 
 
-def test_routes_resolve_quoted_names_and_every_exception_handler_mark_counts(load: Load) -> None:
+def test_routes_resolve_quoted_names_and_every_exception_handler_marker_counts(load: Load) -> None:
     shop = load("""
         from app_framework.web import exception_handler
         router = APIRouter()
@@ -506,7 +506,7 @@ def test_routes_resolve_quoted_names_and_every_exception_handler_mark_counts(loa
         assert client.get("/count").status_code == 410
 
 
-def test_a_method_runs_for_each_of_its_marks_and_never_twice_at_once() -> None:
+def test_a_method_runs_for_each_of_its_markers_and_never_twice_at_once() -> None:
     story: list[str] = []
 
     class Reports:
@@ -532,7 +532,7 @@ def test_a_method_runs_for_each_of_its_marks_and_never_twice_at_once() -> None:
     assert story == ["begin", "end"] * 3
 
 
-def test_marks_without_effect_are_reported_with_their_line(load: Load, log: pytest.LogCaptureFixture) -> None:
+def test_markers_without_effect_are_reported_with_their_line(load: Load, log: pytest.LogCaptureFixture) -> None:
     shop = load("""
         def careless(function):
             def call(*arguments): return function(*arguments)

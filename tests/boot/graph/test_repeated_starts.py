@@ -86,7 +86,7 @@ def test_a_type_that_is_defined_after_a_failed_start_counts(monkeypatch: pytest.
         assert context.environment.get("late.part.retry-count") == 3
 
 
-def test_what_is_kept_does_not_keep_an_application_alive() -> None:
+def test_what_is_cached_does_not_keep_an_application_alive() -> None:
     @auto_configuration()
     class FreshAutoConfiguration(MailAutoConfiguration):
         """Read for the first time by this test."""

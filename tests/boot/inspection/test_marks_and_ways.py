@@ -1,4 +1,4 @@
-"""Each mark, reached in each way, either takes effect or is named in a warning: never both, and never neither."""
+"""Each marker, reached in each way, either takes effect or is named in a warning: never both, and never neither."""
 
 from __future__ import annotations
 
@@ -45,19 +45,19 @@ METHODS = {
     "@bean": "def work(self) -> Made",
     "@exception_handler(Refusal)": "def work(self, error: Refusal) -> None",
 }
-"""Each mark of a method, with a signature that fits it."""
+"""Each marker of a method, with a signature that fits it."""
 WHOLE = {
     "@component": "class Worker:\n    def __init__(self) -> None: called.set()",
     "@configuration": "class Worker:\n    @bean\n    def made(self) -> Made: called.set(); return Made()",
     "@bean": "def Worker() -> Made: called.set(); return Made()",
     "@exception_handler(Refusal)": "def Worker(error: Refusal) -> None: called.set()",
 }
-"""Each mark of a class or a function, with one that it fits."""
+"""Each marker of a class or a function, with one that it fits."""
 
 
 @dataclass(frozen=True)
 class Way:
-    """A project in which `shop.a.b` has the mark."""
+    """A project in which `shop.a.b` has the marker."""
 
     is_reached: bool
     main: str  # the code before the application
@@ -108,7 +108,7 @@ def write_project(project: Project, marked: str, way: Way) -> None:
 
 
 def check(project: Project, caplog: pytest.LogCaptureFixture, mark: str, *, is_reached: bool) -> None:
-    """Start the application, and cause everything that a mark can wait for."""
+    """Start the application, and cause everything that a marker can wait for."""
     main, common = project.load(), project.load("common")
     runner = project.runner().auto(*NEEDED.get(mark, ()), *([main.Starter] if hasattr(main, "Starter") else []))
     if is_served := mark.startswith("@exception_handler"):
@@ -137,7 +137,7 @@ def test_a_marked_class_or_function(project: Project, caplog: pytest.LogCaptureF
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("mark", METHODS)
 def test_a_marked_method(project: Project, caplog: pytest.LogCaptureFixture, mark: str, way: str) -> None:
-    """Where its class is not reached, that has no mark, so that the warning has to name the method."""
+    """Where its class is not reached, that has no marker, so that the warning has to name the method."""
     is_reached = WAYS[way].is_reached
     write_project(project, f"{'@component' * is_reached}\nclass Worker:\n{write_method(mark)}", WAYS[way])
     check(project, caplog, mark, is_reached=is_reached)

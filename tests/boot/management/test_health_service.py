@@ -90,7 +90,7 @@ def test_the_whole_is_as_bad_as_its_worst_part(answers: tuple[Health, ...], whol
     assert status_of(*answers) is whole
 
 
-def test_down_and_out_of_service_answer_503() -> None:
+def test_down_and_out_of_service_return_503() -> None:
     """A load balancer looks at nothing else."""
     for answer, http_status in ((UP, 200), (UNKNOWN, 200), (DOWN, 503), (OUT, 503)):
         report = check(HealthService({"x": Fixed(answer)}))
@@ -137,7 +137,7 @@ def test_an_indicator_that_hangs_is_down_and_is_not_asked_again_until_it_returns
     hanging.released.set()
 
 
-def test_callers_that_come_together_share_one_answer() -> None:
+def test_callers_that_come_together_share_one_response() -> None:
     """A flood of probes asks each indicator once at a time."""
     indicator = Fixed(UP)
     service = HealthService({"x": indicator})
@@ -169,7 +169,7 @@ def test_an_indicator_that_returns_nonsense_is_down() -> None:
 
 
 def test_composites_make_a_tree_that_can_be_asked_in_parts() -> None:
-    """Each member and the whole have their own answer."""
+    """Each member and the whole have their own result."""
     service = HealthService({"shards": Shards(), "db": Fixed(UP)})
     whole, part, member = check(service), check(service, "shards"), check(service, "shards/a")
     assert whole is not None
@@ -196,7 +196,7 @@ def test_a_group_counts_its_members_only() -> None:
 
 
 def test_a_group_may_order_and_map_statuses_its_own_way() -> None:
-    """For a load balancer that takes OUT_OF_SERVICE for an answer."""
+    """For a load balancer that takes OUT_OF_SERVICE for a valid response."""
     group = HealthGroup(status_order=(Status.OUT_OF_SERVICE, Status.DOWN), http_statuses={Status.OUT_OF_SERVICE: 218})
     report = check(HealthService({"a": Fixed(DOWN), "b": Fixed(OUT)}, {"g": group}), group="g")
     assert report is not None

@@ -62,7 +62,7 @@ def test_a_blocked_event_loop_breaks_liveness_after_the_limit() -> None:
         assert context.call(block(context[Availability])) == "BROKEN"
 
 
-def test_the_log_file_is_rotated_at_its_size_and_few_are_kept(tmp_path: Path) -> None:
+def test_the_log_file_is_rotated_at_its_size_and_few_are_retained(tmp_path: Path) -> None:
     file = {"name": str(tmp_path / "shop.log"), "max-size": "2KB", "max-history": 2}
     with ContextRunner().with_logging().properties({"logging.file": file}).run():
         for number in range(100):

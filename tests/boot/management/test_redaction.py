@@ -38,7 +38,7 @@ def test_a_secret_is_masked_however_it_is_quoted(spell: object) -> None:
 
 
 def test_a_short_secret_is_masked_as_a_word_only() -> None:
-    """Half of every word would tell nothing to anybody."""
+    """Half of every word would be of no use to anybody."""
     assert Redactor(["pw"]).mask("the pw of httpwire") == "the ****** of httpwire"
 
 

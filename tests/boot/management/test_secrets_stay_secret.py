@@ -35,7 +35,7 @@ class VaultProperties(ConfigProperties, prefix="vault"):
 
 @component
 class VaultHealth(HealthIndicator):
-    """A driver that tells the world what it was given."""
+    """A driver that reveals what it was given."""
 
     def __init__(self, properties: VaultProperties) -> None:
         self._properties = properties

@@ -29,8 +29,8 @@ def ticks(first: int, last: int) -> list[tuple[Event, float]]:
     return [(Event.TICK, float(second)) for second in range(first, last + 1)]
 
 
-def test_a_loop_that_answers_is_asked_again_and_again() -> None:
-    """The lag is how late the answer came."""
+def test_a_loop_that_responds_is_asked_again_and_again() -> None:
+    """The lag is how late the response came."""
     state, done = play((Event.TICK, 0.0), (Event.RESPONSE, 0.25), (Event.TICK, 1.0))
     assert done == [Action.SEND_REQUEST, Action.SEND_REQUEST]
     assert state.lag_s == 0.25
@@ -44,7 +44,7 @@ def test_a_silent_loop_raises_one_alarm_at_the_limit() -> None:
     assert state.lag_s == 15
 
 
-def test_the_alarm_ends_with_the_late_answer() -> None:
+def test_the_alarm_ends_with_the_late_response() -> None:
     """The application is alive again."""
     state, done = play(*ticks(0, 12), (Event.RESPONSE, 12.5))
     assert done[-1] is Action.END_ALARM
@@ -95,8 +95,8 @@ def test_it_stops_at_once_and_leaves_no_thread() -> None:
     assert not [thread for thread in threading.enumerate() if thread.name == "event-loop-watchdog"]
 
 
-def test_a_loop_that_answers_while_its_stack_is_read_stays_live() -> None:
-    """The answer would come too early to withdraw the reason."""
+def test_a_loop_that_responds_while_its_stack_is_read_stays_live() -> None:
+    """The response would come too early to withdraw the reason."""
     now_s = 0.0
 
     class SlowWatchdog(Watchdog):

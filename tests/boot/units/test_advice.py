@@ -12,7 +12,7 @@ def remind(days: int, clock: Clock) -> int:
     return days
 
 
-def test_a_component_without_autowired_is_named_with_its_cure() -> None:
+def test_a_component_without_autowired_is_named_with_a_hint() -> None:
     with ContextRunner().run() as context:
         with pytest.raises(TypeError, match=r"remind .* write `clock: Autowired\[Clock\]`$"):
             context.call(context.run(remind, 3))
