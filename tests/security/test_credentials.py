@@ -93,7 +93,7 @@ def ask(known: Credentials, *headers: bytes) -> list[Principal | str]:
 
 
 def test_what_was_right_once_is_not_checked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What was wrong is: nothing of it is kept."""
+    """What was wrong is: nothing of it is cached."""
     with counted(monkeypatch) as checks:
         right, wrong = basic("ana", "x"), basic("ana", "y")
         found = ask(Credentials([user("ana", "x")]), right, right, right, wrong, wrong)

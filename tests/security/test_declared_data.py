@@ -167,7 +167,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContex
 
 
 def assert_no_secret(asked: object, answer: str) -> None:
-    """Check an answer. An error may repeat what the request contains."""
+    """Check a response. An error may repeat what the request contains."""
     found = [each for each in SECRETS if re.search(rf"(?<![\w.]){each}(?!\w)", answer)]  # not the digits of a time
     assert not [each for each in found if each not in str(asked)], (asked, answer)
 
@@ -383,7 +383,7 @@ def test_writes_are_audited(node: ApplicationContext, caplog: pytest.LogCaptureF
         ben.delete("/database/branches/my-plan").raise_for_status()
         ben.put("/databases/open/docs/b", json={"name": "Quirin"}).raise_for_status()
         ben.post("/database/tables/weather/rows", json=[{"wrong": 1}])
-        asyncio.run(until(lambda: len(lines()) == 5))  # a line is written when its answer has been sent
+        asyncio.run(until(lambda: len(lines()) == 5))  # a line is written when its response has been sent
     facts = f"branch=my-plan rows=1 version={deleted.json()['version']}"
     assert lines() == [
         "POST path=/database/branches status=200 branch=my-plan",

@@ -1,4 +1,4 @@
-"""One table says which role each door needs, and no path slips through between its lines."""
+"""One table says which role each endpoint needs, and no path slips through between its lines."""
 
 from __future__ import annotations
 
@@ -104,14 +104,14 @@ def test_only_what_is_named_is_open(rest: str) -> None:
 
 
 def test_the_actuator_may_be_elsewhere() -> None:
-    """At another path, or at the root, where each endpoint has its own door."""
+    """At another path, or at the root, where each endpoint has its own rule."""
     for base in ("/manage", "/a/b", ""):
         doors = AccessRules().with_actuator(actuator_rules(base, ["health", "env"], ["/livez"]))
         found = [doors.needs("GET", path) for path in (f"{base}/health/x", f"{base}/env/y", "/livez", "/cubes")]
         assert found == [ANYONE, ADMIN, ANYONE, READER]
 
 
-def test_the_applications_own_doors_win() -> None:
+def test_the_applications_own_access_rules_win() -> None:
     """The first that fits counts; the rest of the table holds, wherever the actuator is."""
     own = [AccessRule("/*/public/**", ANYONE), AccessRule("/tables/**", ADMIN, frozenset({"DELETE"}))]
     doors = AccessRules(own).with_actuator(actuator_rules("/manage", []))
@@ -137,7 +137,7 @@ def test_a_star_is_one_step_and_two_are_any_number() -> None:
 
 
 def test_roles_include_those_below_them() -> None:
-    """And a role that does not exist is a mistake."""
+    """And a role that does not exist is an error."""
     assert [Principal.of("x", [role]).roles for role in Role] == [
         {"reader"},
         {"reader", "writer"},
@@ -161,7 +161,7 @@ def test_the_gate_says_what_is_missing() -> None:
     assert str(caught.value) == refusal
 
 
-def test_a_door_before_a_cube_protects_it_on_every_route_that_reads_it() -> None:
+def test_an_access_rule_for_a_cube_protects_it_on_every_route_that_reads_it() -> None:
     """Numbers and rows need what the query needs, the Studio's pages what the description needs."""
     numbers = AccessRules([AccessRule("/cubes/pay/query", ADMIN)])
     for route in ("GET /cubes/pay/query", "WEBSOCKET /cubes/pay/stream", "POST /cubes/pay/drillthrough"):
@@ -174,7 +174,7 @@ def test_a_door_before_a_cube_protects_it_on_every_route_that_reads_it() -> None
 
 
 def test_a_query_cube_needs_what_its_data_cubes_need() -> None:
-    """Unless a door names the query cube itself: then that one counts."""
+    """Unless an access rule names the query cube itself: then that one counts."""
     pay, world = AccessRule("/cubes/pay/**", ADMIN), AccessRule("/cubes/world/**", READER)
 
     def parts(cube: str) -> tuple[str, ...]:

@@ -73,7 +73,7 @@ def test_a_variable_may_set_a_password() -> None:
         ("max-checks: 0", "security.max-checks"),
     ],
 )
-def test_mistakes_are_named_where_they_are(text: str, told: str) -> None:
+def test_errors_are_named_where_they_are(text: str, told: str) -> None:
     """With their place and what to do; never with the secret."""
     found = mistakes(f"security: {{{text}}}")
     assert told in found
@@ -100,7 +100,7 @@ def test_the_conditions_report_counts_users_and_names_none() -> None:
     assert "sesame" not in report
 
 
-def test_an_applications_own_table_of_doors_wins() -> None:
+def test_an_applications_own_table_of_access_rules_wins() -> None:
     """As any component does."""
     own = AccessRules()
     with runner.sources(own).run() as context:

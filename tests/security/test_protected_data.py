@@ -1,4 +1,4 @@
-"""A cube, a table or a branch that a door protects is protected on every route, also on those that are added later."""
+"""A cube, table or branch with an access rule is protected on every route, also on those that are added later."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def routes(node: ApplicationContext) -> Iterator[tuple[str, str]]:
 
 
 def answers(client: httpx.Client, method: str, path: str) -> Iterator[httpx.Response]:
-    """Yield what a route answers to everything that asks for the protected cube."""
+    """Yield what a route returns for everything that asks for the protected cube."""
     reads = method in {"GET", "HEAD", "OPTIONS"}
     for asked in ADDRESSES if reads else BODIES:
         answer = client.request(method, f"{path}{asked}") if reads else client.request(method, path, json=asked)
@@ -118,7 +118,7 @@ def answers(client: httpx.Client, method: str, path: str) -> Iterator[httpx.Resp
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [None, "ana", "wim"])
 def test_no_route_shows_a_protected_cube(node: ApplicationContext, name: str | None) -> None:
-    """Neither to a stranger nor to a user without the role, however it is asked for."""
+    """Neither to an anonymous user nor to a user without the role, however it is asked for."""
     with as_user(node, name) as client:
         for method, path in routes(node):
             if method == WEBSOCKET:
@@ -133,7 +133,7 @@ def test_no_route_shows_a_protected_cube(node: ApplicationContext, name: str | N
 
 @pytest.mark.slow
 def test_the_walk_would_find_the_cube(node: ApplicationContext) -> None:
-    """An admin is shown it on each route that answers about cubes: what is asked there asks for it."""
+    """An admin is shown it on each route that returns data about cubes: what is asked there asks for it."""
     shown = set()
     with as_user(node, "adm") as client:
         for method, path in routes(node):
@@ -159,7 +159,7 @@ def test_the_walk_would_find_the_cube(node: ApplicationContext) -> None:
 
 
 def opened(node: ApplicationContext, path: str, name: str | None) -> int:
-    """Return the status with which the request for a WebSocket is answered."""
+    """Return the response status of the request for a WebSocket."""
     request = httpx.Request("GET", "http://x")
     if name:
         request = next(httpx.BasicAuth(name, f"{name}-pass-1234").auth_flow(request))
@@ -171,7 +171,7 @@ def opened(node: ApplicationContext, path: str, name: str | None) -> int:
         return refused.response.status_code
 
 
-def test_a_batch_answers_each_query_by_itself(node: ApplicationContext) -> None:
+def test_a_batch_handles_each_query_by_itself(node: ApplicationContext) -> None:
     """The problem of the refused one stands in its place, and says what the cube's own address says."""
     with as_user(node, "ana") as client:
         shops = {"cube": "shops", "measures": ["sold"]}
@@ -218,7 +218,7 @@ def test_lists_have_the_cubes_that_a_user_may_look_at(node: ApplicationContext) 
     ],
 )
 def test_no_spelling_of_its_address_opens_a_cube(node: ApplicationContext, path: str) -> None:
-    """Each leads to the same door, or nowhere."""
+    """Each leads to the same endpoint, or nowhere."""
     with as_user(node, "ana") as client:
         url = httpx.URL(node.addresses["http"]).copy_with(raw_path=path.encode())
         answer = client.post(url, json=QUERY, follow_redirects=True)
@@ -237,7 +237,7 @@ SPELLINGS: Mapping[str, Callable[[str], str]] = {
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, [None, "ana", "wim"]))
 def test_a_refused_route_is_refused_in_every_spelling(node: ApplicationContext, name: str | None) -> None:
-    """A router that takes a path for another one than the rules of access do would answer here."""
+    """A router that takes a path for another one than the rules of access do would respond here."""
     refused = 0
     with as_user(node, name) as client:
         for method, path in routes(node):
@@ -272,7 +272,7 @@ def test_a_protected_branch_is_one_wherever_it_is_named(node: ApplicationContext
     assert told["needs"] == "admin"
 
 
-def test_a_stranger_is_told_which_role_a_route_needs(node: ApplicationContext) -> None:
+def test_the_response_to_an_anonymous_user_names_the_role_that_a_route_needs(node: ApplicationContext) -> None:
     """401 says what to log in for."""
     with as_user(node, None) as client:
         told = client.post("/cubes/query", content=json.dumps([])).json()

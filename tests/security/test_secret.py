@@ -73,7 +73,7 @@ def test_a_secret_that_could_be_guessed_is_refused_with_advice(secret: str) -> N
     assert not secret.strip() or secret.strip() not in str(caught.value)
 
 
-def test_what_cannot_be_derived_is_a_programmers_mistake() -> None:
+def test_what_cannot_be_derived_is_a_programming_error() -> None:
     """No purpose, no bytes, more than HKDF gives."""
     for purpose, length in (("", 32), ("x", 0), ("x", 255 * 32 + 1)):
         with pytest.raises(ValueError, match="a key needs a purpose"):
@@ -103,7 +103,7 @@ class MemberAutoConfiguration:
 
 
 def test_a_start_with_a_short_secret_is_explained() -> None:
-    """Where it was set and what to do; the secret itself is not repeated."""
+    """Where it was set and what to do; the secret itself is not shown."""
     runner = ContextRunner(auto=[SecurityAutoConfiguration, MemberAutoConfiguration])
     failure = runner.yaml("cluster: {secret: sesame}").fails()
     assert failure.description.startswith("<inline>:1:19: cluster.secret has 6 bytes, at least 16")
