@@ -34,7 +34,7 @@ def key_named(kid: str) -> ECKey:
 
 @dataclass
 class Behaviour:
-    """The answers of the provider. A claim that is None is left out."""
+    """The responses of the provider. A claim that is None is left out."""
 
     claims: dict[str, Any] = field(default_factory=lambda: {"preferred_username": "carl", "groups": ["sales"]})
     header: dict[str, Any] = field(default_factory=dict)

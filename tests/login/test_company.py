@@ -35,7 +35,7 @@ def node(tmp_path_factory: pytest.TempPathFactory, issuer: str) -> Iterator[Appl
 
 
 def log_in(client: httpx.Client, name: str, goal: str = "/studio") -> httpx.Response:
-    """Log in at the provider's own page, and return the answer to its redirect."""
+    """Log in at the provider's own page, and return the response to its redirect."""
     begun = client.get("/login/company", params={"next": goal})
     form = httpx.get(begun.headers["location"])
     assert form.status_code == 200, form.text
@@ -53,7 +53,7 @@ def test_a_company_login_begins_a_session(node: ApplicationContext) -> None:
 
 
 @pytest.mark.over_budget
-def test_somebody_without_a_role_is_told_why(node: ApplicationContext) -> None:
+def test_somebody_without_a_role_sees_why(node: ApplicationContext) -> None:
     """With 403: the login page would lead them round in a circle."""
     with httpx.Client(base_url=node.addresses["http"], headers=BROWSER) as client:
         log_in(client, "zoe")
@@ -62,8 +62,8 @@ def test_somebody_without_a_role_is_told_why(node: ApplicationContext) -> None:
         assert "none of the groups of this user has a role here" in refused.text
 
 
-def test_a_foreign_or_late_answer_logs_nobody_in(node: ApplicationContext) -> None:
-    """The answer belongs to the browser that began the login."""
+def test_a_foreign_or_late_response_logs_nobody_in(node: ApplicationContext) -> None:
+    """The response belongs to the browser that began the login."""
     with (
         httpx.Client(base_url=node.addresses["http"], headers=BROWSER) as ours,
         httpx.Client(base_url=node.addresses["http"], headers=BROWSER) as theirs,
@@ -168,7 +168,7 @@ def test_the_provider_ends_the_sessions_of_somebody_who_leaves(
 
 
 @pytest.mark.over_budget
-def test_a_logout_leads_to_the_provider_only_if_it_answers(
+def test_a_logout_leads_to_the_provider_only_if_it_responds(
     node: ApplicationContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Else the browser would show an error of its own."""

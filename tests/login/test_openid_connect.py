@@ -178,7 +178,7 @@ def test_only_access_tokens_open_the_api(
     "header", ['["alg"]', '{"alg":"ES256","crit":5}', '{"alg":"none"}', '{"alg":["ES256"]}', "[" * 9000, "\xff"],
     ids=lambda header: header[:24],
 )  # fmt: skip
-def test_a_malformed_header_is_answered_with_401(browser: httpx.Client, header: str) -> None:
+def test_a_malformed_header_gets_a_401(browser: httpx.Client, header: str) -> None:
     assert ask(browser, f"{encoded(header.encode('latin-1'))}.e30.AA").status_code == 401
 
 
@@ -202,7 +202,7 @@ def test_no_header_makes_an_unsigned_token_valid(header: dict[str, Any]) -> None
 
 
 @pytest.mark.over_budget
-def test_a_version_1_token_of_entra_is_refused_with_the_cure(
+def test_a_version_1_token_of_entra_is_refused_with_a_hint(
     tmp_path: Path, provider: FakeProvider, caplog: pytest.LogCaptureFixture
 ) -> None:
     issuer = "https://sts.windows.net/tenant/"
@@ -224,8 +224,8 @@ def test_the_secret_is_not_sent_over_plain_http(tmp_path: Path, caplog: pytest.L
 
 
 @pytest.mark.slow
-def test_many_groups_are_all_kept_outside_the_cookie(tmp_path: Path, provider: FakeProvider) -> None:
-    """Also after a restart. A user with more than the node stores is told so."""
+def test_many_groups_are_all_retained_outside_the_cookie(tmp_path: Path, provider: FakeProvider) -> None:
+    """Also after a restart. A user with more than the node stores is notified."""
     provider.says.claims["groups"] = groups = [*GROUPS, *map(str, range(800))]
     with runner(tmp_path, provider).run() as node, new_browser(node.addresses["http"]) as browser:
         assert log_in(browser).json()["groups"] == sorted(groups)
@@ -309,7 +309,7 @@ def test_only_verified_addresses_of_the_allowed_domains_log_in(
 def test_a_role_for_everybody_needs_allowed_domains(
     tmp_path: Path, provider: FakeProvider, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Else the start warns. An unverified address is never a name, and new domains end the sessions of strangers."""
+    """Else the start warns. An unverified address is never a name, and new domains end outsiders' sessions."""
     everybody = {"security.roles.reader": "*"}
     with runner(tmp_path, provider, name_claim="email").properties(everybody).run() as node:
         assert "that means anyone" in caplog.text

@@ -91,7 +91,7 @@ def test_the_code_can_be_copied_from_a_browser_on_another_machine(node: Applicat
 
 @pytest.mark.slow
 def test_a_wrong_address_is_said_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Before a browser opens: where nothing answers, at a node without users, and at another server."""
+    """Before a browser opens: where nothing responds, at a node without users, and at another server."""
     opened: list[str] = []
     monkeypatch.setattr("webbrowser.open", opened.append)
 

@@ -63,7 +63,7 @@ def browsers() -> Iterator[Browsers]:
 
 
 def test_a_page_leads_to_the_login_and_back(node: ApplicationContext, browsers: Browsers) -> None:
-    """And no browser shows its own prompt, which an answer that offers Basic would cause."""
+    """And no browser shows its own prompt, which a response that offers Basic would cause."""
     client = browsers.open(node)
     sent = client.get("/studio/cubes/till?by=item")
     assert (sent.status_code, sent.headers["location"]) == (303, "/login?next=%2Fstudio%2Fcubes%2Ftill%3Fby%3Ditem")
@@ -77,7 +77,7 @@ def test_a_page_leads_to_the_login_and_back(node: ApplicationContext, browsers: 
     assert client.post("/actuator/loggers/root").status_code == 403  # the session has the rights of its user
 
 
-def test_programs_still_get_the_challenge_that_they_answer(node: ApplicationContext, browsers: Browsers) -> None:
+def test_programs_still_get_the_challenge_to_which_they_respond(node: ApplicationContext, browsers: Browsers) -> None:
     """Python's own opener sends a password only if it is asked for it."""
     answer = httpx.get(f"{node.addresses['http']}/cubes")
     assert answer.headers["www-authenticate"].startswith("Basic ")
