@@ -1,4 +1,4 @@
-"""The Python client, against nodes that answer in this process."""
+"""The Python client, against nodes that respond in this process."""
 
 from __future__ import annotations
 
@@ -169,7 +169,7 @@ def test_a_node_that_was_given_by_name_is_known_again(client_of: Connect, networ
 
 @pytest.mark.over_budget
 def test_localhost_is_not_a_further_node(client_of: Connect, network: Network) -> None:
-    """A node that does not answer is tried once, and any way to write its address finds what was remembered."""
+    """A node that does not respond is tried once, and any way to write its address finds what was remembered."""
     client_of(URLS[0])
     network.dead |= {URLS[0], "http://localhost:8080"}
     client = client_of("localhost:8080")
@@ -178,17 +178,17 @@ def test_localhost_is_not_a_further_node(client_of: Connect, network: Network) -
 
 
 @pytest.mark.over_budget
-def test_a_question_is_asked_again_where_its_answer_was_lost(client_of: Connect, network: Network) -> None:
+def test_a_query_is_retried_where_its_response_was_lost(client_of: Connect, network: Network) -> None:
     client = client_of(URLS[0])
     network.silent.add(URLS[0])
     assert client.cubes["sales"].query(["n"]).rows[0][1] == 3
 
 
 @pytest.mark.over_budget
-def test_a_change_whose_answer_was_lost_is_not_sent_again(
+def test_a_change_whose_response_was_lost_is_not_sent_again(
     client_of: Connect, network: Network, cluster: FakeCluster
 ) -> None:
-    """It happened; a register would be repeated, because that changes nothing."""
+    """It happened; a register would be retried, because that changes nothing."""
     client = client_of(URLS[0])
     network.silent.add(URLS[0])
     with pytest.raises(AnswerLostError, match="check whether the request was executed"):
@@ -207,7 +207,7 @@ def test_a_client_that_may_not_fail_over_asks_its_node_only(client_of: Connect, 
 
 
 @pytest.mark.over_budget
-def test_nobody_answers(client_of: Connect, network: Network) -> None:
+def test_nobody_responds(client_of: Connect, network: Network) -> None:
     """Every node that was tried is named, with what happened there."""
     client = client_of()
     network.dead.update(URLS)
@@ -219,7 +219,7 @@ def test_nobody_answers(client_of: Connect, network: Network) -> None:
 
 @pytest.mark.over_budget
 def test_a_new_member_is_known_after_the_epoch_changed(client_of: Connect, nodes: list[Node]) -> None:
-    """The answer to the change says the new epoch, so the members are read again."""
+    """The response to the change says the new epoch, so the members are read again."""
     client = client_of()
     asyncio.run(nodes[0].service.deregister("node3"))
     client.cluster.decisions()

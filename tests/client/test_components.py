@@ -1,4 +1,4 @@
-"""Cubes and keyed tables in components: routes, cube rules, marks, and the end of a node."""
+"""Cubes and keyed tables in components: routes, cube rules, warnings, and the end of a node."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def test_options_of_a_write_on_one_node_have_their_effect(context: ApplicationCo
     assert "not on a node 'b'" in boss.post(f"{path}?node=b", json=[]).json()["detail"]
 
 
-def test_a_blocking_call_in_a_coroutine_names_the_cure(context: ApplicationContext) -> None:
+def test_a_blocking_call_in_a_coroutine_gives_a_hint(context: ApplicationContext) -> None:
     async def block() -> None:
         context[Shop].cubes["sales"].query("revenue")
 
@@ -197,7 +197,7 @@ def test_a_list_that_the_default_limit_cuts_says_so(context: ApplicationContext)
     assert Client(context, token="boss" * 10).get("/tables/many/entries").json()["truncated"]
 
 
-def test_a_mark_that_nobody_asked_for_refuses_objects(
+def test_a_warning_that_nobody_asked_for_refuses_objects(
     context: ApplicationContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     marks = ({"node": "a", "members": {}, "reason": "behind"},)

@@ -1,4 +1,4 @@
-"""Questions from Python to a node that listens: answers in every form, rows of a cell, and what is told of mistakes."""
+"""Queries from Python to a node that listens: answers in every form, rows of a cell, and how errors are reported."""
 
 from __future__ import annotations
 
@@ -161,7 +161,7 @@ def test_a_cell_of_an_answer_leads_to_its_rows(sales: Cube) -> None:
     assert workbook.get_sheet_by_index(0).to_python() == [["city"], ["Rome"]]
 
 
-def test_several_questions_are_asked_at_once(client: Client) -> None:
+def test_several_queries_run_at_once(client: Client) -> None:
     """Each with its answer, or the error it would have raised."""
     day = date(2013, 1, 2)
     asked = [{"cube": "sales", "measures": ["price"], "where": {"day": day}}, {"cube": "sales", "measures": ["line"]}]
@@ -172,7 +172,7 @@ def test_several_questions_are_asked_at_once(client: Client) -> None:
     assert (problem.code, problem.near) == ("UNKNOWN_MEASURE", ("lines",))
 
 
-def test_members_and_plans_are_told(sales: Cube) -> None:
+def test_members_and_plans_are_returned(sales: Cube) -> None:
     assert sales.members("city") == ["Oslo", "Rome", None]
     assert sales.members("city", prefix="R", limit=1) == ["Rome"]
     assert sales.members("city", branch="master") == ["Oslo", "Rome", None]
@@ -181,8 +181,8 @@ def test_members_and_plans_are_told(sales: Cube) -> None:
     assert explained["parameters"] == ["R"]
 
 
-def test_mistakes_are_told_with_what_was_meant(sales: Cube, client: Client) -> None:
-    """The code of the problem, every mistake, and in its words what is near."""
+def test_errors_are_reported_with_what_was_meant(sales: Cube, client: Client) -> None:
+    """The code of the problem, every error, and in its words what is near."""
     with pytest.raises(ProblemError) as raised:
         sales.query(["line"], levels=["cty"], limit=0)
     assert (raised.value.code, raised.value.near) == ("INVALID_QUERY", ("lines", "city"))
@@ -205,7 +205,7 @@ def test_what_python_calls_a_member_is_one(sales: Cube) -> None:
 
 
 def test_a_table_shows_values_in_their_format() -> None:
-    """As the node's own answer does; what has no format is shown as before, and programs get the values."""
+    """As the node's own response does; what has no format is shown as before, and programs get the values."""
     columns = [
         CellColumn("day", "level", "date", "%d.%m.%Y"),
         CellColumn("at", "level", "timestamp[UTC]", "%H:%M"),

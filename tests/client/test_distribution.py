@@ -1,4 +1,4 @@
-"""How a cube takes part in distributed ones, told and changed through the client."""
+"""How a cube takes part in distributed ones, read and changed through the client."""
 
 from __future__ import annotations
 

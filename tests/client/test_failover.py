@@ -39,7 +39,7 @@ def loses(request: httpx.Request) -> httpx.Response:
 
 
 def ask(request: Request, replies: Mapping[str, Reply], nodes: tuple[str, ...] = (A, B, C)) -> tuple[list[str], object]:
-    """Send a request to a cluster. Returns the nodes that got it, and the status of the answer or the error."""
+    """Send a request to a cluster. Returns the nodes that got it, and the status of the response or the error."""
     asked: list[str] = []
 
     async def answer(received: httpx.Request) -> httpx.Response:
@@ -67,7 +67,7 @@ def test_a_request_that_did_not_arrive_goes_to_the_next_node(request_: Request) 
     assert ask(request_, {A: refuses}) == ([A, B], 200)
 
 
-def test_a_request_that_may_have_been_executed_is_repeated_only_if_that_changes_nothing() -> None:
+def test_a_request_that_may_have_been_executed_is_retried_only_if_that_changes_nothing() -> None:
     assert ask(REPEATABLE, {A: loses}) == ([A, B], 200)
     asked, error = ask(ONCE, {A: loses})
     assert (asked, type(error)) == ([A], AnswerLostError)
@@ -89,7 +89,7 @@ def test_a_request_that_may_have_been_executed_is_repeated_only_if_that_changes_
         (says(503, "NOT_LEADER", "http://new"), [A, "http://new"], [A, "http://new"]),
     ],
 )
-def test_an_answer_is_delivered_unless_another_node_may_know_better(
+def test_a_response_is_delivered_unless_another_node_may_know_better(
     reply: Reply, repeatable: list[str], once: list[str]
 ) -> None:
     """A refusal that says that nothing happened sends any request on. The leader that it names comes first."""
@@ -97,7 +97,7 @@ def test_an_answer_is_delivered_unless_another_node_may_know_better(
     assert ask(ONCE, {A: reply})[0] == once
 
 
-def test_the_last_problem_says_more_than_that_no_node_answers() -> None:
+def test_the_last_problem_says_more_than_that_no_node_responds() -> None:
     asked, error = ask(REPEATABLE, {A: says(503, "UNSTABLE"), B: refuses, C: refuses})
     assert (asked, isinstance(error, ProblemError) and error.code) == ([A, B, C], "UNSTABLE")
 
@@ -148,7 +148,7 @@ def test_a_slow_node_keeps_a_query_and_a_frozen_one_loses_it(tmp_path: Path) -> 
     assert (slow, round(slow_s), other, round(other_s)) == (A, 20, B, 6)
 
 
-def test_a_frozen_node_of_a_database_is_left_early_enough_for_an_answer_within_a_second(tmp_path: Path) -> None:
+def test_a_frozen_node_of_a_database_is_left_early_enough_for_a_response_within_a_second(tmp_path: Path) -> None:
     """A node that needs 0.35 s for each check is only slow."""
 
     async def asked(check_s: float) -> tuple[str, float]:
@@ -167,7 +167,7 @@ def test_a_frozen_node_of_a_database_is_left_early_enough_for_an_answer_within_a
     assert run_virtually(lambda: asked(0.35))[0] == A
 
 
-def test_a_remembered_address_is_kept_if_its_node_calls_itself_otherwise(tmp_path: Path) -> None:
+def test_a_remembered_address_is_retained_if_its_node_calls_itself_otherwise(tmp_path: Path) -> None:
     """It may be behind a tunnel, where its own address leads nowhere."""
 
     async def answer(request: httpx.Request) -> httpx.Response:

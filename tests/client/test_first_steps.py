@@ -118,7 +118,7 @@ def test_what_does_not_work_says_what_does(rides: Cube, arguments: dict[str, Any
 
 
 def test_names_are_attributes_and_completed(client: Client, rides: Cube) -> None:
-    """A measure may be called like a method of lists. Wrong names are told with similar ones."""
+    """A measure may be called like a method of lists. Wrong names are reported with similar ones."""
     measures, levels = rides.measures, rides.levels
     assert (measures.count, measures.revenue, levels.month, levels["month"]) == ("count", "revenue", "month", "int64")
     assert {"revenue", "count"} <= {*dir(measures)}

@@ -1,4 +1,4 @@
-"""A followed question: the answer is always there, changes when the data do, and survives its node."""
+"""A continuous query: the answer is always there, changes when the data do, and survives its node."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def wait(holds: Callable[[], bool]) -> None:
 
 
 def test_an_answer_keeps_itself_current(node: ApplicationContext, client: Client) -> None:
-    """Exact decimals in views and in changes; what is the same is not told again, but its version is."""
+    """Exact decimals in views and in changes; what is the same is not sent again, but its version is."""
     with client.cubes["till"].follow(["sold", "revenue"], levels=["item"]) as follow:
         assert next(follow).rows == (
             ("cup", 1, Decimal("1.50")),
@@ -83,7 +83,7 @@ def test_a_thread_that_waits_is_let_go(client: Client) -> None:
     assert not waiting.is_alive()
 
 
-def test_mistakes_are_told(client: Client) -> None:
+def test_errors_are_reported(client: Client) -> None:
     """All of them, and what was probably meant; a cube that is not there is refused at once."""
     with client.cubes["till"].follow(["solt"], levels=["items"]) as follow, pytest.raises(ProblemError) as refused:
         next(follow)
@@ -110,7 +110,7 @@ def test_an_answer_is_new_when_other_data_is_missing(client: Client, monkeypatch
 def test_a_node_that_restarts_is_waited_for(
     till: ContextRunner, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """With the question registered anew; the answer is that of the new node."""
+    """With the query registered anew; the answer is that of the new node."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     users = {"security.users.ana.password": "ana-ana-ana-ana", "security.users.ana.roles": ["reader"]}
     port = free_port()  # which no outgoing connection takes while the node is away
@@ -131,10 +131,10 @@ def test_a_node_that_restarts_is_waited_for(
     client.close()
 
 
-def test_a_node_that_cannot_answer_now_is_passed_over(
+def test_a_node_that_cannot_respond_now_is_passed_over(
     node: ApplicationContext, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """It may be starting while the others answer."""
+    """It may be starting while the others respond."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
 
     def refuse(connection: ServerConnection, _: object) -> Response:

@@ -91,9 +91,9 @@ def test_a_request_goes_straight_to_the_owner(client: Client) -> None:
         assert entry["sourcenode"] == owners[crc32(f"k{number}".encode()) % 64]
 
 
-def test_a_change_whose_answer_was_lost_is_made_once(nodes: DocumentCluster) -> None:
+def test_a_change_whose_response_was_lost_is_made_once(nodes: DocumentCluster) -> None:
     class LosingTransport(httpx.HTTPTransport):
-        """Loses the first answer to a change."""
+        """Loses the first response to a change."""
 
         lost = 0
 
@@ -112,11 +112,11 @@ def test_a_change_whose_answer_was_lost_is_made_once(nodes: DocumentCluster) -> 
 
 
 @pytest.mark.slow
-def test_an_owner_that_does_not_answer_is_asked_once_and_the_others_go_on(
+def test_an_owner_that_does_not_respond_is_asked_once_and_the_others_go_on(
     nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Every node forwards requests, so no other one has to wait."""
-    monkeypatch.setattr(node_choice, "PROBE_AFTER_S", 600.0)  # the node answers probes, and would be asked again
+    monkeypatch.setattr(node_choice, "PROBE_AFTER_S", 600.0)  # the node responds to probes, and would be asked again
 
     class DeafTransport(httpx.HTTPTransport):
         """Lets requests for entries to a node run into their time limit."""

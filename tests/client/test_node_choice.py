@@ -16,7 +16,7 @@ def test_everybody_uses_the_first_node() -> None:
     assert ABC.order() == ABC.order(is_read=True) == (A, B, C)
 
 
-def test_a_failed_node_is_left_until_it_answers_a_probe() -> None:
+def test_a_failed_node_is_left_until_it_responds_to_a_probe() -> None:
     """Users wait for it once, however many requests they send."""
     choice = ABC.failed(A, now_s=10.0)
     assert choice.order() == choice.order() == (B, C, A)

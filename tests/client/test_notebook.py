@@ -98,7 +98,7 @@ def test_a_chart_says_what_its_query_leaves_out(sales: Cube) -> None:
     assert figure.layout.title.subtitle.text == f"channel: web, N/A<br>{note}"
 
 
-def test_mistakes_are_told_in_a_sentence(sales: Cube) -> None:
+def test_errors_are_reported_in_a_sentence(sales: Cube) -> None:
     with pytest.raises(ProblemError) as raised:
         sales.query("amont")
     (line,) = raised.value._render_traceback_()

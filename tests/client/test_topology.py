@@ -59,7 +59,7 @@ def test_a_folder_that_cannot_be_written_costs_nothing_but_the_memory(tmp_path: 
 
 
 def test_a_view_becomes_a_topology_with_the_leader_first() -> None:
-    """Nodes that are not active come last: they are asked when nobody else answers."""
+    """Nodes that are not active come last: they are asked when nobody else responds."""
     view = {
         "clusterId": "Cluster",
         "epoch": 3,

@@ -13,8 +13,8 @@ class Network(httpx.AsyncBaseTransport):
 
     Attributes:
         down: URLs where nothing listens.
-        frozen: URLs where connections are accepted and nothing is answered.
-        deaf: URLs whose next answer to a write is lost, after the write was executed.
+        frozen: URLs where connections are accepted and no response is sent.
+        deaf: URLs whose next response to a write is lost, after the write was executed.
         requests: the method, the URL and the path of each request.
     """
 

@@ -103,7 +103,7 @@ def test_a_later_run_knows_the_other_nodes(
 def test_users_do_not_notice_that_the_preferred_node_fails(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode], how: str
 ) -> None:
-    """Only the first request after it takes longer, and the node gets requests again when it answers a probe."""
+    """Only the first request after it takes longer, and the node gets requests again when it responds to a probe."""
     store = connect(nodes["a"].url)
     assert load(store) == {"n": 1}
     getattr(network, how).add(nodes["a"].url)
@@ -133,10 +133,10 @@ def test_the_next_node_is_asked_once_before_it_is_needed(
     assert [path for _, url, path in network.requests if url != nodes["a"].url] == ["/databases/Spade/topology"]
 
 
-def test_a_slow_answer_is_not_a_failure(
+def test_a_slow_response_is_not_a_failure(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The node answers short requests meanwhile, so it is not left."""
+    """The node responds to short requests meanwhile, so the client does not fail over."""
     store = connect(nodes["a"].url)
     load(store)
     handle = network._real.handle_async_request
@@ -187,7 +187,7 @@ def test_the_only_node_that_is_slow_gets_all_the_time(
 
 
 @pytest.mark.parametrize("optimistic", [False, True])
-def test_a_write_whose_answer_is_lost_is_stored_once(
+def test_a_write_whose_response_is_lost_is_stored_once(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode], optimistic: bool
 ) -> None:
     """The second node may have it already, and then refuses the change vector that was expected."""
@@ -206,7 +206,7 @@ def test_a_write_whose_answer_is_lost_is_stored_once(
         assert node.http.get("/databases/Spade/conflicts").json() == []
 
 
-def test_a_write_is_not_repeated_against_your_will(
+def test_a_write_is_not_retried_against_your_will(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode]
 ) -> None:
     store = connect(nodes["a"].url, retry_writes=False)
@@ -235,7 +235,7 @@ def test_reads_are_shared_and_writes_are_not(
 
 
 def test_a_change_of_the_nodes_is_noticed(connect: Connect, nodes: dict[str, DocumentNode], tmp_path: Path) -> None:
-    """An answer shows the newer revision of the database."""
+    """A response shows the newer revision of the database."""
     store = connect(nodes["a"].url)
     load(store)
     nodes["a"].http.post("/databases/Spade/nodes", json={"node": "c"}).raise_for_status()

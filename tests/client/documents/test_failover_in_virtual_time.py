@@ -88,7 +88,7 @@ async def write(access: HttpAccess, id_: str) -> float:
     [("down", 0.01), ("unavailable", 0.01), ("deaf", 0.01), ("frozen", 1.0), ("busy", 1.1), ("slow", SLOW_S + 0.1)],
 )
 def test_the_next_node_takes_over_within_a_second(tmp_path: Path, state: State, seconds: float) -> None:
-    """A slow node answers short requests, and is not left."""
+    """A slow node responds to short requests, and causes no failover."""
 
     async def work() -> tuple[float, float]:
         nodes = Nodes()
@@ -106,7 +106,7 @@ def test_the_next_node_takes_over_within_a_second(tmp_path: Path, state: State, 
 
 
 def timeline(luck: random.Random) -> Iterator[Sequence[State]]:
-    """Yield the states of all nodes, one after the other. One of them always answers."""
+    """Yield the states of all nodes, one after the other. One of them always responds."""
     while True:
         states = [luck.choice(["up", "up", "down", "frozen", "slow", "busy", "unavailable", "deaf"]) for _ in URLS]
         states[luck.randrange(len(URLS))] = luck.choice(ANSWERING)
@@ -115,7 +115,7 @@ def timeline(luck: random.Random) -> Iterator[Sequence[State]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(10, range(30)))
-def test_every_write_arrives_while_one_node_answers(tmp_path: Path, seed: int) -> None:
+def test_every_write_arrives_while_one_node_responds(tmp_path: Path, seed: int) -> None:
     """Whatever the others do, and within the time limit."""
 
     async def work() -> None:
@@ -182,7 +182,7 @@ def test_a_database_that_was_created_again_on_other_nodes_is_found(tmp_path: Pat
     run_virtually(scenario)
 
 
-def test_a_patch_whose_answer_was_lost_is_recognised(tmp_path: Path) -> None:
+def test_a_patch_whose_response_was_lost_is_recognised(tmp_path: Path) -> None:
     """Also if it changes only a part of an object."""
 
     async def scenario() -> None:

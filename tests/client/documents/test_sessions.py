@@ -166,7 +166,7 @@ def test_metadata_of_your_own_is_saved(store: DocumentStore, node: DocumentNode)
     assert "team" not in read(store, node, "users/1").json()["@metadata"]
 
 
-def test_a_dictionary_of_an_answer_can_be_stored(store: DocumentStore, node: DocumentNode) -> None:
+def test_a_dictionary_of_a_response_can_be_stored(store: DocumentStore, node: DocumentNode) -> None:
     """With the id and the collection in its metadata."""
     node.http.put(f"/databases/{store.database}/docs/users/1", json={"n": 1, "@metadata": {"@collection": "People"}})
     document = read(store, node, "users/1").json()
@@ -178,7 +178,7 @@ def test_a_dictionary_of_an_answer_can_be_stored(store: DocumentStore, node: Doc
     assert (found["n"], found["@metadata"]["@collection"]) == (2, "People")
 
 
-def test_mistakes_are_explained_before_anything_is_sent(store: DocumentStore) -> None:
+def test_errors_are_explained_before_anything_is_sent(store: DocumentStore) -> None:
     with store.session() as session:
         with pytest.raises(SessionError, match=r'needs an id or a collection: session.store\(user, collection="Users"'):
             session.store({"n": 1})

@@ -120,7 +120,7 @@ def test_a_component_of_a_node_subscribes(store: DocumentStore, nodes: DocumentC
         assert list(inside.subscription(f"at-{name}", database=store.database, idle_s=0)) == []
 
 
-def test_mistakes_are_refused(store: DocumentStore, nodes: DocumentCluster) -> None:
+def test_errors_are_refused(store: DocumentStore, nodes: DocumentCluster) -> None:
     """In the client and by the node."""
     next(iter(store.subscription("billing", Order)))
     with pytest.raises(SessionError, match="another query"):
