@@ -67,14 +67,14 @@ def test_world_equals_its_parts(distribution: DistributionTestHelper) -> None:
     assert b.alive
 
 
-def test_an_answer_says_what_each_node_answered_from(a: DataNode, b: DataNode, world: QueryNode) -> None:
+def test_a_result_names_the_version_that_each_node_read(a: DataNode, b: DataNode, world: QueryNode) -> None:
     """Versions of every node that was read, and of no other."""
     assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
     assert world.query(["revenue.sum"], where={"region": "Bari"}).versions == {"b": b.version}
 
 
 def test_only_those_are_asked_that_can_have_something(world: QueryNode) -> None:
-    """What was sent is told by the network itself."""
+    """What was sent is reported by the network itself."""
     assert world.query(["count"], where={"region": ["Oslo", "Turku"]}).value == 3
     assert world.asked.names == {"a"}
     assert world.asked.round_trips == 1
@@ -100,7 +100,7 @@ def test_a_commit_is_seen_after_it_was_announced(
     assert world.query(["count"], where={"region": "Narvik"}).value == 0
 
 
-def test_a_node_that_comes_later_is_part_of_the_answers(distribution: DistributionTestHelper, world: QueryNode) -> None:
+def test_a_node_that_comes_later_is_part_of_the_results(distribution: DistributionTestHelper, world: QueryNode) -> None:
     """Without restarting anything."""
     assert world.query(["count"]).value == 5
     distribution.data_node("c", {"sales": [{"region": "Faro", "product": "tea", "revenue": 1}]})
@@ -119,7 +119,7 @@ def test_a_node_leaves_and_comes_back(distribution: DistributionTestHelper, b: D
 
 
 def test_a_node_dies_while_it_is_asked(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
-    """The question is under way when the node is killed, and never becomes a number."""
+    """The query is under way when the node is killed, and never becomes a number."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     assert not running.done
@@ -130,7 +130,7 @@ def test_a_node_dies_while_it_is_asked(distribution: DistributionTestHelper, a: 
 
 
 def test_what_is_held_goes_on_where_it_was(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
-    """Slow is not dead: the answer is the same, only later."""
+    """Slow is not dead: the result is the same, only later."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
     distribution.advance(0.2)
@@ -162,7 +162,7 @@ def test_a_node_stays_held_when_another_one_restarts(
     assert world.query(["revenue.sum"]).value == 30
 
 
-def test_the_rest_is_answered_where_a_part_is_enough(
+def test_the_rest_is_returned_where_a_partial_result_is_enough(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
     distribution.kill(a)
@@ -171,7 +171,7 @@ def test_the_rest_is_answered_where_a_part_is_enough(
     assert [missing["node"] for missing in answer.missing] == ["a"]
 
 
-def test_a_query_node_that_starts_again_knows_who_must_answer(
+def test_a_query_node_that_starts_again_knows_which_nodes_are_required(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
     """A crash does not make the set smaller, and neither does another."""
@@ -214,7 +214,7 @@ def test_a_cut_network_refuses_until_it_is_whole(
     assert world.query(["count"]).value == 5
 
 
-def test_a_replica_takes_over_within_the_question(distribution: DistributionTestHelper) -> None:
+def test_a_replica_takes_over_within_the_query(distribution: DistributionTestHelper) -> None:
     """The node with the lower number is asked; when it dies, the other one is."""
     first = distribution.data_node("first", {"sales": NORTH}, priority=1)
     distribution.data_node("second", {"sales": NORTH}, priority=2)
@@ -253,7 +253,7 @@ def test_whoever_is_not_let_in_says_why(distribution: DistributionTestHelper, wo
 def test_a_branch_of_one_node_is_a_branch_of_the_world(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
-    """The others answer from master."""
+    """The others read from master."""
     a.create_branch("what-if")
     a.add("sales", [{"region": "Oslo", "product": "tea", "revenue": 100}], branch="what-if")
     expected = distribution.oracle(branch="what-if").query(["revenue.sum"], ["region"])
@@ -388,7 +388,7 @@ def test_applications_meet_in_one_world(distribution: DistributionTestHelper) ->
         distribution.oracle()
 
 
-def test_a_question_can_be_given_up(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
+def test_a_query_can_be_cancelled(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
     distribution.hold(a)
     running = world.begin(["count"])
     running.cancel()
@@ -439,7 +439,7 @@ def test_a_model_may_come_from_yaml(distribution: DistributionTestHelper) -> Non
     assert distribution.query_node("world", REGIONS).query(["sum"], ["region"]) == [("Oslo", 2)]
 
 
-def test_a_wrong_name_is_told_with_the_right_one(distribution: DistributionTestHelper, a: DataNode) -> None:
+def test_a_wrong_name_is_reported_with_the_right_one(distribution: DistributionTestHelper, a: DataNode) -> None:
     with pytest.raises(UnknownNodeError, match="Did you mean: a"):
         distribution.hold("A")
     with pytest.raises(ValueError, match="a data node 'a' already"):

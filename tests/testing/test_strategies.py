@@ -71,7 +71,7 @@ def test_a_case_shows_what_it_holds(case: object) -> None:
     assert repr(case).startswith("DistributedCase(model=")
 
 
-def test_whoever_lacks_hypothesis_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_hypothesis_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "hypothesis", None)
     monkeypatch.delitem(sys.modules, "app_framework.testing.strategies")
     with pytest.raises(ImportError, match="needs hypothesis") as failed:

@@ -1,4 +1,4 @@
-"""A small shop that is correct, unless it is created with one of five typical mistakes."""
+"""A small shop that is correct, unless it is created with one of five typical bugs."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ app = Application("shop", sources=[World, Invoices, Reports, Carts, router])
 
 
 def find_mistakes(distribution: DistributionTestHelper, mistake: str = "", for_: str = "2m") -> list[str]:
-    """Let two customers use the shop under faults, and return the mistakes whose effects are there afterwards."""
+    """Let two customers use the shop under faults, and return the bugs whose effects are there afterwards."""
     world, numbers, done = World(mistake), itertools.count(), Counter[str]()
     nodes = distribution.cluster(app, overrides={World: world}, properties=PROPERTIES)
     accounts, carts = [], []

@@ -1,4 +1,4 @@
-"""`chaos` finds typical mistakes, a seed replays them, and pytest reduces them to the fewest faults."""
+"""`chaos` finds typical bugs, a seed replays them, and pytest reduces them to the fewest faults."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class TestNames:
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("mistake", MISTAKES)
-def test_a_typical_mistake_is_found_within_twenty_seeds(mistake: str) -> None:
+def test_a_typical_bug_is_found_within_twenty_seeds(mistake: str) -> None:
     for seed in range(20):
         with DistributionTestHelper(seed=seed) as distribution:
             if found := find_mistakes(distribution, mistake):
@@ -118,7 +118,7 @@ def test_faults_come_although_their_lines_never_run_again(distribution: Distribu
         distribution.chaos(faults=["cut"])
 
 
-def test_an_async_test_is_told_how_to_write_it(distribution: DistributionTestHelper) -> None:
+def test_an_async_test_gets_a_hint_on_how_to_write_it(distribution: DistributionTestHelper) -> None:
     async def test() -> None:
         for call in (lambda: distribution.cluster(Application("shop")), lambda: distribution.advance(1)):
             with pytest.raises(FrameworkError, match=r"Write it with `def`, and await coroutines with `node\.run"):

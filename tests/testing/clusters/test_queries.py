@@ -1,4 +1,4 @@
-"""Nodes of a cluster answer queries, and the oracle has all their rows once."""
+"""Nodes of a cluster serve queries, and the oracle has all their rows once."""
 
 from datetime import date
 from decimal import Decimal

@@ -131,7 +131,7 @@ def test_sections_of_other_starters_are_left_alone() -> None:
         assert shop.query(["sold"]).rows == [(None,)]
 
 
-def test_mistakes_in_yaml_are_told_as_a_start_tells_them() -> None:
+def test_errors_in_yaml_are_reported_as_a_start_reports_them() -> None:
     with pytest.raises(ConfigurationError, match="tabels"):
         CubeTester.from_yaml(YAML.replace("tables:", "tabels:"), "shop")
     with pytest.raises(UnknownCubeError, match="shop"):

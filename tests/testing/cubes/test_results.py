@@ -1,4 +1,4 @@
-"""Answers in tests: what is asked of them, and how a difference reads."""
+"""Results in tests: what is asked of them, and how a difference reads."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_a_date_may_be_written_as_text() -> None:
     assert result((date(2024, 1, 2), 5), columns=(day, SOLD)).cell(day="2024-01-02") == 5
 
 
-def test_answers_are_equal_to_nine_digits_and_decimals_exactly() -> None:
+def test_results_are_equal_to_nine_digits_and_decimals_exactly() -> None:
     a, b = result(("Graz", 0.1 + 0.2), columns=(CITY, PRICE)), result(("Graz", 0.3), columns=(CITY, PRICE))
     assert a == b
     money = CellColumn("sold", "measure", "decimal(38,2)")
@@ -98,7 +98,7 @@ def test_members_that_are_no_number_are_the_same_member() -> None:
     assert result((float("nan"), 1), columns=(size, SOLD)) == result((float("nan"), 1), columns=(size, SOLD))
 
 
-def test_what_is_not_there_is_told_with_what_is(totals: CubeResult) -> None:
+def test_what_is_not_there_is_reported_with_what_is(totals: CubeResult) -> None:
     with pytest.raises(ResultMismatchError, match="no level 'town'"):
         totals.cell(town="Graz")
     with pytest.raises(ResultMismatchError, match="no row with city='Linz' and shop rolled up"):

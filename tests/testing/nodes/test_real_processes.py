@@ -1,4 +1,4 @@
-"""Answers of real nodes become what they were before they were JSON."""
+"""Results of real nodes become what they were before they were JSON."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from app_framework.testing.nodes.real_process import RealProcess
 
 
 def test_values_have_the_types_of_their_columns() -> None:
-    """An answer over HTTP is compared with one of the same process."""
+    """A response over HTTP is compared with one of the same process."""
     kinds = {
         "day": "date",
         "at": "timestamp[UTC]",
