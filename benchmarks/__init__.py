@@ -8,7 +8,7 @@
     make bench ARGS="--only suite --rows 600000"
     make bench ARGS="--only many-users --baseline ../other"  # against another checkout, instead of the release
 
-A run fails on a wrong answer, or on a regression against the records of the results page (`records.py`).
+A run fails on a wrong result, or on a regression against the records of the results page (`records.py`).
 
 Start reading at `sections.py`, which lists all benchmarks. `comparison.py` measures ours and a reference in turns, and
 `trials.py` judges figures that have no reference. Generated data is kept in `.make/bench`. The other engines and

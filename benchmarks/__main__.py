@@ -1,4 +1,4 @@
-"""`python -m benchmarks`: measure, print, and write `results.md`. It fails on a wrong answer or a regression."""
+"""`python -m benchmarks`: measure, print, and write `results.md`. It fails on a wrong result or a regression."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
     page = _open_page(options, machine)
     sections = (*SECTIONS, ON_REQUEST)
     judge = Judge(page, is_elsewhere=page.recorded_on != name_processors(machine), accept=options.accept)
-    benchmarks = {name: each for section in sections for name, each in section.benchmarks.items()}
+    benchmarks = {name: benchmark for section in sections for name, benchmark in section.benchmarks.items()}
 
     def run(name: str, benchmark: Comparison | Experiment) -> None:
         begun = time.perf_counter()
@@ -124,7 +124,9 @@ def _measure(
 ) -> Measurement:
     if isinstance(benchmark, Experiment):
         figures = benchmark.run(ground, options.trials or benchmark.trials, tell)
-        return Measurement([*figures], [f"{each.title}: {sum(each.values):g}" for each in figures if each.is_wrong])
+        return Measurement(
+            [*figures], [f"{figure.title}: {sum(figure.values):g}" for figure in figures if figure.is_wrong]
+        )
     failed: dict[str, str] = {}
     lines = measure(
         [partial(benchmark.open, ground)],
@@ -212,7 +214,7 @@ def _parse_names(text: str) -> list[str]:
     names = text.split(",")
     if unknown := [name for name in names if name not in choices]:
         raise argparse.ArgumentTypeError(f"there is no {', '.join(unknown)}; choose from {', '.join(choices)}")
-    selected = {each for name in names for each in choices[name]}
+    selected = {benchmark for name in names for benchmark in choices[name]}
     return [name for name in choices if name in selected]
 
 

@@ -106,8 +106,8 @@ def _by_hand(question: Mapping[str, object]) -> Mapping[str, object]:
 
 
 def _expect_equal(connection: KeepAlive, bare: KeepAlive) -> None:
-    question = covered_question()
-    ours = json.loads(connection.post(QUERY, question).body)["rows"]
-    theirs = json.loads(bare.post("/rows", _by_hand(question)).body)
+    query = covered_question()
+    ours = json.loads(connection.post(QUERY, query).body)["rows"]
+    theirs = json.loads(bare.post("/rows", _by_hand(query)).body)
     if not is_same_answer(theirs, ours):
         raise RuntimeError(f"the node answers {ours[:2]}, and the table of groups {theirs[:2]}")

@@ -31,7 +31,7 @@ TIMEOUT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Received:
-    """An answer with the times of its arrival.
+    """A response with the times of its arrival.
 
     Args:
         first_ms: until its first byte.
@@ -45,7 +45,7 @@ class Received:
 
 
 def receive(port: int, path: str, document: object, accept: str) -> Received:
-    """Ask on a new connection and read the answer as it comes.
+    """Ask on a new connection and read the response as it comes.
 
     Raises:
         RuntimeError: it is not 200.
@@ -54,14 +54,14 @@ def receive(port: int, path: str, document: object, accept: str) -> Received:
         body = json.dumps(document)
         started = time.perf_counter()
         connection.request("POST", path, body, {"Accept": accept, "Content-Type": JSON})
-        answer = connection.getresponse()
-        parts = [answer.read1(PIECE)]
+        response = connection.getresponse()
+        parts = [response.read1(PIECE)]
         first_ms = (time.perf_counter() - started) * 1000
-        while part := answer.read1(PIECE):
+        while part := response.read1(PIECE):
             parts.append(part)
         total_ms = (time.perf_counter() - started) * 1000
-        if answer.status != 200:
-            raise RuntimeError(f"answered {answer.status}: {b''.join(parts)[:500].decode(errors='replace')}")
+        if response.status != 200:
+            raise RuntimeError(f"answered {response.status}: {b''.join(parts)[:500].decode(errors='replace')}")
         return Received(first_ms, total_ms, b"".join(parts))
 
 
@@ -82,15 +82,15 @@ def large_answers(ground: Ground) -> Iterator[Sequence[Case]]:
             return receive(ground.node.port, "/cubes/facts/query", query, accept)
 
         def by_hand(path: str = "/cells", accept: str = JSON) -> Received:
-            question = {"sql": sql, "parameters": _span(ground.rows, rows)}
-            return receive(bare.port, path, question, accept)
+            query = {"sql": sql, "parameters": _span(ground.rows, rows)}
+            return receive(bare.port, path, query, accept)
 
         def drill() -> Received:
             return _drilled(ground, drilled)
 
         def buffered() -> Received:
-            question = {"sql": every, "parameters": _span(ground.rows, drilled)}
-            return receive(bare.port, "/arrow", question, ARROW)
+            query = {"sql": every, "parameters": _span(ground.rows, drilled)}
+            return receive(bare.port, "/arrow", query, ARROW)
 
         _expect_equal(json.loads(ours(JSON).body), json.loads(by_hand().body), rows)
         if (found := pa.ipc.open_stream(ours(ARROW).body).read_all().num_rows) != rows:
@@ -148,6 +148,6 @@ def _span(rows: int, count: int) -> list[int]:
 
 
 def _expect_equal(ours: dict[str, list[list[object]]], theirs: list[dict[str, object]], rows: int) -> None:
-    """Refuse to compare times of answers that do not have the same shape."""
+    """Refuse to compare times of results that do not have the same shape."""
     if not len(ours["rows"]) == len(theirs) == rows or len(ours["rows"][0]) != len(theirs[0]):
         raise RuntimeError(f"{len(ours['rows'])} and {len(theirs)} rows, and not {rows}")

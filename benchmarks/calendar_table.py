@@ -36,18 +36,18 @@ TITLES = {"to-date": "Year to date", "last-year": "Last year", "stock": "Closing
 
 @contextlib.contextmanager
 def compare_with_sums(facts: int, clock: Callable[[], float] = time.perf_counter) -> Iterator[Sequence[Case]]:
-    """Yield the comparisons: from rows, from an aggregate, without a kept calendar, and with ten times as many days."""
+    """Yield the comparisons: from rows, from an aggregate, with no cached calendar, and with ten times the days."""
     with contextlib.ExitStack() as stack:
         short, long = (stack.enter_context(_open_sales(facts, years)) for years in YEARS)
         rows = _build_cube(short)
-        kept = _build_cube(short)
+        aggregated = _build_cube(short)
         longer = _build_cube(long)
-        kept.aggregates.build(kept.aggregates.shape(["year", "month", "date", "region"])).result()
+        aggregated.aggregates.build(aggregated.aggregates.shape(["year", "month", "date", "region"])).result()
         cases = []
         for name, title in TITLES.items():
             for suffix, text, cube, target in (
                 ("", f"{title} with a calendar table, by month and region", rows, Target(RATIO_MAX)),
-                ("-kept", "… from an aggregate", kept, None),
+                ("-kept", "… from an aggregate", aggregated, None),
             ):
                 plain = {"a plain sum": _time_query(cube, "amount", clock)}
                 cases.append(Case(f"calendar-{name}{suffix}", text, _time_query(cube, name, clock), plain, target))
@@ -101,7 +101,7 @@ def _time_first_query(database: Database, measure: str, clock: Callable[[], floa
 
 
 def _time_query(cube: Cube, measure: str, clock: Callable[[], float]) -> Side:
-    """Return a side that asks with another filter each time, so that no kept answer helps."""
+    """Return a side that asks with another filter each time, so that no cached result helps."""
     unknown = itertools.count(REGIONS)
 
     def ask_ms() -> float:

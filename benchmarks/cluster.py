@@ -188,8 +188,8 @@ def idle(trials: int, tell: Tell) -> Sequence[Figure]:
             }
             whole += [sum(share) for share in shares.values()]
             own += [share[0] for share in shares.values()]
-            told = ", ".join(f"{name} {share[0]:.2f} % + servers {share[1]:.2f} %" for name, share in shares.items())
-            tell(f"idle {number}, {leader} leads: {told}")
+            summary = ", ".join(f"{name} {share[0]:.2f} % + servers {share[1]:.2f} %" for name, share in shares.items())
+            tell(f"idle {number}, {leader} leads: {summary}")
     return [
         Figure("Idle node with its NATS servers, share of one core", whole, "%"),
         Figure("… the node alone", own, "%"),
@@ -197,7 +197,7 @@ def idle(trials: int, tell: Tell) -> Sequence[Figure]:
 
 
 def _until_up(trio: Trio) -> float:
-    """Wait until every node answers over HTTP, and return when the last one did first."""
+    """Wait until every node responds over HTTP, and return when the last one did first."""
     up_s: dict[str, float] = {}
 
     def all_answer() -> bool:
@@ -230,14 +230,14 @@ def _gap_s(watcher: Watcher, old: ClusterNode) -> float:
 
 def _talk(one: ClusterNode, other: ClusterNode) -> None:
     for asking, asked in ((one, other), (other, one)):
-        answer = asking.ask(post("/benchmark/talk/begin", [asked.name]))
-        assert answer.status == 200, answer.body
+        response = asking.ask(post("/benchmark/talk/begin", [asked.name]))
+        assert response.status == 200, response.body
 
 
 def _talk_ended_s(one: ClusterNode, other: ClusterNode) -> float:
-    told = [each for node in (one, other) for each in node.told(request("POST", "/benchmark/talk/end")).values()]
-    assert all(each["answers"] for each in told), "the nodes do not answer each other"
-    return max(float(each["pause_s"]) for each in told)
+    reports = [report for node in (one, other) for report in node.told(request("POST", "/benchmark/talk/end")).values()]
+    assert all(report["answers"] for report in reports), "the nodes do not answer each other"
+    return max(float(report["pause_s"]) for report in reports)
 
 
 def _numbers(trio: Trio, node: ClusterNode) -> set[int]:

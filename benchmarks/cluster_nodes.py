@@ -1,7 +1,7 @@
 """Nodes of a cluster as processes: started together, watched from outside, killed as nodes or machines, ended always.
 
 A node is `af node start` with the subject `talking_node`; its NATS servers are its children. What a watcher sees is
-what any client sees: `GET /api/cluster`, again and again over one kept connection.
+what any client sees: `GET /api/cluster`, again and again over one keep-alive connection.
 """
 
 from __future__ import annotations
@@ -101,29 +101,29 @@ class ClusterNode:
         """Exchange one request over a connection of its own.
 
         Raises:
-            OSError: it does not answer.
+            OSError: it does not respond.
         """
         with KeepAlive(self.port) as connection:
             return connection.exchange(message)
 
     def answers(self, message: bytes) -> bool:
-        """Whether it answers at all."""
+        """Whether it responds at all."""
         with contextlib.suppress(OSError):
             self.ask(message)
             return True
         return False
 
     def told(self, message: bytes) -> JsonObject:
-        """Return the document that a request is answered with; nothing when it fails."""
+        """Return the JSON response to a request; nothing when it fails."""
         with contextlib.suppress(OSError):
-            answer = self.ask(message)
-            if answer.status == 200:
-                document: JsonObject = json.loads(answer.body)
+            response = self.ask(message)
+            if response.status == 200:
+                document: JsonObject = json.loads(response.body)
                 return document
         return {}
 
     def view(self) -> JsonObject:
-        """Return `GET /api/cluster`; nothing when it does not answer."""
+        """Return `GET /api/cluster`; nothing when it does not respond."""
         return self.told(VIEW)
 
     def terminate(self) -> None:
@@ -198,7 +198,7 @@ class Trio:
         self.close()
 
     def close(self) -> None:
-        """End all of them and delete what they kept."""
+        """End all of them and delete their data."""
         for node in self.nodes.values():
             node.kill_machine()
         for node in self.nodes.values():
@@ -237,14 +237,14 @@ class Trio:
         deadline_s = time.monotonic() + DEADLINE_S
         while not condition():
             if time.monotonic() > deadline_s:
-                told = "\n".join(f"{node.name}: {node.view()}\n{node.log()}" for node in self.nodes.values())
-                raise RuntimeError(f"{what} did not come within {DEADLINE_S:g} s\n{told}")
+                details = "\n".join(f"{node.name}: {node.view()}\n{node.log()}" for node in self.nodes.values())
+                raise RuntimeError(f"{what} did not come within {DEADLINE_S:g} s\n{details}")
             time.sleep(LOOK_AGAIN_S)
 
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """One look at a node: what it showed, when it was asked, and when the answer was there."""
+    """One poll of a node: what it showed, when it was asked, and when the response was there."""
 
     asked_s: float
     seen_s: float
@@ -271,12 +271,12 @@ class Watcher:
 
     @property
     def longest_pause_s(self) -> float:
-        """The longest time between two answers; looks that failed are in it."""
+        """The longest time between two responses; polls that failed are in it."""
         return max(after.seen_s - before.seen_s for before, after in pairwise(self.sights))
 
     def first(self, condition: Callable[[Sight], bool], *, after_s: float = 0.0) -> Sight | None:
         """Return the first look for which something is true."""
-        return next((each for each in tuple(self.sights) if each.seen_s >= after_s and condition(each)), None)
+        return next((sight for sight in tuple(self.sights) if sight.seen_s >= after_s and condition(sight)), None)
 
     def __enter__(self) -> Watcher:
         self._thread = threading.Thread(target=self._look_forever, daemon=True)
@@ -299,11 +299,11 @@ class Watcher:
     def _look(self, connection: KeepAlive) -> None:
         while not self._ended.is_set():
             asked_s = time.monotonic()
-            answer = connection.exchange(VIEW)
+            response = connection.exchange(VIEW)
             seen_s = time.monotonic()
-            if answer.status != 200:
+            if response.status != 200:
                 return
-            view = json.loads(answer.body)
+            view = json.loads(response.body)
             self.sights.append(Sight(asked_s, seen_s, view["state"], view["leaderId"], view["term"] or 0))
             self._ended.wait(LOOK_AGAIN_S)
 
@@ -379,11 +379,11 @@ def clear(node: ClusterNode) -> bool:
 
 
 def numbers(node: ClusterNode) -> list[int] | None:
-    """Return the numbers as the majority has them; None while it does not answer."""
+    """Return the numbers as the majority has them; None while it does not respond."""
     with contextlib.suppress(OSError):
-        answer = node.ask(get("/benchmark/numbers"))
-        if answer.status == 200:
-            found: list[int] = json.loads(answer.body)
+        response = node.ask(get("/benchmark/numbers"))
+        if response.status == 200:
+            found: list[int] = json.loads(response.body)
             return found
     return None
 
@@ -401,6 +401,6 @@ def is_working(views: Sequence[JsonObject]) -> bool:
     """
     if not all(view.get("nodes") == views[0].get("nodes") for view in views):
         return False
-    active = [each["_id"] for each in views[0].get("nodes", ()) if each["status"] == "ACTIVE"]
+    active = [node["_id"] for node in views[0].get("nodes", ()) if node["status"] == "ACTIVE"]
     leading = [view["nodeId"] for view in views if view.get("state") == "LEADER"]
     return len(active) == len(views) and len(leading) == 1 and {view["leaderId"] for view in views} == set(leading)

@@ -54,7 +54,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One question: how long something of ours takes, and what it is compared with.
+    """One measurement: how long something of ours takes, and what it is compared with.
 
     Args:
         name: what ``--only`` calls it.
@@ -163,7 +163,7 @@ def measure(
         openings: where the cases come from.
         rounds: how often each side is measured; fewer when the time would not suffice.
         time_limit_s: bound of the rounds.
-        tell: hears how it goes.
+        tell: receives progress messages.
         failed: gets the name and the error of each case that could not be measured; without, such an error is raised.
         rounds_min: the number of rounds that are measured even if the time is over.
     """

@@ -21,7 +21,7 @@ from benchmarks.wire import KeepAlive, get, post
 QUERY = "/cubes/facts/query"
 CLIENTS = 8
 EACH = 2
-"""Questions of a client for one sample."""
+"""Queries of a client for one sample."""
 
 KEPT_EACH = 150
 HELLO = python("-m", "benchmarks.subjects.bare_route", "{port}")
@@ -41,19 +41,19 @@ WIDGETS: Sequence[Sequence[str]] = (
 
 
 def some_days() -> list[int]:
-    """Return days of every month that were hardly asked for together before, so that no answer is kept."""
+    """Return days of every month that were hardly asked for together before, so that no result is cached."""
     return sorted(random.sample(range(1, 32), 25))
 
 
 def heavy(days: Sequence[int]) -> dict[str, object]:
-    """Return a question that reads most facts."""
+    """Return a query that reads most facts."""
     measures = ["lines", "quantity", "revenue", "cost"]
     return {"measures": measures, "levels": ["department", "year"], "where": {"day_of_month": list(days)}}
 
 
 @contextlib.contextmanager
 def many_clients(ground: Ground) -> Iterator[Sequence[Case]]:
-    """Eight clients that ask again as soon as they were answered; raw DuckDB with eight cursors of one database."""
+    """Eight clients that ask again as soon as they have a response; raw DuckDB with eight cursors of one database."""
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(KeepAlive(ground.node.port)) for _ in range(CLIENTS)]
         cursors = [stack.enter_context(contextlib.closing(ground.raw.cursor())) for _ in range(CLIENTS)]
@@ -61,20 +61,20 @@ def many_clients(ground: Ground) -> Iterator[Sequence[Case]]:
         statements = explain_queries(connections[0], "facts", [heavy(some_days()) for _ in range(EACH)], ground.raw)
 
         def ours(client: int) -> None:
-            answer = connections[client].exchange(post(QUERY, heavy(some_days())))
-            if answer.status != 200:
-                raise RuntimeError(f"answered {answer.status}: {answer.body.decode(errors='replace')}")
+            response = connections[client].exchange(post(QUERY, heavy(some_days())))
+            if response.status != 200:
+                raise RuntimeError(f"answered {response.status}: {response.body.decode(errors='replace')}")
 
         def theirs(client: int) -> None:
             random.choice(statements).run(cursors[client])
 
         def times(ask: Callable[[int], None]) -> tuple[float, list[float]]:
-            """Return milliseconds for a question with all clients at it, and those that each question took."""
+            """Return milliseconds for a query with all clients at it, and those that each query took."""
             started = time.perf_counter()
-            each = [
+            latencies_ms = [
                 took for client in threads.map(lambda client: _asked_ms(ask, client), range(CLIENTS)) for took in client
             ]
-            return (time.perf_counter() - started) * 1000 / len(each), each
+            return (time.perf_counter() - started) * 1000 / len(latencies_ms), latencies_ms
 
         yield [
             Case(
@@ -105,7 +105,7 @@ def _asked_ms(ask: Callable[[int], None], client: int) -> list[float]:
 
 @contextlib.contextmanager
 def kept_answers(ground: Ground) -> Iterator[Sequence[Case]]:
-    """The same question over and over, by eight clients; a route that says hello is the least that the stack costs."""
+    """The same query over and over, by eight clients; a route that says hello is the least that the stack costs."""
     with (
         served([*HELLO, "--edge"], HELLO_PATH) as edge,
         served(HELLO, HELLO_PATH) as bare,
@@ -124,12 +124,14 @@ def kept_answers(ground: Ground) -> Iterator[Sequence[Case]]:
         yield [Case("kept", title, sides[0], references, Target(1 / 0.9))]
 
 
-def all_at_once(stack: contextlib.ExitStack, port: int, request: Callable[[], bytes], each: int = KEPT_EACH) -> Side:
+def all_at_once(
+    stack: contextlib.ExitStack, port: int, request: Callable[[], bytes], requests_per_client: int = KEPT_EACH
+) -> Side:
     """Return a side on which every client has a request under way; one thread is enough to send and to read them."""
     connections = [stack.enter_context(KeepAlive(port)) for _ in range(CLIENTS)]
 
     def ms_for_each() -> float:
-        requests = [request() for _ in range(each * CLIENTS)]
+        requests = [request() for _ in range(requests_per_client * CLIENTS)]
         started = time.perf_counter()
         for first in range(0, len(requests), CLIENTS):
             for connection, asked in zip(connections, requests[first:], strict=False):
@@ -159,13 +161,13 @@ def dashboard(ground: Ground) -> Iterator[Sequence[Case]]:
             ]
 
         def batch() -> float:
-            document = [{"cube": "facts", **each} for each in questions()]
+            document = [{"cube": "facts", **query} for query in questions()]
             return connection.p50_ms([post("/cubes/query", document)])
 
         def one_by_one() -> float:
             started = time.perf_counter()
-            for each in questions():
-                connection.p50_ms([post(QUERY, each)])
+            for query in questions():
+                connection.p50_ms([post(QUERY, query)])
             return (time.perf_counter() - started) * 1000
 
         _check_dashboard(ground, connection, questions())
@@ -181,12 +183,12 @@ def dashboard(ground: Ground) -> Iterator[Sequence[Case]]:
 
 
 def _check_dashboard(ground: Ground, connection: KeepAlive, queries: Sequence[dict[str, object]]) -> None:
-    """Compare the answers to one request with those to single queries, which no cache of the node has seen.
+    """Compare the results of one request with those of single queries, which no cache of the node has seen.
 
     Raises:
         RuntimeError: they differ.
     """
-    answers = json.loads(connection.post("/cubes/query", [{"cube": "facts", **query} for query in queries]).body)
-    for query, answer in zip(queries, answers, strict=True):
-        if not is_same_answer(ground.cube.query_sync(CubeQuery.parse(query)).rows, answer["rows"]):
+    results = json.loads(connection.post("/cubes/query", [{"cube": "facts", **query} for query in queries]).body)
+    for query, result in zip(queries, results, strict=True):
+        if not is_same_answer(ground.cube.query_sync(CubeQuery.parse(query)).rows, result["rows"]):
             raise RuntimeError(f"the dashboard has another answer to {query} than the query alone")

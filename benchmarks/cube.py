@@ -1,4 +1,4 @@
-"""Shared by the benchmarks of cubes: the SQL behind an answer, and the comparison of answers."""
+"""Shared by the benchmarks of cubes: the SQL behind a result, and the comparison of results."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ def explain_queries(
     """Return the SQL of each query as the node explains it.
 
     Raises:
-        RuntimeError: DuckDB alone gives another answer with it than the node does.
+        RuntimeError: DuckDB alone gives another result with it than the node does.
     """
     statements = []
     for query in queries:
-        told = json.loads(node.post(f"/cubes/{cube}/explain", query).body)
-        statements.append(Statement(told["sql"], told["parameters"]))
+        explanation = json.loads(node.post(f"/cubes/{cube}/explain", query).body)
+        statements.append(Statement(explanation["sql"], explanation["parameters"]))
         if not is_same_answer(
             statements[-1].run(raw), json.loads(node.post(f"/cubes/{cube}/query", query).body)["rows"]
         ):
@@ -52,7 +52,7 @@ def explain_queries(
 
 
 def is_same_answer(rows: Sequence[Sequence[object]], others: Sequence[Sequence[object]]) -> bool:
-    """Return whether two answers are equal, apart from the rounding of floats."""
+    """Return whether two results are equal, apart from the rounding of floats."""
     return len(rows) == len(others) and all(
         len(row) == len(other) and all(map(_is_same_value, row, other)) for row, other in zip(rows, others, strict=True)
     )

@@ -51,9 +51,9 @@ def restricted_queries(ground: Ground) -> Iterator[Sequence[Case]]:
 def _query_ms(client: httpx.Client, token: str, where: Mapping[str, object]) -> float:
     days = {"day_of_month": sorted(random.sample(range(1, 32), 25))}  # hardly asked for together before
     query = {"measures": ["revenue", "quantity"], "levels": ["category", "month"], "where": {**where, **days}}
-    answer = client.post("/cubes/facts/query", json=query, headers={"Authorization": f"Bearer {token}"})
-    answer.raise_for_status()
-    return answer.elapsed.total_seconds() * 1000
+    response = client.post("/cubes/facts/query", json=query, headers={"Authorization": f"Bearer {token}"})
+    response.raise_for_status()
+    return response.elapsed.total_seconds() * 1000
 
 
 def _escaped(setting: object) -> str:

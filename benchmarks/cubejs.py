@@ -1,4 +1,4 @@
-"""Cube.js over the same files, where somebody has installed it: answers that are made, and answers that are kept.
+"""Cube.js over the same files, if it is installed: computed results and cached results.
 
     npm install --prefix FOLDER --ignore-scripts @cubejs-backend/server-core@0.33.65 @duckdb/node-api express@4
     CUBEJS_FOLDER=FOLDER make bench ARGS="--only cubejs"
@@ -29,7 +29,7 @@ FOLDER = "CUBEJS_FOLDER"
 SERVER = ROOT / "benchmarks" / "peers" / "cubejs" / "server.js"
 LOAD = "/cubejs-api/v1/load"
 MADE, KEPT = 15, 200
-"""Questions of a sample."""
+"""Queries of a sample."""
 
 ABSENT = f"not measured: `{FOLDER}` names no folder with it (benchmarks/cubejs.py)"
 
@@ -39,19 +39,19 @@ def cubejs(ground: Ground) -> Iterator[Sequence[Case]]:
     """One connection to each; without Cube.js only ours is measured."""
     with contextlib.ExitStack() as stack:
         ours = stack.enter_context(KeepAlive(ground.node.port))
-        made, kept = _sides(ours, lambda days: post(QUERY, heavy(days)))
+        made, cached = _sides(ours, lambda days: post(QUERY, heavy(days)))
         absent = {PEER: ABSENT}
         made_by = dict[str, Side]()
-        kept_by = dict[str, Side]()
+        cached_by = dict[str, Side]()
         command = cubejs_command(ground.files, os.environ)
         if command is not None:
             theirs = stack.enter_context(KeepAlive(stack.enter_context(served(command, HEALTH)).port))
             _expect_equal(ours, theirs)
             absent = {}
-            made_by[PEER], kept_by[PEER] = _sides(theirs, lambda days: post(LOAD, {"query": question(days)}))
+            made_by[PEER], cached_by[PEER] = _sides(theirs, lambda days: post(LOAD, {"query": question(days)}))
         yield [
             Case("cubejs", "Uncached query with 48 cells, over HTTP", made, made_by, absent=absent),
-            Case("cubejs-kept", "… from the cache", kept, kept_by, Target(0.1), absent),
+            Case("cubejs-kept", "… from the cache", cached, cached_by, Target(0.1), absent),
         ]
 
 
@@ -64,7 +64,7 @@ def cubejs_command(files: Path, environment: Mapping[str, str]) -> list[str] | N
 
 
 def question(days: Sequence[int]) -> dict[str, object]:
-    """Return the same question in the language of Cube.js."""
+    """Return the same query in the language of Cube.js."""
     names = [f"facts.{name}" for name in ("lines", "quantity", "revenue", "cost")]
     return {
         "measures": names,
@@ -75,7 +75,7 @@ def question(days: Sequence[int]) -> dict[str, object]:
 
 
 def _sides(connection: KeepAlive, request: Callable[[Sequence[int]], bytes]) -> tuple[Side, Side]:
-    """Return a side on which every question is new, and one on which all are the same."""
+    """Return a side on which every query is new, and one on which all are the same."""
     same = request(some_days())
     connection.p50_ms([same])
     return (
@@ -85,14 +85,14 @@ def _sides(connection: KeepAlive, request: Callable[[Sequence[int]], bytes]) -> 
 
 
 def _expect_equal(ours: KeepAlive, theirs: KeepAlive) -> None:
-    """Refuse to compare times of answers that are not the same.
+    """Refuse to compare times of results that are not the same.
 
     Raises:
         RuntimeError: they differ in a member or a count.
     """
     days = some_days()
-    answer = json.loads(ours.post(QUERY, heavy(days)).body)["rows"]
+    rows = json.loads(ours.post(QUERY, heavy(days)).body)["rows"]
     other = json.loads(theirs.post(LOAD, {"query": question(days)}).body)["data"]
     found = [[row["facts.department"], row["facts.year"], int(row["facts.lines"])] for row in other]
-    if found != [row[:3] for row in answer]:
+    if found != [row[:3] for row in rows]:
         raise RuntimeError("Cube.js answers something else")

@@ -1,4 +1,4 @@
-"""Questions to two data nodes with one engine thread each, against one node with two threads and the same facts."""
+"""Queries to two data nodes with one engine thread each, against one node with two threads and the same facts."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ class Question:
     Args:
         name: what ``--only`` calls the case, after ``distributed-``.
         title: for the report.
-        query: the question.
+        query: the query.
         limit: by how much the two nodes may be slower.
-        block: how many answers make a sample.
+        block: how many results make a sample.
     """
 
     name: str
@@ -43,7 +43,7 @@ class Question:
 
     @property
     def asked(self) -> CubeQuery:
-        """The question as cubes are asked it."""
+        """The query in the form that cubes accept."""
         return CubeQuery(**self.query)  # type: ignore[arg-type]
 
 
@@ -85,19 +85,19 @@ OVERHEAD = SUMS[2]
 def two_nodes(ground: Ground) -> Iterator[Sequence[Case]]:
     """A query cube in this process asks two others over NATS; the one node is a cube in this process."""
     with Distributed(ground) as cubes:
-        for question in (*SUMS, *STATES):
+        for query in (*SUMS, *STATES):
             for _ in range(ASKED_BEFORE):
-                compare(question.title, cubes.world.query_sync(question.asked), cubes.whole.query_sync(question.asked))
+                compare(query.title, cubes.world.query_sync(query.asked), cubes.whole.query_sync(query.asked))
         yield [
             *(
                 Case(
-                    f"distributed-{question.name}",
-                    f"Two data nodes: {question.title}",
-                    partial(_p50_ms, cubes.world, question),
-                    {"one node, two threads": partial(_p50_ms, cubes.whole, question)},
-                    Target(question.limit, plus_ms=TRANSFER_MS if question in SUMS else 0),
+                    f"distributed-{query.name}",
+                    f"Two data nodes: {query.title}",
+                    partial(_p50_ms, cubes.world, query),
+                    {"one node, two threads": partial(_p50_ms, cubes.whole, query)},
+                    Target(query.limit, plus_ms=TRANSFER_MS if query in SUMS else 0),
                 )
-                for question in (*SUMS, *STATES)
+                for query in (*SUMS, *STATES)
             ),
             Case(
                 "distributed-overhead",
@@ -111,7 +111,7 @@ def compare(title: str, ours: CellSet, theirs: CellSet) -> None:
     """Refuse to measure what is wrong.
 
     Raises:
-        RuntimeError: the answers differ.
+        RuntimeError: the results differ.
     """
     same = len(ours) == len(theirs) and all(
         same_value(a, b)
@@ -133,16 +133,19 @@ def _p50_ms(cube: Queryable, question: Question) -> float:
 
 
 def _overhead_ms(cubes: Distributed) -> float:
-    """Return the median of what questions took longer than the node that took longest to read."""
+    """Return the median of what queries took longer than the node that took longest to read."""
     taken = []
     for _ in range(BLOCK):
-        told = cubes.loop.run(cubes.world.explain(OVERHEAD.asked))
-        taken.append(float(str(told["elapsed_ms"])) - max(float(str(node["elapsed_ms"])) for node in nodes_of(told)))
+        explanation = cubes.loop.run(cubes.world.explain(OVERHEAD.asked))
+        taken.append(
+            float(str(explanation["elapsed_ms"]))
+            - max(float(str(node["elapsed_ms"])) for node in nodes_of(explanation))
+        )
     return median(taken)
 
 
 def nodes_of(told: Mapping[str, object]) -> Sequence[Mapping[str, object]]:
-    """Return what each data cube did for a question that was explained."""
+    """Return what each data cube did for a query that was explained."""
     nodes = told["nodes"]
     assert isinstance(nodes, list)
     return nodes

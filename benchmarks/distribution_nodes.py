@@ -109,12 +109,12 @@ class Distributed:
         self._stack.callback(lambda: self.loop.run(world.close()))
         for node in HALVES:
             self.node(node)
-        until(lambda: sum(each.state == "active" for each in world.nodes) == len(HALVES), "two active data nodes")
+        until(lambda: sum(node.state == "active" for node in world.nodes) == len(HALVES), "two active data nodes")
         return world
 
     @property
     def lines(self) -> list[tuple[int, ...]]:
-        """The number of all facts, as a cube answers it."""
+        """The number of all facts, as a cube returns it."""
         return [(self._ground.rows,)]
 
     def node(self, name: str) -> Told:

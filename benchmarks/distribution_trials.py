@@ -1,4 +1,4 @@
-"""The time until a late data node is in the answers of a query cube."""
+"""The time until a late data node is in the results of a query cube."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ def _starting_s(cubes: Distributed, node: Told) -> float:
 
 
 def _stop(cubes: Distributed, node: Told) -> None:
-    """Let a data node leave, and see that the answers are without it."""
+    """Let a data node leave, and see that the results are without it."""
     node.tell("stop")
     node.until_ready()
     until(lambda: set(cubes.world.query_sync(LINES).versions) == HALVES.keys() - {LATE}, "an answer without it")
 
 
 def _visible_s(cubes: Distributed, node: Told) -> float:
-    """Let a data node take part; return how long it takes until an answer has its rows."""
+    """Let a data node take part; return how long it takes until a result has its rows."""
     started = time.monotonic()
     node.tell("start")
     until(lambda: cubes.world.query_sync(LINES).rows == cubes.lines, "an answer with all facts")

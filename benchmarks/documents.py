@@ -136,7 +136,7 @@ def _filled(path: Path) -> DatabaseFile:
     file = DatabaseFile.create(path, log="A-source", is_durable=False)
     for first in range(0, COPIED, BATCH):
         with file.transaction():
-            file.write([Change(f"users/{first + each}", DOCUMENT, "Users") for each in range(BATCH)], now_ms=0)
+            file.write([Change(f"users/{first + index}", DOCUMENT, "Users") for index in range(BATCH)], now_ms=0)
     return file
 
 
@@ -171,7 +171,7 @@ def replication_lag(trials: int, tell: Tell) -> Sequence[Figure]:
             trio.until(lambda: _topology(reader).count('"state":"member"') == 2, "a complete copy")
             with _written_beside(first.port):
                 for number in range(1, trials + 1):
-                    lags.append(median(_lag_ms(writer, reader, f"{number}-{each}") for each in range(SEEN)))
+                    lags.append(median(_lag_ms(writer, reader, f"{number}-{index}") for index in range(SEEN)))
                     tell(f"replication {number}: {lags[-1]:.1f} ms")
     return [Figure("Replication lag of a document, with 200 writes per second", lags, "ms")]
 

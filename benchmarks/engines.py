@@ -44,7 +44,7 @@ QUESTION = {
 
 @contextlib.contextmanager
 def engine_queries() -> Iterator[Sequence[Case]]:
-    """The same SQL twice: for an answer of the cube, and from the official client."""
+    """The same SQL twice: for a result of the cube, and from the official client."""
     with _sample(COPIES) as (context, client, sent):
         ask = partial(client.query_arrow, sent[-1].text, parameters=dict(sent[-1].values), settings=LIKE_DUCKDB)
         ours = partial(time_ms, partial(ask_cube, context, QUESTION))
@@ -61,12 +61,12 @@ def time_ms(work: Callable[[], object]) -> float:
 
 
 def ask_cube(context: ApplicationContext, question: Mapping[str, object]) -> None:
-    """Let the cube of the sample compute an answer."""
+    """Let the cube of the sample compute a result."""
     context[Manager].query_sync("flights", CubeQuery.parse(question))
 
 
 def engine_memory(trials: int, tell: Tell) -> Sequence[Figure]:
-    """Measure a node of its own after the same answers over few and over many facts."""
+    """Measure a node of its own after the same results over few and over many facts."""
     sizes = []
     for copies in (1, COPIES):
         tell(f"memory of a node over {copies * FLIGHTS:,} rows in ClickHouse")
@@ -76,7 +76,7 @@ def engine_memory(trials: int, tell: Tell) -> Sequence[Figure]:
 
 
 def measure_node_mb(question: Mapping[str, object], **engine: str) -> float:
-    """Return the memory of a new node after two answers, one of them with a level that the engine lacks."""
+    """Return the memory of a new node after two results, one of them with a level that the engine lacks."""
     computed = {"define": {"band": {"expression": "strip_accents(origin)"}}, "levels": ["band"]}
     settings = [f"engines.warehouse.{name}={value}" for name, value in engine.items()]
     command = python("-m", "benchmarks.subjects.engine_node", "{port}", *settings)
@@ -106,7 +106,7 @@ def _sample(copies: int) -> Iterator[tuple[ApplicationContext, Any, list[EngineQ
 def record_queries(
     engine: CellEngine, question: Mapping[str, object]
 ) -> Iterator[tuple[ApplicationContext, list[EngineQuery]]]:
-    """Yield the sample over an engine after its first answer, and a list that gets each query."""
+    """Yield the sample over an engine after its first result, and a list that gets each query."""
     sent: list[EngineQuery] = []
     run = engine.run
 

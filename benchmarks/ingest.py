@@ -81,9 +81,9 @@ def ingestion(_: Ground) -> Iterator[Sequence[Case]]:
 
         def exchanged_ms(request: bytes) -> float:
             started = time.perf_counter()
-            answer = connection.exchange(request)
-            if answer.status != 200:
-                raise RuntimeError(f"answered {answer.status}: {answer.body[:500].decode(errors='replace')}")
+            response = connection.exchange(request)
+            if response.status != 200:
+                raise RuntimeError(f"answered {response.status}: {response.body[:500].decode(errors='replace')}")
             return (time.perf_counter() - started) * 1000
 
         def dicts_ms() -> float:

@@ -72,7 +72,7 @@ def name_conditions(facts: Sequence[str]) -> str:
 
 
 def _processor() -> str:
-    """The name of the processor, where Linux tells it."""
+    """The name of the processor, where Linux reports it."""
     cpus = Path("/proc/cpuinfo")
     lines = cpus.read_text(encoding="utf-8").splitlines() if cpus.exists() else []
     names = [line.partition(":")[2].strip() for line in lines if line.startswith("model name")]
@@ -125,7 +125,7 @@ def resident_memory_mb(pid: int) -> float:
     """Return how much memory a process has now.
 
     Raises:
-        FileNotFoundError: there is none, or the system does not tell it.
+        FileNotFoundError: there is none, or the system does not report it.
     """
     return _status_kb(pid, "VmRSS") / 1000
 
@@ -135,7 +135,7 @@ def most_memory_mb(pid: int) -> Iterator[Callable[[], float]]:
     """Watch a process for the length of a block; the call returns the most memory that it had since.
 
     Raises:
-        FileNotFoundError: there is none, or the system does not tell it.
+        FileNotFoundError: there is none, or the system does not report it.
     """
     Path(f"/proc/{pid}/clear_refs").write_text("5", encoding="ascii")  # the peak becomes what it has now
     yield lambda: read_peak_memory_mb(pid)

@@ -74,7 +74,7 @@ async def connect(
     Args:
         connection: of the server.
         name: of this side.
-        direct: whether it has a door for large payloads, as a node has.
+        direct: whether it has an endpoint for large payloads, as a node has.
         stamp: headers on everything that it sends.
     """
     bus = await NatsBus.connect(connection, name=name)
@@ -82,7 +82,7 @@ async def connect(
 
 
 class Told:
-    """A process that was told where the server is; lines go in, and lines come back."""
+    """A process that is given the address of the server, and exchanges lines of text."""
 
     def __init__(self, command: Sequence[str], connection: NatsConnection) -> None:
         self._command = " ".join(command)

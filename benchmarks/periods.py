@@ -34,16 +34,16 @@ MEASURES = {
 
 @contextlib.contextmanager
 def along_time(ground: Ground) -> Iterator[Sequence[Case]]:
-    """Everything in this process. Each query has filters that were hardly asked before, so no kept answer helps."""
+    """Everything in this process. Each query has filters that were hardly asked before, so no cached result helps."""
     months = ["year", "month"]
     items = ["year", "month", "product"]
     days = ["date"]
     facts, covered = (
         Cube.of(
-            CubeDefinition.of(name, base="sales", dimensions=DIMENSIONS, measures=MEASURES, aggregates=kept),
+            CubeDefinition.of(name, base="sales", dimensions=DIMENSIONS, measures=MEASURES, aggregates=aggregates),
             ground.database,
         )
-        for name, kept in (("by rows", "none"), ("by aggregates", "auto"))
+        for name, aggregates in (("by rows", "none"), ("by aggregates", "auto"))
     )
     sides = {
         "closing": (_side(facts, "closing", items), _side(facts, "quantity", items)),

@@ -87,7 +87,7 @@ def pivot_changes(ground: Ground) -> Iterator[Sequence[Case]]:
 
 
 def _question(layout: Mapping[str, Sequence[str]]) -> Mapping[str, object]:
-    """Return what the page will ask for, and some months, so that it is not a kept answer that answers it."""
+    """Return what the page will ask for, and some months, so that no cached result is used."""
     where = {"year": _some_years(), "month": sorted(random.sample(range(1, 13), 6))}
     return {"measures": layout["values"], "levels": layout["rows"], "where": where, "totals": "all"}
 

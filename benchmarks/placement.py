@@ -51,8 +51,8 @@ def placed_dashboard(ground: Ground) -> Iterator[Sequence[Case]]:
         node = distribution.cluster(app, {"a": whole, "b": {}, "c": {}}, properties=_configure(file))[0]
 
         def ask(cube: str, queries: Sequence[CubeQuery]) -> Sequence[object]:
-            answers: Sequence[object] = node.run(node[Manager].query_all([(cube, each) for each in queries]))
-            return answers
+            results: Sequence[object] = node.run(node[Manager].query_all([(cube, query) for query in queries]))
+            return results
 
         reference = "one cube", partial(ask, "whole")
         case = _case("", "dashboard over a placed table", DASHBOARD, partial(ask, "sales"), reference, 1.3)
@@ -101,12 +101,12 @@ def whole_copies(ground: Ground) -> Iterator[Sequence[Case]]:
 
         def ask_each(node: Any, queries: Sequence[CubeQuery]) -> Any:
             async def ask() -> Sequence[object]:
-                return [await node[Manager].query("few", each) for each in queries]
+                return [await node[Manager].query("few", query) for query in queries]
 
             return node.run(ask())
 
         def ask_all(node: Any, queries: Sequence[CubeQuery]) -> Any:
-            return node.run(node[Manager].query_all([("sales", each) for each in queries]))
+            return node.run(node[Manager].query_all([("sales", query) for query in queries]))
 
         yield [
             replace(_case("", title, queries, partial(ask, copy), ("one node", partial(ask, single)), 1.1), name=name)
@@ -127,9 +127,9 @@ def copied_nodes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
             distribution.start()
             (killed,) = nodes[-1].client.post("/cubes/sales/query", json={"measures": ["sold"]}).json()["versions"]
             with ThreadPoolExecutor() as threads:
-                reading = [threads.submit(_keep_reading, each, ground.rows) for each in nodes if each.name != killed]
+                reading = [threads.submit(_keep_reading, node, ground.rows) for node in nodes if node.name != killed]
                 distribution.kill(killed)
-                reads = [read for each in reading for read in each.result()]
+                reads = [read for future in reading for read in future.result()]
             failures.append(sum(not is_exact for is_exact, _ in reads))
             pauses.append(max(seconds for _, seconds in reads))
             tell(f"{failures[-1]} of {len(reads)} reads failed around the end of {killed}")

@@ -25,11 +25,11 @@ LOOK_AGAIN_S = 0.001
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """A server that has answered once.
+    """A server that has responded once.
 
     Args:
         port: where, on the loopback address.
-        ready_ms: from the start of its process to its first answer 200.
+        ready_ms: from the start of its process to its first 200 response.
         pid: of its process.
     """
 
@@ -50,21 +50,21 @@ def python(*arguments: str) -> list[str]:
 
 @contextlib.contextmanager
 def served(command: Sequence[str], path: str, folder: Path = ROOT, *, checkout: Path = ROOT) -> Iterator[Served]:
-    """Start a server, wait until it answers, and end it.
+    """Start a server, wait until it responds, and end it.
 
     Args:
         command: the command line; ``{port}`` in it becomes a free port.
-        path: what is asked until the answer is 200.
+        path: the path that is polled until the status is 200.
         folder: its working folder.
         checkout: the folder whose package `app_framework` it imports.
 
     Raises:
-        RuntimeError: it ended or did not answer in time; with what it said.
+        RuntimeError: it ended or did not respond in time; with what it said.
     """
     port = free_port()
     with tempfile.TemporaryFile() as said:
         started = time.perf_counter()
-        process = _start([each.format(port=port) for each in command], said, folder, checkout)
+        process = _start([argument.format(port=port) for argument in command], said, folder, checkout)
         try:
             _wait_for_answer(process, port, path, said)
             yield Served(port, (time.perf_counter() - started) * 1000, process.pid)

@@ -74,7 +74,7 @@ def processor_time(ground: Ground) -> Iterator[Sequence[Case]]:
         manager = Manager([Catalog("all", [whole.cube])])
 
         def one(queries: Sequence[CubeQuery]) -> Sequence[object]:
-            return asyncio.run(manager.query_all([("sales", each) for each in queries]))
+            return asyncio.run(manager.query_all([("sales", query) for query in queries]))
 
         world = _open(stack, folder, 2)
         two = partial(_ask, world)
@@ -103,7 +103,7 @@ def _open(
 
 
 def _ask(world: QueryNode, queries: Sequence[CubeQuery]) -> Sequence[object]:
-    return world._wait(Manager([Catalog("all", [world.cube])]).query_all([("world", each) for each in queries]))
+    return world._wait(Manager([Catalog("all", [world.cube])]).query_all([("world", query) for query in queries]))
 
 
 def _case(

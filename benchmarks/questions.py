@@ -1,4 +1,4 @@
-"""The questions that a pivot asks of six million facts: to our cube, and as SQL for those who speak it."""
+"""The queries that a pivot asks of six million facts: to our cube, and as SQL for those who speak it."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from app_framework.olap import CubeQuery
 
 Checksum = tuple[int, int]
-"""How many rows an answer has, and the sum of its first whole number: engines that agree in both answer the same."""
+"""The number of rows of a result, and the sum of its first integer. Engines that agree in both count as equal."""
 
 
 @dataclass(frozen=True, slots=True)
 class SuiteQuestion:
-    """A question with its answers in other languages.
+    """A query with its equivalents in other languages.
 
     Args:
         name: what it is.
@@ -112,5 +112,5 @@ SUITE = (
 
 
 def documents() -> Sequence[Mapping[str, object]]:
-    """Return the questions as they are asked over HTTP."""
-    return [question.query for question in SUITE]
+    """Return the queries as they are asked over HTTP."""
+    return [query.query for query in SUITE]

@@ -1,4 +1,4 @@
-"""Readers that send queries at a fixed rate while rows are committed. Every answer is checked.
+"""Readers that send queries at a fixed rate while rows are committed. Every result is checked.
 
 The facts are such that any filter has a sum that is known for every version: each commit brings the same number of rows
 for each bucket and channel, and the quantity of a row is the number of its bucket and one.
@@ -91,7 +91,7 @@ def batch_table(per_cell: int) -> pa.Table:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What a reader was answered.
+    """A result that a reader received.
 
     Args:
         buckets: that it asked for.
@@ -116,9 +116,9 @@ class Load:
         batch_per_cell: how many a commit brings.
 
     Attributes:
-        seen: the answers.
-        refused: answers 429, of readers and of the writer.
-        failed: any other answers, in words.
+        seen: the responses.
+        refused: 429 responses, of readers and of the writer.
+        failed: any other responses, in words.
         versions: of the commits that were acknowledged, in their order.
         commits_ms: how long each of them took.
     """
@@ -133,23 +133,23 @@ class Load:
     commits_ms: list[float] = field(default_factory=list)
 
     def capacity(self, seconds: float) -> float:
-        """Return how many questions per second readers are answered that ask again at once."""
+        """Return the queries per second that readers achieve if they send the next one at once."""
         end = time.monotonic() + seconds
         with ThreadPoolExecutor(READERS) as pool:
             counts = pool.map(lambda _: self._ask_until(end), range(READERS))
             return sum(counts) / seconds
 
     def read(self, rate: float, seconds: float) -> list[float]:
-        """Ask so many questions per second, each when it is due, answered or not the one before; return their times.
+        """Send queries at a fixed rate, also while the previous one is pending. Return their times.
 
-        A reader that is late asks at once, and the time that it was late is in the time of its answer.
+        A reader that is late asks at once, and the time that it was late is in the time of its response.
         """
         before = len(self.seen)
         started = time.monotonic()
         due = [started + number / rate for number in range(int(rate * seconds))]
         with ThreadPoolExecutor(READERS) as pool:
             list(pool.map(lambda reader: self._ask_when_due(due[reader::READERS]), range(READERS)))
-        return [each.took_ms for each in self.seen[before:]]
+        return [reading.took_ms for reading in self.seen[before:]]
 
     @contextlib.contextmanager
     def writing(self, batches_per_s: float) -> Iterator[None]:
@@ -164,21 +164,21 @@ class Load:
             ended.result()
 
     def torn(self) -> list[str]:
-        """Return the answers that are not what their version holds, in words: each one is looked at."""
+        """Return the results that are not what their version holds, in words: each one is looked at."""
         commits = {version: number for number, version in enumerate(self.versions, start=1)}
         known = min(commits, default=0)
         return [
-            f"version {each.version}, buckets {each.buckets}: {each.rows}"
-            for each in self.seen
-            if (each.version >= known > 0 and each.version not in commits)
-            or list(each.rows) != self.expected(each.buckets, commits.get(each.version, 0))
+            f"version {reading.version}, buckets {reading.buckets}: {reading.rows}"
+            for reading in self.seen
+            if (reading.version >= known > 0 and reading.version not in commits)
+            or list(reading.rows) != self.expected(reading.buckets, commits.get(reading.version, 0))
         ]
 
     def expected(self, buckets: Sequence[int], commits: int) -> list[list[object]]:
         """Return the rows that are right after so many commits."""
-        each = self.base_per_cell + commits * self.batch_per_cell
-        quantity = sum(bucket + 1 for bucket in buckets) * each
-        return [[channel, each * len(buckets), quantity] for channel in CHANNELS]
+        rows_per_cell = self.base_per_cell + commits * self.batch_per_cell
+        quantity = sum(bucket + 1 for bucket in buckets) * rows_per_cell
+        return [[channel, rows_per_cell * len(buckets), quantity] for channel in CHANNELS]
 
     def _ask_until(self, end: float) -> int:
         asked = 0
@@ -196,15 +196,15 @@ class Load:
 
     def _ask(self, connection: KeepAlive, due: float) -> None:
         buckets = sorted(random.sample(range(BUCKETS), BUCKETS - 6))
-        question = {"measures": ["lines", "quantity"], "levels": ["channel"], "where": {"bucket": buckets}}
-        answer = connection.exchange(post("/cubes/load/query", question))
+        query = {"measures": ["lines", "quantity"], "levels": ["channel"], "where": {"bucket": buckets}}
+        response = connection.exchange(post("/cubes/load/query", query))
         took_ms = (time.monotonic() - due) * 1000
-        if answer.status == 429:
+        if response.status == 429:
             self.refused += 1
-        elif answer.status != 200:
-            self.failed.append(f"{answer.status}: {answer.body[:300].decode(errors='replace')}")
+        elif response.status != 200:
+            self.failed.append(f"{response.status}: {response.body[:300].decode(errors='replace')}")
         else:
-            document = json.loads(answer.body)
+            document = json.loads(response.body)
             (version,) = document["versions"].values()
             self.seen.append(Seen(buckets, version, document["rows"], took_ms))
 
@@ -215,16 +215,16 @@ class Load:
         with KeepAlive(self.port) as connection:
             while not stop.wait(max(0.0, started + sent / batches_per_s - time.monotonic())):
                 begun = time.perf_counter()
-                answer = connection.exchange(request)
+                response = connection.exchange(request)
                 took_ms = (time.perf_counter() - begun) * 1000
                 sent += 1
-                if answer.status == 200:
-                    self.versions.append(json.loads(answer.body)["version"])
+                if response.status == 200:
+                    self.versions.append(json.loads(response.body)["version"])
                     self.commits_ms.append(took_ms)
-                elif answer.status == 429:
+                elif response.status == 429:
                     self.refused += 1
                 else:
-                    self.failed.append(f"{answer.status}: {answer.body[:300].decode(errors='replace')}")
+                    self.failed.append(f"{response.status}: {response.body[:300].decode(errors='replace')}")
 
 
 def readers_and_writer(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:

@@ -39,13 +39,13 @@ class Ratio:
 def read_ratios(measured: Sequence[Line | Figure]) -> Iterator[Ratio | None]:
     """Yield the ratio of each row, if it has a record. Further references without a target are only information."""
     case = None
-    for each in measured:
-        if isinstance(each, Figure):
-            yield Ratio(median(each.values), min(each.values)) if each.unit == "x" else None
+    for result in measured:
+        if isinstance(result, Figure):
+            yield Ratio(median(result.values), min(result.values)) if result.unit == "x" else None
         else:
-            counts = each.case is not case or each.target is not None
-            case = each.case
-            yield Ratio(each.ratio, each.best_ratio) if counts and each.ratio and each.best_ratio else None
+            counts = result.case is not case or result.target is not None
+            case = result.case
+            yield Ratio(result.ratio, result.best_ratio) if counts and result.ratio and result.best_ratio else None
 
 
 def label_rows(rows: Sequence[Mapping[str, str]]) -> Iterator[str]:

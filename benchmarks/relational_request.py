@@ -77,9 +77,9 @@ def _p50_ms(context: ApplicationContext, path: str, block: int) -> float:
         async with AsyncClient(context) as client:
             for _ in range(block):
                 started = time.perf_counter()
-                answer = await client.get(path)
+                response = await client.get(path)
                 took_s.append(time.perf_counter() - started)
-                assert answer.json() == "tea"
+                assert response.json() == "tea"
         return took_s
 
     return statistics.median(context.call(ask())) * 1000

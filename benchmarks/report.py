@@ -136,17 +136,17 @@ class Page:
 def select_headlines(results: Sequence[Line | Figure]) -> dict[str, Row]:
     """Return a row for each headline figure among some results; a case counts with its first reference."""
     found: dict[str, Row] = {}
-    for each in results:
-        if isinstance(each, Line):
-            own = f"{_number(each.ours.median)} ms"
-            result = own if each.ratio is None else f"{ratio_text(each.ratio)} times the time ({own})"
-            name = each.case.name
-            cells = (result, each.reference, str(each.target or ""), each.verdict)
+    for measured in results:
+        if isinstance(measured, Line):
+            own = f"{_number(measured.ours.median)} ms"
+            result = own if measured.ratio is None else f"{ratio_text(measured.ratio)} times the time ({own})"
+            name = measured.case.name
+            cells = (result, measured.reference, str(measured.target or ""), measured.verdict)
         else:
-            _, middle, *_, target, _ = _figure_row(each)
-            result = f"{ratio_text(median(each.values))} times the time" if each.unit == "x" else middle
-            name = each.name
-            cells = (result, each.reference, target, each.verdict)
+            _, middle, *_, target, _ = _figure_row(measured)
+            result = f"{ratio_text(median(measured.values))} times the time" if measured.unit == "x" else middle
+            name = measured.name
+            cells = (result, measured.reference, target, measured.verdict)
         if title := HEADLINES.get(name):
             found.setdefault(title, dict(zip(HEADLINE_HEADS, (title, *cells), strict=True)))
     return found
@@ -156,12 +156,12 @@ def format_rows(results: Sequence[Line | Figure]) -> list[Row]:
     """Return a row for each result, still without its record and name."""
     rows = []
     case = None
-    for each in results:
-        if isinstance(each, Line):
-            rows.append(dict(zip(HEADS, _row(each, first=each.case is not case), strict=False)))
-            case = each.case
+    for result in results:
+        if isinstance(result, Line):
+            rows.append(dict(zip(HEADS, _row(result, first=result.case is not case), strict=False)))
+            case = result.case
         else:
-            rows.append(dict(zip(FIGURE_HEADS, _figure_row(each), strict=False)))
+            rows.append(dict(zip(FIGURE_HEADS, _figure_row(result), strict=False)))
     return rows
 
 

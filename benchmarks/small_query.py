@@ -46,7 +46,7 @@ def compare_small_queries() -> Iterator[Sequence[Case]]:
                 SELECT origin, count(*), sum(distance), avg(dep_delay) FROM flights
                 WHERE month = {month} AND day BETWEEN {day} AND {day + 2} GROUP BY 1 ORDER BY 1""").fetchall()
 
-        if not all(is_same_answer(ask_cube(*each), run_sql(*each)) for each in DAYS):
+        if not all(is_same_answer(ask_cube(*day), run_sql(*day)) for day in DAYS):
             raise RuntimeError("the cube and its SQL give different answers")
         title = "Small query without HTTP, processor time"
         references = {"SQL in DuckDB alone": _time_days(run_sql)}
@@ -59,4 +59,4 @@ def _time_days(ask: Callable[[int, int], object]) -> Side:
         ask(month, day)
         return 1000 * (time.process_time() - before_s)
 
-    return lambda: median(time_ms(*each) for each in DAYS)
+    return lambda: median(time_ms(*day) for day in DAYS)

@@ -1,4 +1,4 @@
-"""SQL over the PostgreSQL protocol, against the same questions over HTTP; and what connections cost a node."""
+"""SQL over the PostgreSQL protocol, against the same queries over HTTP; and what connections cost a node."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LARGE = "SELECT sale, MEASURE(quantity), MEASURE(revenue) FROM facts WHERE sale 
 
 @contextlib.contextmanager
 def sql_over_the_wire(ground: Ground) -> Iterator[Sequence[Case]]:
-    """A small question again and again, one with other filters each time, and a million rows."""
+    """A small query again and again, one with other filters each time, and a million rows."""
     rows = min(CELLS, ground.rows)
     with listening(ground) as (node, url), psycopg.connect(url, autocommit=True) as connection:
         departments = [row[0] for row in connection.execute("SELECT DISTINCT department FROM covered").fetchall()]
@@ -43,10 +43,10 @@ def sql_over_the_wire(ground: Ground) -> Iterator[Sequence[Case]]:
             return [random.choice(departments) for _ in range(count)]
 
         def wire(asked: Callable[[], list[object]], limit: Callable[[], int]) -> float:
-            return median(timed_ms(connection, f"{SMALL.format(repr(each))} LIMIT {limit()}") for each in asked())
+            return median(timed_ms(connection, f"{SMALL.format(repr(value))} LIMIT {limit()}") for value in asked())
 
         def http(asked: Callable[[], list[object]], limit: Callable[[], int]) -> float:
-            return median(by_http_ms(keep, each, limit()) for each in asked())
+            return median(by_http_ms(keep, value, limit()) for value in asked())
 
         def fixed() -> int:
             return 1000
@@ -107,17 +107,17 @@ def listening(ground: Ground) -> Iterator[tuple[Served, str]]:
 
 
 def timed_ms(connection: psycopg.Connection[tuple[object, ...]], statement: str) -> float:
-    """Return how long an answer takes."""
+    """Return how long a response takes."""
     started = time.perf_counter()
     connection.execute(statement.encode()).fetchall()
     return (time.perf_counter() - started) * 1000
 
 
 def by_http_ms(client: httpx.Client, department: object, limit: int) -> float:
-    """Return how long the same question takes over HTTP, until its answer is read."""
-    question = {"measures": ["revenue"], "levels": ["region"], "where": {"department": department}, "limit": limit}
+    """Return how long the same query takes over HTTP, until its response is read."""
+    query = {"measures": ["revenue"], "levels": ["region"], "where": {"department": department}, "limit": limit}
     started = time.perf_counter()
-    client.post("/cubes/covered/query", json=question).json()
+    client.post("/cubes/covered/query", json=query).json()
     return (time.perf_counter() - started) * 1000
 
 
@@ -136,18 +136,18 @@ def by_adbc_ms(url: str, known: int, rows: int) -> float:
 def by_arrow_ms(node: Served, known: int, rows: int) -> float:
     """Return how long they take as Arrow over HTTP."""
     first = random.randint(0, known - rows)
-    question = {"measures": ["quantity", "revenue"], "levels": ["sale"]}
-    question |= {"where": {"sale": {"from": first, "to": first + rows - 1}}}  # type: ignore[dict-item]
+    query = {"measures": ["quantity", "revenue"], "levels": ["sale"]}
+    query |= {"where": {"sale": {"from": first, "to": first + rows - 1}}}  # type: ignore[dict-item]
     started = time.perf_counter()
-    answer = receive(node.port, "/cubes/facts/query", question, ARROW)
-    found = pa.ipc.open_stream(io.BytesIO(answer.body)).read_all()
+    response = receive(node.port, "/cubes/facts/query", query, ARROW)
+    found = pa.ipc.open_stream(io.BytesIO(response.body)).read_all()
     elapsed_ms = (time.perf_counter() - started) * 1000
     expect(found, rows)
     return elapsed_ms
 
 
 def expect(found: pa.Table, rows: int) -> None:
-    """Refuse to compare answers of different lengths.
+    """Refuse to compare results of different lengths.
 
     Raises:
         RuntimeError: rows are missing.

@@ -34,7 +34,7 @@ BARE_NODE = python("-m", "benchmarks.subjects.bare_node", "{port}", str(DATA))
 
 @contextlib.contextmanager
 def node_start() -> Iterator[Sequence[Case]]:
-    """Time the whole process until its first answer with data. An untimed start lets Python compile the modules."""
+    """Time the whole process until its first response with data. An untimed start lets Python compile the modules."""
     start_ms(SAMPLE, FLIGHTS), start_ms(BARE_NODE, FLIGHTS_BY_HAND)
     yield [
         Case(
@@ -76,6 +76,6 @@ def help_page() -> Iterator[Sequence[Case]]:
 
 
 def start_ms(command: Sequence[str], path: str) -> float:
-    """Start a server once and return how long it took to answer."""
+    """Start a server once and return how long it took to respond."""
     with served(command, path) as server:
         return server.ready_ms

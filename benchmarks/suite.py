@@ -16,7 +16,7 @@ from benchmarks.questions import SUITE, Checksum, SuiteQuestion
 
 @contextlib.contextmanager
 def engine_suite(ground: Ground) -> Iterator[Sequence[Case]]:
-    """Everything in this process, with the same files loaded; engines that answer differently are not compared."""
+    """Everything in this process, with the same files loaded; engines with different results are not compared."""
     with _opened(ground) as (peers, absent):
         ours = _side(lambda question: ground.cube.query_sync(question.asked))
         references = {name: _side(peer.run) for name, peer in peers.items()}
@@ -26,17 +26,17 @@ def engine_suite(ground: Ground) -> Iterator[Sequence[Case]]:
 
 @contextlib.contextmanager
 def each_question(ground: Ground) -> Iterator[Sequence[Case]]:
-    """The same, a line for each question: where the others win. It is measured when it is asked for only."""
+    """The same, a line for each query: where the others win. It is measured when it is asked for only."""
     with _opened(ground) as (peers, absent):
         yield [
             Case(
                 f"question-{number}",
-                question.name,
-                partial(_run_ms, lambda question: ground.cube.query_sync(question.asked), question),
-                {name: partial(_run_ms, peer.run, question) for name, peer in peers.items()},
+                query.name,
+                partial(_run_ms, lambda question: ground.cube.query_sync(question.asked), query),
+                {name: partial(_run_ms, peer.run, query) for name, peer in peers.items()},
                 absent=absent,
             )
-            for number, question in enumerate(SUITE, start=1)
+            for number, query in enumerate(SUITE, start=1)
         ]
 
 
@@ -44,7 +44,7 @@ def each_question(ground: Ground) -> Iterator[Sequence[Case]]:
 def _opened(ground: Ground) -> Iterator[tuple[Mapping[str, Peer], Mapping[str, str]]]:
     """Yield the peers that are here, and why others are not."""
     with contextlib.ExitStack() as stack:
-        expected = {question.name: _checksum(ground, question) for question in SUITE}
+        expected = {query.name: _checksum(ground, query) for query in SUITE}
         peers = dict[str, Peer]()
         absent = dict[str, str]()
         for name in PEERS:
@@ -59,7 +59,7 @@ def _opened(ground: Ground) -> Iterator[tuple[Mapping[str, Peer], Mapping[str, s
 
 
 def _side(run: Callable[[SuiteQuestion], object]) -> Side:
-    return lambda: geometric_mean([_run_ms(run, question) for question in SUITE])
+    return lambda: geometric_mean([_run_ms(run, query) for query in SUITE])
 
 
 def _run_ms(run: Callable[[SuiteQuestion], object], question: SuiteQuestion) -> float:
@@ -69,17 +69,17 @@ def _run_ms(run: Callable[[SuiteQuestion], object], question: SuiteQuestion) -> 
 
 
 def _checksum(ground: Ground, question: SuiteQuestion) -> Checksum:
-    answer = ground.cube.query_sync(question.asked)
+    result = ground.cube.query_sync(question.asked)
     place = len(question.asked.levels)
-    return len(answer), sum(int(str(row[place])) for row in answer.rows)
+    return len(result), sum(int(str(row[place])) for row in result.rows)
 
 
 def _compare(name: str, peer: Peer, expected: Mapping[str, Checksum]) -> None:
-    """Refuse to compare times of answers that are not the same.
+    """Refuse to compare times of results that are not the same.
 
     Raises:
         RuntimeError: one is not.
     """
-    for question in SUITE:
-        if (found := peer.checksum(question)) != expected[question.name]:
-            raise RuntimeError(f"{name}, {question.name}: {found} and not {expected[question.name]}")
+    for query in SUITE:
+        if (found := peer.checksum(query)) != expected[query.name]:
+            raise RuntimeError(f"{name}, {query.name}: {found} and not {expected[query.name]}")

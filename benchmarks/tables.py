@@ -53,7 +53,7 @@ class Tables:
         self._messengers = messengers
         self.alone = self._node("alone", LocalConsensusStore(folder / "decisions.db"), None)
         store = SharedStore(None)
-        self.pair = [self._node(name, store, each) for name, each in zip("ab", messengers, strict=True)]
+        self.pair = [self._node(name, store, messenger) for name, messenger in zip("ab", messengers, strict=True)]
 
     def _node(self, name: str, store: ConsensusStore, messenger: Messenger | None) -> KeyedTables:
         return KeyedTables(
@@ -75,10 +75,10 @@ class Tables:
         await self._messengers[1].serve("echo", _echo)
         for name, copies in (("entries", 2), ("single", 1)):
             while not all(  # noqa: ASYNC110 (no event tells of it)
-                len(each.active) == copies and each.owner[0] == each.nodes[0]
+                len(partition.active) == copies and partition.owner[0] == partition.nodes[0]
                 for node in self.pair
                 if name in node.records
-                for each in node.records[name].partitions
+                for partition in node.records[name].partitions
             ):
                 await asyncio.sleep(0.05)
         await asyncio.sleep(2)
@@ -113,7 +113,7 @@ class Tables:
         self, node: KeyedTables, table: str, fits: Callable[[str], bool], writers: int, writes: int
     ) -> float:
         number = next(self._numbers)
-        keys = [key for each in range(4 * writes) if fits(key := f"users/{number}-{each}")][:writes]
+        keys = [key for index in range(4 * writes) if fits(key := f"users/{number}-{index}")][:writes]
         return await _put_ms(node, table, keys, writers) / len(keys)
 
     async def read_ms(self) -> float:

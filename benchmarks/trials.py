@@ -80,12 +80,12 @@ class Figure:
 
     @property
     def verdict(self) -> Verdict:
-        """Whether the bound is kept; empty without one."""
+        """Whether the bound is met; empty without one."""
         return self.bound.judge(self.values) if self.bound is not None else ""
 
     @property
     def is_wrong(self) -> bool:
-        """Whether something happened that never may, such as a wrong answer or a lost write. Its bound is 0."""
+        """Whether something happened that never may, such as a wrong result or a lost write. Its bound is 0."""
         return self.bound is not None and self.bound.limit == 0 and any(self.values)
 
     def shown(self, value: float) -> str:

@@ -16,7 +16,7 @@ class Measurement:
 
     results: list[Line | Figure] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
-    """Wrong answers, lost writes, and whatever else kept it from being measured."""
+    """Wrong results, lost writes, and whatever else kept it from being measured."""
 
 
 class Judge:
@@ -47,7 +47,7 @@ class Judge:
     def enter(self, name: str, measurement: Measurement) -> None:
         """Judge the first or a further measurement of a benchmark."""
         before = self._before.get(name, [])
-        if measurement.errors:  # the time of a wrong answer means nothing
+        if measurement.errors:  # the time of a wrong result means nothing
             self.errors[name] = measurement.errors
             self.regressions[name] = {}
             self._page.rows[name] = [row | {"status": FAILED} for row in before or [{"benchmark": "Not measured"}]]

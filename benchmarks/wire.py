@@ -1,4 +1,4 @@
-"""The cheapest HTTP client there is: one kept connection, requests made beforehand, a body by its length.
+"""The cheapest HTTP client there is: one keep-alive connection, requests made beforehand, a body by its length.
 
 Any real client costs several times what a small request costs the server, and would hide the difference between two.
 """
@@ -25,7 +25,7 @@ _CHUNKED = b"transfer-encoding: chunked"
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a server answered."""
+    """The response of a server."""
 
     status: int
     body: bytes
@@ -61,7 +61,7 @@ class KeepAlive:
         return self.exchange(post(path, document))
 
     def exchange(self, request: bytes) -> Answer:
-        """Send a request as it goes over the wire and return the whole answer.
+        """Send a request as it goes over the wire and return the whole response.
 
         Raises:
             ConnectionError: the server closed the connection.
@@ -70,14 +70,14 @@ class KeepAlive:
         return self.receive()
 
     def send(self, request: bytes) -> None:
-        """Send a request; its answer is received later. A connection that was idle for long is opened anew."""
+        """Send a request; its response is received later. A connection that was idle for long is opened anew."""
         if time.monotonic() - self._used_s > IDLE_S_MAX:
             self.close()
             self._socket = self._opened()
         self._socket.sendall(request)
 
     def receive(self) -> Answer:
-        """Return the whole answer to the request that was sent.
+        """Return the whole response to the request that was sent.
 
         Raises:
             ConnectionError: the server closed the connection.
@@ -100,15 +100,15 @@ class KeepAlive:
         """Exchange requests one after the other and return the median of their times.
 
         Raises:
-            RuntimeError: one of them was not answered 200.
+            RuntimeError: one of them did not get status 200.
         """
         times = []
         for request in requests:
             started = time.perf_counter()
-            answer = self.exchange(request)
+            response = self.exchange(request)
             times.append(time.perf_counter() - started)
-            if answer.status != 200:
-                raise RuntimeError(f"answered {answer.status}: {answer.body.decode(errors='replace')}")
+            if response.status != 200:
+                raise RuntimeError(f"answered {response.status}: {response.body.decode(errors='replace')}")
         return median(times) * 1000
 
     def close(self) -> None:
@@ -121,7 +121,7 @@ class KeepAlive:
         return opened
 
     def _receive_chunks(self, received: bytearray) -> bytes:
-        """Return the body of a large answer, which a node sends in chunks while it writes them."""
+        """Return the body of a large response, which a node sends in chunks while it writes them."""
         chunks: list[bytearray] = []
         while not chunks or chunks[-1]:
             while (end := received.find(b"\r\n")) < 0:

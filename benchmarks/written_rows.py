@@ -46,11 +46,11 @@ def _try_once(tell: Tell) -> list[Figure]:
             idle[logs] = _measure_idle(nodes)
             tell(f"with {logs} logs, an idle node takes {idle[logs]:.2f} % of a core")
             if logs == 1:
-                row_s = _measure_row([each.port for each in nodes], ids, lambda: _sum_time_s(nodes))  # noqa: B023
+                row_s = _measure_row([node.port for node in nodes], ids, lambda: _sum_time_s(nodes))  # noqa: B023
                 tell(f"a row takes {row_s * 1000:.2f} ms on three nodes, and {single_s * 1000:.2f} ms on one")
-                pauses = [_measure_pause(trio, each, ids) for each in nodes]
+                pauses = [_measure_pause(trio, node, ids) for node in nodes]
                 written = next(ids)
-                wrong = sum(each.told(COUNT)["rows"] != [[written]] for each in nodes)
+                wrong = sum(node.told(COUNT)["rows"] != [[written]] for node in nodes)
     return [
         Figure("Written table with `copies: all`: pause of writes after `kill -9` of a node", pauses, "s", Bound(10)),
         Figure("… nodes that lack a row afterwards", [wrong], "", Bound(0)),
@@ -111,14 +111,14 @@ def _measure_row(ports: Sequence[int], ids: Iterator[int], read_time_s: Callable
     with ThreadPoolExecutor(WRITERS) as threads:
         [*threads.map(keep_writing, range(WRITERS), [3] * WRITERS)]  # the first writes import modules
         before_s = read_time_s()
-        each = WRITES // WRITERS
-        [*threads.map(keep_writing, range(WRITERS), [each] * WRITERS)]
-    return (read_time_s() - before_s) / (each * WRITERS)
+        writes_per_writer = WRITES // WRITERS
+        [*threads.map(keep_writing, range(WRITERS), [writes_per_writer] * WRITERS)]
+    return (read_time_s() - before_s) / (writes_per_writer * WRITERS)
 
 
 def _measure_pause(trio: Trio, killed: ClusterNode, ids: Iterator[int]) -> float:
     """Return the longest time between two writes through another node, around a kill."""
-    port = next(each.port for each in trio.nodes.values() if each is not killed)
+    port = next(node.port for node in trio.nodes.values() if node is not killed)
     times = [time.monotonic()]
     killed.kill_machine()
     with KeepAlive(port) as connection:
@@ -132,10 +132,10 @@ def _measure_pause(trio: Trio, killed: ClusterNode, ids: Iterator[int]) -> float
 
 
 def _write_row(connection: KeepAlive, id_: int) -> None:
-    answer = connection.post(ROWS, [{"id": id_, "region": f"region {id_ % 30}", "amount": id_}])
-    if answer.status != 200:
-        raise RuntimeError(f"a write has failed: {answer.body!r}")
+    response = connection.post(ROWS, [{"id": id_, "region": f"region {id_ % 30}", "amount": id_}])
+    if response.status != 200:
+        raise RuntimeError(f"a write has failed: {response.body!r}")
 
 
 def _sum_time_s(nodes: Sequence[ClusterNode]) -> float:
-    return sum(sum(each.cpu_s()) for each in nodes)
+    return sum(sum(node.cpu_s()) for node in nodes)

@@ -33,7 +33,7 @@ app = Application(sources=[router])
 
 @contextlib.contextmanager
 def compare_web_start() -> Iterator[Sequence[Case]]:
-    """Measure the processor time until the first answer of a route. An untimed start compiles the modules."""
+    """Measure the processor time until the first response of a route. An untimed start compiles the modules."""
     with TemporaryDirectory(prefix="benchmark-web-") as folder:
         python = install_starter("web", Path(folder))
         ours = partial(_start_ms, _run_command(python, "benchmarks.subjects.wired_route:app"))
@@ -44,7 +44,7 @@ def compare_web_start() -> Iterator[Sequence[Case]]:
 
 
 def request_during_reloads(trials: int, _: Tell) -> Sequence[Figure]:
-    """Change the answer of a route, and ask for it until the new one comes."""
+    """Change the response of a route, and ask for it until the new one comes."""
     with TemporaryDirectory(prefix="benchmark-reload-") as folder:
         main = Path(folder, "main.py")
         main.write_text(MAIN.format(version=""))
@@ -82,9 +82,9 @@ def _wait_for_version(port: int, version: str) -> tuple[int, float]:
                 raise RuntimeError(f"the application did not restart within {START_TIMEOUT_S:g} s")
             try:
                 client.request("GET", "/version")
-                with client.getresponse() as answer:
-                    body = answer.read()
-                    failed += answer.status != 200
+                with client.getresponse() as response:
+                    body = response.read()
+                    failed += response.status != 200
             except (OSError, http.client.HTTPException):
                 failed += 1
                 client.close()

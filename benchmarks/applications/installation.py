@@ -14,10 +14,10 @@ def install_starter(name: str, folder: Path) -> str:
     """Create a virtual environment with one starter and links to the installed libraries, and return its Python."""
     venv.create(folder, symlinks=True)
     libraries = Path(sysconfig.get_path("purelib", "venv", {"base": str(folder)}))
-    for each in Path(sysconfig.get_path("purelib")).iterdir():
+    for entry in Path(sysconfig.get_path("purelib")).iterdir():
         # Code in `.pth` files would lengthen every start, and so improve the ratio of two.
-        if not each.name.startswith("app_framework_starter_") and each.suffix != ".pth":
-            (libraries / each.name).symlink_to(each)
+        if not entry.name.startswith("app_framework_starter_") and entry.suffix != ".pth":
+            (libraries / entry.name).symlink_to(entry)
     (libraries / "app_framework.pth").write_text(str(ROOT), encoding="utf-8")
     announce_starter(ROOT / "starters" / name, libraries)
     return str(folder / "bin" / "python")

@@ -83,9 +83,9 @@ class Worker:
         import psutil
 
         used_s = 0.0
-        for each in (*self._server.children(), self._server):
+        for process in (*self._server.children(), self._server):
             with contextlib.suppress(psutil.NoSuchProcess):  # its time has gone to its parent
-                used_s += sum(each.cpu_times()[:4])
+                used_s += sum(process.cpu_times()[:4])
         return used_s
 
 

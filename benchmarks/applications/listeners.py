@@ -96,13 +96,13 @@ class Shop(Countdown):
     async def fill(self, waiting: int) -> None:
         # The listener may already have claimed some of the rows that are copied.
         of_claims = ("begun", "claim", "claimed_until", "attempts")
-        columns = [each for each in deliveries.c if each.name not in ("id", *of_claims)]
+        columns = [column for column in deliveries.c if column.name not in ("id", *of_claims)]
         async with transaction():
             for number in range(KEYS):
                 await self.messages.publish(OrderPlaced(number=number, customer=number))
         async with transaction():
             for copy in range(1, waiting // KEYS):
-                later = (each + copy if each.name in ("created", "due") else each for each in columns)
+                later = (column + copy if column.name in ("created", "due") else column for column in columns)
                 first = sa.select(*later).order_by(deliveries.c.id).limit(KEYS)
                 await self.session.execute(deliveries.insert().from_select(columns, first))
             earlier = deliveries.c.created - 3600

@@ -21,7 +21,7 @@ FRAMEWORKS = {"FastAPI with dishka": "dishka", "Litestar": "litestar", "FastAPI 
 
 
 @contextlib.contextmanager
-def compare_with_frameworks(each: int = REQUESTS_EACH) -> Iterator[Sequence[Case]]:
+def compare_with_frameworks(requests_per_client: int = REQUESTS_EACH) -> Iterator[Sequence[Case]]:
     """Yield the comparison, with one server for each framework that is installed."""
     with contextlib.ExitStack() as stack:
         references = dict[str, Side]()
@@ -31,22 +31,26 @@ def compare_with_frameworks(each: int = REQUESTS_EACH) -> Iterator[Sequence[Case
                 absent[name] = NOT_INSTALLED
                 continue
             target = f"benchmarks.subjects.shop.with_{library}:app"
-            references[name] = _serve(stack, python("-m", "uvicorn", target, "--port={port}", "--no-access-log"), each)
+            references[name] = _serve(
+                stack, python("-m", "uvicorn", target, "--port={port}", "--no-access-log"), requests_per_client
+            )
         title = "Route with three components, processor time of the server per request"
-        yield [Case("routes", title, _serve(stack, OURS, each), references, Target(1.1, every=True), absent)]
+        yield [
+            Case("routes", title, _serve(stack, OURS, requests_per_client), references, Target(1.1, every=True), absent)
+        ]
 
 
-def _serve(stack: contextlib.ExitStack, command: Sequence[str], each: int) -> Side:
-    """Start a server, check its answer, and return the side that measures it."""
+def _serve(stack: contextlib.ExitStack, command: Sequence[str], requests_per_client: int) -> Side:
+    """Start a server, check its response, and return the side that measures it."""
     server = stack.enter_context(served(command, PATH))
     with KeepAlive(server.port) as connection:
-        if (answer := json.loads(connection.get(PATH).body)) != EXPECTED:
-            raise RuntimeError(f"{' '.join(command)} answers {answer} instead of {EXPECTED}")
-    send_all = all_at_once(stack, server.port, lambda: get(PATH), each)
+        if (body := json.loads(connection.get(PATH).body)) != EXPECTED:
+            raise RuntimeError(f"{' '.join(command)} answers {body} instead of {EXPECTED}")
+    send_all = all_at_once(stack, server.port, lambda: get(PATH), requests_per_client)
 
     def time_request_ms() -> float:
         before_s = read_processor_time_s(server.pid)
         send_all()
-        return (read_processor_time_s(server.pid) - before_s) * 1000 / (each * CLIENTS)
+        return (read_processor_time_s(server.pid) - before_s) * 1000 / (requests_per_client * CLIENTS)
 
     return time_request_ms

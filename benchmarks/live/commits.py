@@ -43,8 +43,8 @@ def compare_commits(ground: Ground) -> Iterator[Sequence[Case]]:
         raw = stack.enter_context(open_reference(file))
         upserts = [ReferenceWriter(stack.enter_context(raw.cursor())).upsert for _ in range(WRITERS)]
         theirs = _Writers(os.getpid(), upserts, rows, lambda: raw.sql("SELECT count(*) FROM sales").fetchall()[0][0])
-        for each in (ours, tenth, theirs):
-            each.measure_one()  # a node builds its index
+        for side in (ours, tenth, theirs):
+            side.measure_one()  # a node builds its index
         title = f"Processor time: commit of one row into {rows:,}"
         yield [
             Case("live-commit", title, ours.measure_one, {REFERENCE: theirs.measure_one}),
@@ -63,8 +63,8 @@ def compare_commits(ground: Ground) -> Iterator[Sequence[Case]]:
                 Target(1.3),
             ),
         ]
-        for each in (ours, tenth, theirs):
-            each.check_rows()  # only now, because a node answers repeated queries by building aggregates
+        for side in (ours, tenth, theirs):
+            side.check_rows()  # only now, because a node answers repeated queries by building aggregates
 
 
 def _open_node(stack: ExitStack, file: Path, rows: int) -> _Writers:
@@ -74,7 +74,7 @@ def _open_node(stack: ExitStack, file: Path, rows: int) -> _Writers:
     def count_rows() -> object:
         return json.loads(connections[0].post("/cubes/sales/query", {"measures": ["orders"]}).body)["rows"][0][0]
 
-    return _Writers(node.pid, [partial(post_sale, each) for each in connections], rows, count_rows)
+    return _Writers(node.pid, [partial(post_sale, connection) for connection in connections], rows, count_rows)
 
 
 class _Writers:

@@ -55,7 +55,7 @@ QUERIES: list[dict[str, Any]] = [
 
 @contextmanager
 def compare_dashboards(ground: Ground) -> Iterator[Sequence[Case]]:
-    """Start two nodes, one with a tenth of the rows, and DuckDB alone. Their answers are compared at the end."""
+    """Start two nodes, one with a tenth of the rows, and DuckDB alone. Their results are compared at the end."""
     rows = choose_size(ground)
     with ExitStack() as stack:
         file = stack.enter_context(write_sales(rows))
@@ -76,8 +76,8 @@ def compare_dashboards(ground: Ground) -> Iterator[Sequence[Case]]:
                 "live-followed", "… followed, with all 40 answers", ours.follow, {REFERENCE: theirs.follow}, Target(0.5)
             ),
         ]
-        for each in (ours, theirs):
-            each.write(max(ours.written, theirs.written) - each.written)
+        for side in (ours, theirs):
+            side.write(max(ours.written, theirs.written) - side.written)
         for found, right in zip(chain(*ours.read()), chain(*theirs.read()), strict=True):
             if not (math.isclose(found, right, rel_tol=1e-11) if isinstance(found, float) else found == right):
                 raise RuntimeError(f"the node answers {found} instead of {right}")

@@ -145,7 +145,7 @@ class _Shop:
         return _time(partial(self.plain.query_sync, CubeQuery(["sizes"], ["shop"], where={"month": 13})), self.write)
 
     def compare_scenario(self, name: str, way: str, cube: Cube, target: Target) -> Case:
-        offer, master = (CubeQuery(["units"], ["shop"], branch=each) for each in ("offer", "master"))
+        offer, master = (CubeQuery(["units"], ["shop"], branch=branch) for branch in ("offer", "master"))
         if cube.query_sync(offer).rows != self.plain.query_sync(offer).rows:
             raise RuntimeError("the aggregate and the rows give different answers for the scenario")
         ours, theirs = (_time(partial(cube.query_sync, query), self.write) for query in (offer, master))

@@ -93,9 +93,9 @@ def serve_sales(file: Path) -> Iterator[Served]:
 
 def post_sale(connection: KeepAlive, sale: Sale) -> None:
     """Commit a row over HTTP. Any refusal fails the benchmark, also a 429."""
-    answer = connection.post("/database/tables/sales/rows", [sale])
-    if answer.status != 200:
-        raise RuntimeError(f"answered {answer.status}: {answer.body[:500].decode(errors='replace')}")
+    response = connection.post("/database/tables/sales/rows", [sale])
+    if response.status != 200:
+        raise RuntimeError(f"answered {response.status}: {response.body[:500].decode(errors='replace')}")
 
 
 @contextmanager

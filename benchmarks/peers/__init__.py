@@ -1,4 +1,4 @@
-"""Engines that answer the same questions over the same files, each as its own users would write it.
+"""Engines that answer the same queries over the same files, each as its own users would write it.
 
 Each module is a class with `opened(files)` that loads what is needed, and `run(question)`; it is imported when it is
 measured, because none of the libraries is needed for anything else (`benchmarks/requirements.lock`).
@@ -23,10 +23,10 @@ class Peer(Protocol):
     """An engine with the facts in it."""
 
     def run(self, question: SuiteQuestion) -> object:
-        """Answer a question; the answer is whole when this returns."""
+        """Run a query; the Run is whole when this returns."""
 
     def checksum(self, question: SuiteQuestion) -> Checksum:
-        """Answer it and return what tells whether the answer is right."""
+        """Run a query and return the checksum of its result."""
 
     def close(self) -> None:
         """Let go of everything."""

@@ -41,15 +41,15 @@ class ChdbTables:
         self._load(files, "stores", "store")
 
     def run(self, question: SuiteQuestion) -> pa.Table:
-        """Answer a question."""
+        """Run a query."""
         sql = question.sql.replace("median(", "quantileExactInclusive(0.5)(")
         result = self._session.query(sql, "Arrow")
         return pa.ipc.open_file(pa.BufferReader(result.bytes())).read_all()
 
     def checksum(self, question: SuiteQuestion) -> Checksum:
-        """Answer it, and sum its first measure."""
-        answer = self.run(question)
-        return len(answer), sum(answer.column(str(question.asked.measures[0])).to_pylist())
+        """Run a query, and sum its first measure."""
+        result = self.run(question)
+        return len(result), sum(result.column(str(question.asked.measures[0])).to_pylist())
 
     def close(self) -> None:
         """End the session and remove its files."""

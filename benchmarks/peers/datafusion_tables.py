@@ -42,13 +42,13 @@ class DataFusionTables:
             self._context.register_record_batches(name, [batches[part::cores] for part in range(cores)])
 
     def run(self, question: SuiteQuestion) -> pa.Table:
-        """Answer a question."""
+        """Run a query."""
         return self._context.sql(question.sql).to_arrow_table()
 
     def checksum(self, question: SuiteQuestion) -> Checksum:
-        """Answer it, and sum its first measure."""
-        answer = self.run(question)
-        return len(answer), sum(answer.column(str(question.asked.measures[0])).to_pylist())
+        """Run a query, and sum its first measure."""
+        result = self.run(question)
+        return len(result), sum(result.column(str(question.asked.measures[0])).to_pylist())
 
     def close(self) -> None:
         """Let go of the tables."""

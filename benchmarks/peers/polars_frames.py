@@ -31,13 +31,13 @@ class PolarsFrames:
         return grouped.with_columns(pl.col(pl.Categorical).cast(pl.String)).sort(levels)
 
     def run(self, question: SuiteQuestion) -> pl.DataFrame:
-        """Answer a question."""
+        """Run a query."""
         return QUERIES[question.name](self).collect()
 
     def checksum(self, question: SuiteQuestion) -> Checksum:
-        """Answer it, and sum its first measure."""
-        answer = self.run(question)
-        return len(answer), int(answer[str(question.asked.measures[0])].sum())
+        """Run a query, and sum its first measure."""
+        result = self.run(question)
+        return len(result), int(result[str(question.asked.measures[0])].sum())
 
     def close(self) -> None:
         """Let go of the frames."""
@@ -45,7 +45,7 @@ class PolarsFrames:
 
 
 def _subtotals(frames: PolarsFrames) -> pl.LazyFrame:
-    """Polars has no ROLLUP: four queries that it runs together, one after the other in the answer."""
+    """Polars has no ROLLUP: four queries that it runs together, one after the other in the result."""
     levels = ("region", "country", "year")
     parts = [frames.by(*levels[:count]) for count in (3, 2, 1)]
     total = frames.sales.select(pl.len().alias("lines"), pl.col("revenue").sum())
@@ -66,7 +66,7 @@ _BEST_FIRST = {"by": "quantity", "descending": True}
 
 QUERIES: dict[str, Query] = dict(
     zip(
-        (question.name for question in SUITE),
+        (query.name for query in SUITE),
         (
             lambda f: f.sales.select(
                 lines=_LINES, quantity=_QUANTITY, revenue=_REVENUE, mean_discount=pl.col("discount").mean()

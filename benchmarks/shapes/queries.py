@@ -189,9 +189,9 @@ def list_clickbench_shapes(rows: int, user_id: int, url_id: int) -> Mapping[str,
         ),
     )
     return {
-        f"ClickBench {number}": each if isinstance(each, Shape) else each.over(PAGE_VIEWS)
-        for number, each in enumerate(shapes)
-        if each is not None
+        f"ClickBench {number}": shape if isinstance(shape, Shape) else shape.over(PAGE_VIEWS)
+        for number, shape in enumerate(shapes)
+        if shape is not None
     }
 
 
@@ -223,7 +223,7 @@ def list_h2oai_shapes() -> Mapping[str, Shape]:
 
 
 def _list_first_rows(columns: str, where: Filters, order: str) -> Shape:
-    """Return a drillthrough. The id of a row decides between equal values, so that the answers can be compared."""
+    """Return a drillthrough. The id of a row decides between equal values, so that the results can be compared."""
     keys = [*order.split(), "view_id"]
     request = Drillthrough(
         columns=columns.split(),

@@ -48,7 +48,7 @@ class Sides:
         return self.alone.execute(sql).fetchall()
 
     def check(self, name: str, shape: Shape) -> None:
-        """Compare the answers of both sides.
+        """Compare the results of both sides.
 
         Raises:
             RuntimeError: they differ.
@@ -80,7 +80,7 @@ def compare_shapes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
         ratios = [[ours / theirs for ours, theirs in times[name]] for name in names]
         return [geometric_mean(trial) for trial in zip(*ratios, strict=True)]
 
-    beyond = [median((ours - ALLOWANCE_MS) / theirs for ours, theirs in each) for each in times.values()]
+    beyond = [median((ours - ALLOWANCE_MS) / theirs for ours, theirs in pairs) for pairs in times.values()]
     title = f"{len(times)} query shapes against DuckDB alone, geometric mean"
     return [
         Figure(title, average([*times]), "x", Bound(1.1, noisy=True)),
@@ -110,7 +110,7 @@ def open_sides(rows: int) -> Iterator[Sides]:
             columns = {
                 table.name: alone.read_parquet(str(folder / f"{table.name}.parquet")).columns for table in tables
             }
-            models = {name: Cube.of(define_cube(name, each), database).model for name, each in columns.items()}
+            models = {name: Cube.of(define_cube(name, column), database).model for name, column in columns.items()}
             yield Sides({name: Cube(model, database, rows_max=rows) for name, model in models.items()}, alone)
 
 
@@ -118,7 +118,7 @@ def _time_both_ms(ours: Callable[[], Rows], theirs: Callable[[], Rows]) -> tuple
     samples: list[tuple[float, float]] = []
     while sum(map(sum, samples)) < SAMPLE_MS:
         samples.append((_time_ms(ours), _time_ms(theirs)))
-    return median(each[0] for each in samples), median(each[1] for each in samples)
+    return median(sample[0] for sample in samples), median(sample[1] for sample in samples)
 
 
 def _time_ms(action: Callable[[], Rows]) -> float:

@@ -39,13 +39,13 @@ class Warehouse:
     raw: duckdb.DuckDBPyConnection
 
     def check(self, query: Query) -> None:
-        """Compare the answers of both sides.
+        """Compare the results of both sides.
 
         Raises:
             RuntimeError: they differ.
         """
-        answer = json.loads(self._send(query))
-        ours = [[member] for member in answer["members"]] if "members" in answer else answer["rows"]
+        result = json.loads(self._send(query))
+        ours = [[member] for member in result["members"]] if "members" in result else result["rows"]
         theirs = self.raw.execute(query.sql).fetchall()
         if theirs == [(None,)]:  # SQL has a row for the sum of nothing, and a cube has none
             ours = ours or [[None]]
@@ -53,22 +53,24 @@ class Warehouse:
             raise RuntimeError(f"{query.name}: the node answers {ours[:3]}, and DuckDB {theirs[:3]}")
 
     def time_node_ms(self, query: Query) -> float:
-        """Return the processor time of the node for one answer."""
+        """Return the processor time of the node for one result."""
         before_s = read_processor_time_s(self.pid)
         self._send(query)
         return (read_processor_time_s(self.pid) - before_s) * 1000
 
     def time_sql_ms(self, query: Query) -> float:
-        """Return the processor time of DuckDB for one answer."""
+        """Return the processor time of DuckDB for one result."""
         before_s = time.process_time()
         self.raw.execute(query.sql).fetchall()
         return (time.process_time() - before_s) * 1000
 
     def _send(self, query: Query) -> bytes:
-        answer = self.node.exchange(query.request)
-        if answer.status != 200:
-            raise RuntimeError(f"{query.name}: answered {answer.status}: {answer.body[:500].decode(errors='replace')}")
-        return answer.body
+        response = self.node.exchange(query.request)
+        if response.status != 200:
+            raise RuntimeError(
+                f"{query.name}: answered {response.status}: {response.body[:500].decode(errors='replace')}"
+            )
+        return response.body
 
 
 @contextlib.contextmanager

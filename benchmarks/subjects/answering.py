@@ -1,4 +1,4 @@
-"""The process that answers: one subject through our messenger, one with nats-py alone.
+"""The process that responds: one subject through our messenger, one with nats-py alone.
 
 python -m benchmarks.subjects.answering       # server, user and password are lines of the standard input
 """
@@ -21,7 +21,7 @@ STAMP = {"Af-Epoch": "17"}
 
 
 async def main() -> None:
-    """Answer until the standard input ends."""
+    """Respond until the standard input ends."""
     connection = read_connection()
     messenger = await connect(connection, "answering", stamp=STAMP)
     await messenger.serve(OURS, echo)
@@ -38,7 +38,7 @@ async def main() -> None:
 
 
 async def echo(call: Call) -> bytes:
-    """Answer what was asked."""
+    """Respond to a request."""
     return call.data
 
 

@@ -1,4 +1,4 @@
-"""FastAPI and DuckDB that answer with many rows, as written by hand: models of pydantic, and Arrow in one piece.
+"""FastAPI and DuckDB that return many rows, as written by hand: models of pydantic, and Arrow in one piece.
 
 python -m benchmarks.subjects.bare_facts PORT FILE
 """
@@ -19,7 +19,7 @@ from pydantic import BaseModel
 
 
 class Cells(BaseModel):
-    """A row of the answer."""
+    """A row of the result."""
 
     sale: int
     quantity: int
@@ -40,19 +40,19 @@ def main(port: int, file: str) -> None:
 
     @api.post("/cells")
     async def cells(request: Request) -> list[Cells]:
-        question = orjson.loads(await request.body())
-        return await run_in_threadpool(fetch, question["sql"], question["parameters"])
+        query = orjson.loads(await request.body())
+        return await run_in_threadpool(fetch, query["sql"], query["parameters"])
 
     @api.post("/arrow")
     async def arrow(request: Request) -> Response:
-        question = orjson.loads(await request.body())
-        body = await run_in_threadpool(buffered, question["sql"], question["parameters"])
+        query = orjson.loads(await request.body())
+        body = await run_in_threadpool(buffered, query["sql"], query["parameters"])
         return Response(body, media_type="application/vnd.apache.arrow.stream")
 
     @api.post("/rows")
     async def rows(request: Request) -> list[tuple[Any, ...]]:
-        question = orjson.loads(await request.body())
-        return await run_in_threadpool(fetch_rows, question["sql"], question["parameters"])
+        query = orjson.loads(await request.body())
+        return await run_in_threadpool(fetch_rows, query["sql"], query["parameters"])
 
     def fetch_rows(sql: str, parameters: list[object]) -> list[tuple[Any, ...]]:
         with closing(connection.cursor()) as cursor:

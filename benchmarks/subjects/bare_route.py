@@ -22,7 +22,7 @@ from benchmarks.subjects.greeting import Greeter
 
 def main(port: int, *, edge: bool) -> None:
     """Serve one route."""
-    # FastAPI's own telemetry is off on both sides, and connections are kept for as long.
+    # FastAPI's own telemetry is off on both sides, and connections are kept open equally long.
     api = FastAPI(telemetry={"tracing": False, "metrics": False, "logs": False}, middleware=[_edge()] if edge else [])
     greeter = Greeter()
 

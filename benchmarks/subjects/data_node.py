@@ -27,7 +27,7 @@ CONCEALED = ("Sale",)
 
 
 async def main(folder: str, name: str) -> None:
-    """Answer until the standard input ends."""
+    """Respond until the standard input ends."""
     connection = read_connection()
     model = Model.of(Path(folder))
     with model.open() as database:

@@ -17,5 +17,7 @@ if __name__ == "__main__":
     auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration, WebAutoConfiguration]
     runner = ContextRunner(auto).directory(Path(__file__).parents[2] / "sample_app").profiles("clickhouse")
     find_client()
-    with runner.properties({"server.port": sys.argv[1], **dict(each.split("=", 1) for each in sys.argv[2:])}).run():
+    with runner.properties(
+        {"server.port": sys.argv[1], **dict(argument.split("=", 1) for argument in sys.argv[2:])}
+    ).run():
         signal.pause()

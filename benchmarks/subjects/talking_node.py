@@ -44,7 +44,7 @@ class Talk(Lifecycle):
         self._answers: dict[str, int] = {}
 
     async def start(self) -> None:
-        """Answer the others."""
+        """Respond to the others."""
         await self._messenger.serve(_subject(self._node.name), _echo)
 
     async def stop(self) -> None:
@@ -61,7 +61,7 @@ class Talk(Lifecycle):
         self._asking = [asyncio.create_task(self._ask_forever(other)) for other in others]
 
     def end(self) -> dict[str, dict[str, float]]:
-        """Ask no more; return for every node how many answers came, and the longest time without one."""
+        """Ask no more; return for every node how many responses came, and the longest time without one."""
         for task in self._asking:
             task.cancel()
         self._asking = []
@@ -74,7 +74,7 @@ class Talk(Lifecycle):
             try:
                 await self._messenger.request(_subject(other), b"", timeout_s=REQUEST_TIMEOUT_S)
             except ServiceUnavailableError:
-                pass  # the pause goes on, and is told when it ends
+                pass  # the pause goes on, and is reported when it ends
             else:
                 self._note(other)
                 self._answers[other] += 1
@@ -94,13 +94,13 @@ async def begin(others: list[str], talk: Autowired[Talk]) -> None:
 
 @router.post("/talk/end")
 async def end(talk: Autowired[Talk]) -> dict[str, dict[str, float]]:
-    """End it, and tell how it went."""
+    """End it, and report how it went."""
     return talk.end()
 
 
 @router.get("/numbers")
 async def numbers(node: Autowired[ClusterNode], messenger: Autowired[Messenger]) -> list[int]:
-    """Return the numbers as the majority has them; without one the answer is 503."""
+    """Return the numbers as the majority has them; without one the response is 503."""
     (entry,) = await _store(node, messenger).read([KEY])
     return _numbers(entry)
 
@@ -113,7 +113,7 @@ async def clear(node: Autowired[ClusterNode], messenger: Autowired[Messenger]) -
 
 @router.post("/numbers/{number}")
 async def append(number: int, node: Autowired[ClusterNode], messenger: Autowired[Messenger]) -> int:
-    """Append a number by compare-and-set; an answer 200 is an acknowledgement."""
+    """Append a number by compare-and-set; a 200 response is an acknowledgement."""
     return await _written(_store(node, messenger), lambda before: [*before, number])
 
 
@@ -133,7 +133,7 @@ def _numbers(entry: Entry | None) -> list[int]:
 
 
 def _store(node: ClusterNode, messenger: Messenger) -> ConsensusStore:
-    """The store where the decisions are now, over the application's own connection."""
+    """The store that now holds the cluster metadata, over the application's own connection."""
     identity = node.agent.identity
     if identity.place == "sqlite":
         return RemoteConsensusStore(messenger, identity.founder_uid)

@@ -1,4 +1,4 @@
-"""The shop in DuckDB alone, with the SQL that a person would write. Every other answer is compared with its answers."""
+"""The shop in DuckDB alone, with the SQL that a person would write. Every other result is compared with its results."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from benchmarks.wire import KeepAlive, post
 
 CUBE = "shop"
 PAUSE_WORK_S_MAX = 4.0
-"""The processor time of two cores while a user reads an answer. The pause ends earlier if the node is idle."""
+"""The processor time of two cores while a user reads a result. The pause ends earlier if the node is idle."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Node:
 
     port: int
     pid: int
-    after_start_ms: float  # the processor time of the background work between its first answer and then
+    after_start_ms: float  # the processor time of the background work between its first response and then
 
     def take_step(self, step: Step, cube: str = CUBE) -> Taken:
         """Send the queries of a step, one after the other."""
@@ -72,11 +72,11 @@ class Node:
         return taken
 
     def pause(self) -> None:
-        """Leave the node alone, as while a user reads an answer."""
+        """Leave the node alone, as while a user reads a result."""
         wait_until_idle(self.pid, work_s_max=PAUSE_WORK_S_MAX)
 
     def send(self, request: bytes) -> Any:
-        """Return the JSON answer to a request."""
+        """Return the JSON response to a request."""
         with KeepAlive(self.port) as connection:
             return json.loads(_exchange(connection, request))
 
@@ -109,7 +109,7 @@ def start_node(
 
 
 def _exchange(connection: KeepAlive, request: bytes) -> bytes:
-    answer = connection.exchange(request)
-    if answer.status != 200:
-        raise RuntimeError(f"the node answered {answer.status}: {answer.body[:500].decode(errors='replace')}")
-    return answer.body
+    response = connection.exchange(request)
+    if response.status != 200:
+        raise RuntimeError(f"the node answered {response.status}: {response.body[:500].decode(errors='replace')}")
+    return response.body

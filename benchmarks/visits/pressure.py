@@ -1,4 +1,4 @@
-"""The time until an answer where background work could be in the way, against the same on an earlier release."""
+"""The time until a response where background work could be in the way, against the same on an earlier release."""
 
 from __future__ import annotations
 
@@ -159,11 +159,13 @@ def _compare(scenario: Scenario, shop: Shop, ground: Ground, trials: int, tell: 
 
 
 def _check_outcomes(outcomes: Mapping[str, Outcome], sql: SqlShop) -> None:
-    """Compare each answer with that of SQL over the orders of its version."""
+    """Compare each result with that of SQL over the orders of its version."""
     answer_once = cache(sql.answer)
     for side, outcome in outcomes.items():
         waiting = sorted(outcome.commits)
-        answers = sorted((each for step in outcome.steps for each in step.answers), key=lambda each: each.version)
+        answers = sorted(
+            (answer for step in outcome.steps for answer in step.answers), key=lambda answer: answer.version
+        )
         with sql.undo_afterwards():
             for answer in answers:
                 while waiting and waiting[0] <= answer.version:

@@ -102,7 +102,7 @@ def generate_unrelated(count: int) -> list[Step]:
     found = dict[Pivot, None]()
     while len(found) < count:
         hierarchies = [levels[:2] for levels in chance.sample(HIERARCHIES, chance.randint(1, 3))]
-        levels = tuple(level for each in hierarchies for level in each[: chance.randint(1, len(each))])
+        levels = tuple(level for hierarchy in hierarchies for level in hierarchy[: chance.randint(1, len(hierarchy))])
         filtered = sorted(chance.sample([*MEMBERS], chance.randint(0, 2)))
         where = tuple((level, chance.choice(MEMBERS[level])) for level in filtered)
         if not (len(levels) > 3 and "brand" in levels):  # nobody reads that many cells

@@ -179,14 +179,14 @@ def _summarize(visit: _Visit) -> str:
 
 
 def measure_twelve(layout: Layout, ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
-    """Ask twelve pivots of a node without aggregates or cached answers. A trial is a round over all of them."""
+    """Ask twelve pivots of a node without aggregates or cached results. A trial is a round over all of them."""
     shop = Shop.generate(ground, layout)
     with open_sql(shop) as sql, start_node(shop, "--server.answer-cache=0", options=NO_AGGREGATES) as node:
         sides: Mapping[str, Side] = {OURS: partial(_ask_node, node), **_open_references(sql)}
         first, *rounds = ([_time_step([pivot], sides) for pivot in TWELVE] for _ in range(trials + 1))
     for pivot, *times in zip(TWELVE, *rounds, strict=True):
-        each = ", ".join(f"{side} {_average(times, side):.0f} ms" for side in sides)
-        tell(f"{pivot.measures[0]} by {', '.join(pivot.used_levels) or 'nothing'}: {each}")
+        averages = ", ".join(f"{side} {_average(times, side):.0f} ms" for side in sides)
+        tell(f"{pivot.measures[0]} by {', '.join(pivot.used_levels) or 'nothing'}: {averages}")
     title = f"{len(TWELVE)} pivots over {LAYOUTS[layout]} without aggregates, against DuckDB"
     return [
         Figure(title, [_divide(times, BY_HAND) for times in rounds], "x", Bound(0.85, noisy=True)),
@@ -226,15 +226,15 @@ def _open_references(sql: SqlShop) -> Mapping[str, Side]:
 def _time_step(
     step: Step, sides: Mapping[str, Side], after_ours: Callable[[], None] = lambda: None
 ) -> Mapping[str, float]:
-    """Return the time of each side, after its answers have been compared with those of SQL."""
+    """Return the time of each side, after its results have been compared with those of SQL."""
     times = {}
-    answers = {}
+    results = {}
     for side in random.sample([*sides], len(sides)):
-        times[side], answers[side] = sides[side](step)
+        times[side], results[side] = sides[side](step)
         if side == OURS:
             after_ours()
-    expected = answers.pop(BY_HAND)
-    for side, found in answers.items():
+    expected = results.pop(BY_HAND)
+    for side, found in results.items():
         _check_step(side, step, found, expected)
     return times
 
@@ -251,8 +251,8 @@ def _ask_node(node: Node, step: Step) -> tuple[float, Sequence[Rows]]:
 
 def _ask_here(answer: Callable[[Pivot], Rows], step: Step) -> tuple[float, Sequence[Rows]]:
     before_s = time.process_time()
-    answers = [answer(pivot) for pivot in step]
-    return (time.process_time() - before_s) * 1000, answers
+    results = [answer(pivot) for pivot in step]
+    return (time.process_time() - before_s) * 1000, results
 
 
 def _divide(times: Sequence[Mapping[str, float]], reference: str) -> float:
@@ -260,7 +260,7 @@ def _divide(times: Sequence[Mapping[str, float]], reference: str) -> float:
 
 
 def _average(times: Iterable[Mapping[str, float]], side: str) -> float:
-    return geometric_mean(each[side] for each in times)
+    return geometric_mean(by_side[side] for by_side in times)
 
 
 def _find_slow_ms(times: Iterable[Mapping[str, float]], side: str) -> float:
@@ -269,4 +269,4 @@ def _find_slow_ms(times: Iterable[Mapping[str, float]], side: str) -> float:
 
 
 def _add_up(times: Iterable[Mapping[str, float]], side: str) -> float:
-    return sum(each[side] for each in times)
+    return sum(by_side[side] for by_side in times)
