@@ -180,7 +180,7 @@ TOPICS = Topics({family[0]: family for family in FAMILIES}, dict.fromkeys(LEVELS
 
 
 class DrawnQuestions(QueryGenerator):
-    """The questions of `af verify`, with filters that are hard to answer."""
+    """The queries of `af verify`, with filters that are hard to answer."""
 
     def __init__(self, draw: st.DrawFn, topics: Topics = TOPICS) -> None:
         super().__init__(topics, draw(st.randoms(use_true_random=False)))

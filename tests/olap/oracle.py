@@ -1,6 +1,6 @@
-"""A second cube engine of a hundred lines of plain Python, slow and obvious: what `Cube` answers must be the same.
+"""A second cube engine of a hundred lines of plain Python, slow and obvious: what `Cube` returns must be the same.
 
-It shares nothing with the engine but the shape of the question. Rows are dicts, references are dictionaries,
+It shares nothing with the engine but the shape of the query. Rows are dicts, references are dictionaries,
 aggregations are loops. Text compares by code point because Python's does.
 """
 
@@ -46,7 +46,7 @@ class OracleCube:
     referenced: Callable[[set[str]], Sequence[Row]] = lambda _: ()
 
     def answer(self, question: Mapping[str, Any]) -> tuple[list[tuple[Value, ...]], list[int]]:
-        """Return rows and grouping of the answer."""
+        """Return rows and grouping of the result."""
         names = list(question.get("levels", ()))
         kept = [row for row in self.facts if self.keeps(row, filters_of(question))]
         details = self._cells(kept, names, range(len(names)))

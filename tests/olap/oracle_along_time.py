@@ -142,7 +142,7 @@ def _member_on(level: str, day: date | None) -> Member:
 
 
 def on(last: Member, level: str, cell: Cell, partition: str | None = None) -> Cell:
-    """Return a cell on its last day. In addition to its own levels, it shows those that tell the days apart."""
+    """Return a cell on its last day. In addition to its own levels, it shows those that distinguish the days."""
     shown = {*cell.members, level, partition} if level == "date" else path_of(level)
     members = {name: member for name, member in zip(path_of(level), last, strict=True) if name in shown}
     return replace(cell.without(path_of(level)).looking(level).at(members), moves=())
@@ -186,7 +186,7 @@ class Oracle:
     def answer(
         self, measures: Sequence[str], levels: Sequence[str], where: Filters, totals: str
     ) -> dict[tuple[Value, ...], tuple[Value, ...]]:
-        """Return the numbers of each row of an answer by the number of levels that are shown, and their members."""
+        """Return the numbers of each row of a result by the number of levels that are shown, and their members."""
         counts = {"none": [len(levels)], "grand": [len(levels), 0], "all": range(len(levels), -1, -1)}[totals]
         return {
             (count, *cell.members.values()): tuple(self.value(name, cell) for name in measures)

@@ -25,13 +25,13 @@ Calculate = Callable[["Cells", Cell, tuple[Keeps, ...]], Value]
 
 
 class Cells:
-    """The cells of one question: which there are, and what each measure is at one.
+    """The cells of one query: which there are, and what each measure is at one.
 
     Args:
         cube: the levels, measures and all rows.
-        kept: the rows that passed the filters of the question.
+        kept: the rows that passed the filters of the query.
         calculations: the measures that are not those of the cube.
-        where: the filters of the question.
+        where: the filters of the query.
         names: its levels.
     """
 
@@ -140,7 +140,7 @@ class Cells:
         return [{**within, **dict(zip(more, members, strict=True))} for members in found]
 
     def is_asked(self, level: str) -> bool:
-        """Return whether the question names a level."""
+        """Return whether the query names a level."""
         return level in self._names
 
     def chosen(self, name: str) -> Sequence[str]:
@@ -161,7 +161,7 @@ class CalculatingOracle(OracleCube):
     where: dict[str, Any] = field(default_factory=dict)
 
     def answer(self, question: Mapping[str, Any]) -> tuple[list[tuple[Value, ...]], list[int]]:
-        """Return rows and grouping of the answer."""
+        """Return rows and grouping of the result."""
         self.where.clear()
         self.where.update(filters_of(question))
         return super().answer(question)
@@ -176,7 +176,7 @@ class CalculatingOracle(OracleCube):
 
 
 class _CalculatedCell(dict[str, Value]):
-    """A cell of an answer that calculates what it is asked for."""
+    """A cell of a result that calculates what it is asked for."""
 
     def __init__(self, cell: Mapping[str, Value], everywhere: Cells, shown: Cell) -> None:
         super().__init__(cell)
@@ -235,7 +235,7 @@ def coarser(
     share: bool = False,
     ignored: Iterable[str] = (),
 ) -> Calculate:
-    """Roll up several hierarchies, or with `parent` the last level of the question that is in one of them."""
+    """Roll up several hierarchies, or with `parent` the last level of the query that is in one of them."""
 
     def calculate(cells: Cells, cell: Cell, passing: tuple[Keeps, ...]) -> Value:
         left = [level for hierarchy in hierarchies for level in hierarchy]
@@ -337,7 +337,7 @@ def cumulative(
         cells = cells.beyond(cell, hierarchy, level)
         walked = path(cell, hierarchy, level)
         around = cells.around(cell, [each for each in walked if each not in path(cell, hierarchy, partition)])
-        if level == "day" and partition and not cells.is_asked(partition):  # a date tells its month
+        if level == "day" and partition and not cells.is_asked(partition):  # a date determines its month
             period_of = cells.cube.levels[partition]
             around = [other for other in around if period_of(other) == period_of(cell)]
         if any(window):  # it counts members, of which only those with a value have a place

@@ -1,4 +1,4 @@
-"""Databases that generated tests fill again and again, because opening one takes longer than a question."""
+"""Databases that generated tests fill again and again, because opening one takes longer than a query."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ def database() -> Iterator[Database]:
         ({"time-zone": "Berlin"}, "no time zone 'Berlin'"),
     ],
 )
-def test_mistakes_are_refused(database: Database, more: dict[str, object], message: str) -> None:
+def test_errors_are_refused(database: Database, more: dict[str, object], message: str) -> None:
     with pytest.raises(ModelError, match=message):
         Cube.of(read_cube("sales", "sales", MODEL | more), database)
 

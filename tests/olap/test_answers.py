@@ -1,4 +1,4 @@
-"""Answers where it is easy to be wrong: no rows, totals and limits, slicing, overflow, ties, names, zones."""
+"""Results where it is easy to be wrong: no rows, totals and limits, slicing, overflow, ties, names, zones."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_the_grand_total_counts_what_the_limit_leaves_out(tmp_path: Path) -> Non
         assert ask(cube, **question) == [(2, 1), (None, 3)]
 
 
-def test_a_null_member_is_told_from_a_total_by_grouping(tmp_path: Path) -> None:
+def test_a_null_member_is_distinguished_from_a_total_by_grouping(tmp_path: Path) -> None:
     """Both have null; only the total has its bit set."""
     with opened({"x": "bigint", "y": "bigint"}, "1,\n,2\n", {"X": ["x"], "Y": ["y"]}, ALL_KINDS, tmp_path) as cube:
         answer = cube.query_sync(CubeQuery(measures=["rows"], levels=["x", "y"], totals="all"))
@@ -310,7 +310,7 @@ def test_a_slicing_hierarchy_may_say_its_default_and_refuses_totals(tmp_path: Pa
 
 
 @pytest.mark.slow
-def test_an_answer_that_is_too_large_is_refused_in_both_forms(flights: Cube, database: Database) -> None:
+def test_a_result_that_is_too_large_is_refused_in_both_forms(flights: Cube, database: Database) -> None:
     small = Cube(flights.model, database, rows_max=10)
     with pytest.raises(TooLargeError):
         small.query_sync(CubeQuery(measures=["flights"], levels=["month"]))
@@ -319,7 +319,7 @@ def test_an_answer_that_is_too_large_is_refused_in_both_forms(flights: Cube, dat
     assert len(small.query_sync(CubeQuery(measures=["flights"], levels=["month"], limit=10))) == 10
 
 
-def test_a_question_ends_at_its_timeout(flights: Cube) -> None:
+def test_a_query_ends_at_its_timeout(flights: Cube) -> None:
     heavy = CubeQuery(measures=["planes", "median_arr_delay"], levels=["tailnum", "dest", "day"], timeout="1ms")
     with pytest.raises(QueryTimeoutError):
         asyncio.run(flights.query(heavy))
@@ -333,13 +333,13 @@ class _Late:
         raise EngineError(":memory:", "interrupted", "interrupted")
 
 
-def test_a_timeout_while_the_cause_of_an_error_is_found_is_no_mistake_in_a_level(flights: Cube) -> None:
+def test_a_timeout_while_the_cause_of_an_error_is_found_is_not_an_error_in_a_level(flights: Cube) -> None:
     overflow = EngineError(":memory:", "overflow", "value")
     with pytest.raises(EngineError, match="interrupted"):
         diagnose(cast("Any", _Late()), flights.plan(CubeQuery(measures=["flights"])), overflow)
 
 
-def test_questions_beyond_the_queue_are_refused(tmp_path: Path) -> None:
+def test_queries_beyond_the_queue_are_refused(tmp_path: Path) -> None:
     """The others are answered."""
 
     async def crowd(cube: Cube, opened: Database) -> list[object]:

@@ -1,4 +1,4 @@
-"""Answers as people and programs read them: a table, JSON, CSV, Arrow."""
+"""Results as people and programs read them: a table, JSON, CSV, Arrow."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_the_document_is_the_promised_one() -> None:
     assert document["elapsed_ms"] == 4.123
 
 
-def test_a_partial_answer_says_what_is_missing() -> None:
+def test_a_partial_result_says_what_is_missing() -> None:
     missing = [{"node": "d2", "members": {"origin": ["LGA"]}}]
     assert cells(partial=True, missing=missing).to_dict()["missing"] == missing
 
@@ -107,7 +107,7 @@ def test_arrow_ends_with_grouping_and_carries_what_json_carries() -> None:
     assert table.column("grouping").to_pylist() == [0, 0, 2, 3]
 
 
-def test_an_arrow_answer_is_the_same_answer(flights: Cube) -> None:
+def test_an_arrow_result_is_the_same_result(flights: Cube) -> None:
     """Fetched in another form, equal in every value and type, through a stream and back."""
     question = CubeQuery(
         measures=["flights", "cancelled_pct", "first_hour"], levels=["origin", "maker"], totals="all", limit=20
@@ -119,7 +119,7 @@ def test_an_arrow_answer_is_the_same_answer(flights: Cube) -> None:
     assert received.column("first_hour")[0].as_py() == datetime(2013, 1, 1, 11, tzinfo=UTC)
 
 
-def test_an_empty_answer_has_its_columns(flights: Cube) -> None:
+def test_an_empty_result_has_its_columns(flights: Cube) -> None:
     question = CubeQuery(measures=["flights"], levels=["origin"], where={"origin": "ZZZ"})
     assert len(flights.query_sync(question)) == 0
     assert arrow.to_table(asyncio.run(flights.query_arrow(question))).schema.names == ["origin", "flights", "grouping"]

@@ -1,4 +1,4 @@
-"""Every answer of the engine equals that of an independent one, over generated rows and questions."""
+"""Every result of the engine equals that of an independent one, over generated rows and queries."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def test_the_grand_total_is_known(flights: Cube) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("clock", sample(1, [time.thread_time, time.process_time]))
-def test_a_long_answer_does_not_stop_the_event_loop(flights: Cube, clock: Callable[[], float]) -> None:
+def test_a_long_result_does_not_stop_the_event_loop(flights: Cube, clock: Callable[[], float]) -> None:
     """337,000 rows become Python values while other tasks go on, in at least one of three trials.
 
     A pause counts only as long as the loop's thread, or the whole process, computed during it. The process includes

@@ -109,7 +109,7 @@ def engine() -> duckdb.DuckDBPyConnection:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("question", QUESTIONS)
-def test_an_answer_is_what_sql_finds(database: Database, engine: duckdb.DuckDBPyConnection, question: str) -> None:
+def test_a_result_is_what_sql_finds(database: Database, engine: duckdb.DuckDBPyConnection, question: str) -> None:
     query, sql = QUESTIONS[question]
     cube = Cube.of(replace(FLIGHTS, dimensions=(*FLIGHTS.dimensions, *MOMENTS.dimensions)), database)
     answer, expected = cube.query_sync(CubeQuery.parse(query)).rows, engine.execute(sql).fetchall()

@@ -1,4 +1,4 @@
-"""The manager: finds the cube, describes all of them, passes questions on."""
+"""The manager: finds the cube, describes all of them, passes queries on."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_a_catalog_of_unknown_cubes_is_refused(flights: Cube) -> None:
         build_catalogs(catalogs, [flights])
 
 
-def test_both_doors_give_the_same_answer(manager: Manager) -> None:
+def test_both_interfaces_give_the_same_result(manager: Manager) -> None:
     question = CubeQuery(measures=["flights"], levels=["origin"])
     answer = asyncio.run(manager.query("flights", question))
     assert answer == manager.query_sync("flights", question)

@@ -51,7 +51,7 @@ def test_beans_without_effect_are_named(caplog: pytest.LogCaptureFixture) -> Non
 
 
 @pytest.mark.over_budget
-def test_a_mistake_in_a_bean_is_explained() -> None:
+def test_an_error_in_a_bean_is_explained() -> None:
     assert "there is no cube 'sale'" in str(NODE.sources(SALES, CUBE, CatalogDefinition("All", ["sale"])).fails())
 
 

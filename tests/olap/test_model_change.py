@@ -1,4 +1,4 @@
-"""Another model on a running node: all of it or a refusal, and nobody's answer is of two models."""
+"""Another model on a running node: all of it or a refusal, and nobody's result is of two models."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def test_a_cube_may_be_taken_away(manager: Manager) -> None:
         change(lambda: manager.remove("shoop"))
 
 
-def test_a_model_with_mistakes_changes_nothing_and_tells_all_of_them(manager: Manager) -> None:
+def test_a_model_with_errors_changes_nothing_and_reports_all_of_them(manager: Manager) -> None:
     before = dict(manager.cubes)
     wrong = {"Shop": {"base": "sales", "cubes": {
         "shop": {"dimensions": {"Item": ["itm"]}, "measures": {"sold": {"summ": "n"}}},
@@ -182,7 +182,7 @@ def test_what_a_model_relies_on_is_kept_as_long_as_the_model_is_there(manager: M
 
 
 def test_a_model_that_is_refused_binds_nobody(manager: Manager, database: Database) -> None:
-    """One of its cubes relies on something that is true, the other one has a mistake."""
+    """One of its cubes relies on something that is true, the other one has an error."""
     with pytest.raises(ModelError):
         change(lambda: manager.replace(ordered("rank"), definition("bad", {"n": {"sum": "nn"}})))
     database.commit([Insert("sales", [{"item": "tea", "rank": 9}])])
@@ -204,7 +204,7 @@ def test_a_commit_between_the_look_and_the_change_is_looked_at(
         change(lambda: manager.replace(ordered("rank")))
 
 
-def test_changes_are_told(manager: Manager, caplog: pytest.LogCaptureFixture) -> None:
+def test_changes_are_reported(manager: Manager, caplog: pytest.LogCaptureFixture) -> None:
     told: list[str] = []
     manager.listen(lambda each: told.append(str(each)))
     with caplog.at_level("INFO", "app_framework.olap"):
@@ -215,7 +215,7 @@ def test_changes_are_told(manager: Manager, caplog: pytest.LogCaptureFixture) ->
 
 
 def test_readers_see_one_model_or_the_other(manager: Manager) -> None:
-    """Many questions while the model goes to and fro: each answer is that of the model it was asked of."""
+    """Many queries while the model goes to and fro: each result is that of the model it was asked of."""
     models = [definition("shop", {"sold": {"count": "*"}}), definition("shop", {"sold": {"sum": "n"}})]
 
     async def both() -> set[tuple[str, object]]:
@@ -254,7 +254,7 @@ def test_a_cube_that_was_replaced_before_its_first_query_keeps_no_aggregates(man
 
 
 def test_a_cube_that_is_replaced_lets_go_of_its_aggregates(manager: Manager, database: Database) -> None:
-    """One that stays as it is keeps them; what is kept may change without the answers."""
+    """One that stays as it is keeps them; what is materialized may change without the results."""
     shop, other = manager.cube("shop"), manager.cube("other")
     assert isinstance(shop, Cube)
     assert isinstance(other, Cube)

@@ -1,4 +1,4 @@
-"""The olap starter: cubes from YAML and from code, and how a mistake in a cube is explained."""
+"""The olap starter: cubes from YAML and from code, and how an error in a cube is explained."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_without_a_database_there_are_no_cubes() -> None:
         assert context.all(Manager) == []
 
 
-def test_the_largest_answer_is_a_property(tmp_path: Path) -> None:
+def test_the_largest_result_is_a_property(tmp_path: Path) -> None:
     (tmp_path / "lines.csv").write_text("flag,quantity,shipped\nA,1,2024-01-01\nB,1,2024-01-01\n", encoding="utf-8")
     text = SALES.replace("{columns: {flag", "{source: {csv: lines.csv}, columns: {flag") + "olap: {max-rows: 1}\n"
     (tmp_path / "application.yml").write_text(text, encoding="utf-8")
@@ -101,7 +101,7 @@ MISTAKES: Mapping[str, str] = {
 }
 
 
-def test_every_mistake_of_the_cubes_is_shown_with_its_line(tmp_path: Path, golden: GoldenFiles) -> None:
+def test_every_error_of_the_cubes_is_shown_with_its_line(tmp_path: Path, golden: GoldenFiles) -> None:
     """All of them together, in the order of the file, each with what was probably meant."""
     text = SALES + "catalogs: {Mine: {cubes: 3}}\n"
     for right, wrong in MISTAKES.items():

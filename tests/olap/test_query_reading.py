@@ -1,4 +1,4 @@
-"""Questions: what JSON may write, and that every problem of one is told at once with its field."""
+"""Queries: what JSON may write, and that every problem of one is reported at once with its field."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_only_measures_are_required() -> None:
     assert (query.branch, query.version, query.timeout_s, query.unavailable) == ("master", None, 30.0, "fail")
 
 
-def test_every_problem_of_the_shape_is_told_at_once() -> None:
+def test_every_problem_of_the_shape_is_reported_at_once() -> None:
     assert problems({
         "mesures": [], "levels": "year", "where": {"a": {"form": 1}, "b": {"not": 1, "from": 2}, "c": {"prefix": 3},
         "d": [[1]], "e": {}, "f": {"path": [1]}}, "order": [{"by": "x", "descendin": True}, "y"], "limit": -1,
@@ -83,7 +83,7 @@ def test_every_problem_of_the_shape_is_told_at_once() -> None:
 
 
 @pytest.mark.parametrize("document", [None, [], "x", 3, {"measures": "lines"}, {"measures": [1]}])
-def test_what_is_no_question_is_a_wrong_shape(document: object) -> None:
+def test_what_is_not_a_query_is_a_wrong_shape(document: object) -> None:
     assert {code for code, _ in problems(document)} == {"INVALID_REQUEST"}
 
 
@@ -100,13 +100,13 @@ def test_a_timeout_has_bounds(timeout: object) -> None:
     ),
 ))  # fmt: skip
 def test_no_document_breaks_the_reader(document: object) -> None:
-    """Whatever a client sends is a question or refused as one."""
+    """Whatever a client sends is a query or refused as one."""
     with suppress(QueryError):
         assert isinstance(CubeQuery.parse(document), CubeQuery)
 
 
 def test_an_endless_time_zone_is_a_problem_like_others(flights: Cube) -> None:
-    """Other mistakes are looked for as if there were no time zone."""
+    """Other errors are looked for as if there were no time zone."""
     document = {"measures": ["flights"], "where": {"time_hour": "2013-01-01"}, "time-zone": "A" * 5_000}
     found = flights.check(*read_query(document))
     assert [(problem.field, problem.detail) for problem in found] == [
@@ -140,8 +140,8 @@ def test_names_and_values_are_checked_against_the_cube_all_at_once(flights: Cube
     ]
 
 
-def test_wrong_shapes_and_wrong_names_are_told_together(flights: Cube) -> None:
-    """A question that cannot be read in full is still held against the cube."""
+def test_wrong_shapes_and_wrong_names_are_reported_together(flights: Cube) -> None:
+    """A query that cannot be read in full is still held against the cube."""
     with pytest.raises(QueryError) as caught:
         Manager([Catalog("All", [flights])]).read("flights", {
             "measures": [1, "flightz", "planes", "planes"], "levels": ["month", "month", "orgin"], "limit": -1,
@@ -180,7 +180,7 @@ def test_wrong_shapes_and_wrong_names_are_told_together(flights: Cube) -> None:
         ([], [""]),
     ],
 )
-def test_what_follows_from_a_mistake_of_a_question_is_not_told_beside_it(
+def test_what_follows_from_an_error_of_a_query_is_not_reported_beside_it(
     flights: Cube, question: object, fields: list[str]
 ) -> None:
     """A column that is there once the name is right is not missing."""

@@ -1,4 +1,4 @@
-"""TPC-H questions 1, 3, 5, 6 and 12 as cube queries give what DuckDB's own SQL gives, to the last digit."""
+"""TPC-H queries 1, 3, 5, 6 and 12 as cube queries give what DuckDB's own SQL gives, to the last digit."""
 
 from __future__ import annotations
 
@@ -164,13 +164,13 @@ def tpch(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Manager, Da
 
 
 @pytest.mark.acceptance
-def test_random_answers_over_tpc_h_are_those_of_its_rows(tpch: tuple[Manager, Database]) -> None:
+def test_random_results_over_tpc_h_are_those_of_its_rows(tpch: tuple[Manager, Database]) -> None:
     assert verify(tpch[0].cube("tpch"), questions_max=100).answers > 50
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", QUESTIONS)
-def test_a_question_of_tpc_h_gives_what_its_sql_gives(tpch: tuple[Manager, Database], number: int) -> None:
+def test_a_query_of_tpc_h_gives_what_its_sql_gives(tpch: tuple[Manager, Database], number: int) -> None:
     """Decimals with all their digits, means as the same double, rows in the same order."""
     manager, database = tpch
     question, sql = QUESTIONS[number]

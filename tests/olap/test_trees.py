@@ -1,4 +1,4 @@
-"""Trees as levels: their answers, filters on nodes, signs, and what the model and commits refuse."""
+"""Trees as levels: their results, filters on nodes, signs, and what the model and commits refuse."""
 
 from __future__ import annotations
 
@@ -243,7 +243,7 @@ def test_a_commit_that_breaks_the_tree_is_refused(same_books: CubeTester, rows: 
 
 
 @pytest.mark.slow
-def test_a_kept_tree_follows_commits_versions_and_branches(books: CubeTester) -> None:
+def test_a_cached_tree_follows_commits_versions_and_branches(books: CubeTester) -> None:
     before = books.version
     with closing(Cube(books.cube.model, books.cube.database, rewrites=Rewrites({"kept-trees": "always"}))) as kept:
         explained: Any = asyncio.run(kept.explain(CubeQuery(ALL, LEVELS)))
@@ -284,7 +284,7 @@ def test_a_broken_branch_loses_no_rows_and_cannot_be_applied(books: CubeTester) 
         ("{sum: amount, signs", "{avg: amount, signs", "has no key 'signs'"),
     ],
 )  # fmt: skip
-def test_mistakes_in_a_tree_are_refused(old: str, new: str, told: str) -> None:
+def test_errors_in_a_tree_are_refused(old: str, new: str, told: str) -> None:
     with pytest.raises(ModelError, match=told):
         CubeTester.from_yaml(MODEL.replace(old, new))
 

@@ -1,4 +1,4 @@
-"""Renaming tables and columns to the identifiers of our own SQL changes no answer.
+"""Renaming tables and columns to the identifiers of our own SQL changes no result.
 
 The identifiers are collected from the statements that a history runs, so a new alias is tried without being listed.
 """
@@ -171,7 +171,7 @@ each_history = pytest.mark.parametrize("history", [run_on_one_node, run_on_two_n
 
 @cache
 def record(history: History) -> tuple[list[object], list[str], list[str]]:
-    """Return the answers of a history, and the names that its statements suggest for tables and for columns."""
+    """Return the results of a history, and the names that its statements suggest for tables and for columns."""
     statements: list[str] = []
     guard = Cursor._guarded
     with pytest.MonkeyPatch.context() as patch:
@@ -187,7 +187,7 @@ def record(history: History) -> tuple[list[object], list[str], list[str]]:
 
 
 def find_differences(history: History, roles: Sequence[str], names: Sequence[str], part: int) -> dict[str, object]:
-    """Give each name to each role, over all parts. Return the renamings that change an answer."""
+    """Give each name to each role, over all parts. Return the renamings that change a result."""
     differences: dict[str, object] = {}
     for first in range(part, len(names), PARTS):
         renamed = dict(zip(roles, [*names, *names][first:], strict=False))
@@ -200,7 +200,7 @@ def find_differences(history: History, roles: Sequence[str], names: Sequence[str
 
 
 @each_history
-def test_further_columns_change_no_answer(history: History) -> None:
+def test_further_columns_change_no_result(history: History) -> None:
     answers, _, columns = record(history)
     assert {"rowid", "depth"} <= {*columns}
     assert [*history(Shop({}, sorted({*columns, "first"} - {"rowid"})))] == answers
@@ -229,14 +229,14 @@ def test_a_table_of_lookups_may_be_called_like_that_of_a_query_cube() -> None:
 
 @each_history
 @pytest.mark.parametrize("part", sample(1, range(PARTS)))
-def test_renamed_tables_change_no_answer(history: History, part: int) -> None:
+def test_renamed_tables_change_no_result(history: History, part: int) -> None:
     assert not find_differences(history, [*TABLES], record(history)[1], part)
 
 
 @each_history
 @pytest.mark.soak
 @pytest.mark.parametrize("part", range(PARTS))
-def test_renamed_columns_change_no_answer(history: History, part: int) -> None:
+def test_renamed_columns_change_no_result(history: History, part: int) -> None:
     assert not find_differences(history, COLUMNS, [each for each in record(history)[2] if each not in OF_TREES], part)
 
 

@@ -1,4 +1,4 @@
-"""Answers of one version each: the newest or one that is kept, while commits go on, compared with plain Python."""
+"""Results of one version each: the newest or one that is retained, while commits go on, compared with plain Python."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def expected(sales: list[Sale], shops: Shops) -> list[tuple[object, ...]]:
 
 
 class VersionsMachine(RuleBasedStateMachine):
-    """Commits, reads of every kept version and restarts, beside a model that keeps copies."""
+    """Commits, reads of every retained version and restarts, beside a model that keeps copies."""
 
     @initialize()
     def start(self) -> None:
@@ -186,6 +186,6 @@ def test_the_plain_statement_is_asked_of_the_newest_version_only(database: Datab
     ("version", "told"),
     [(1, "version 1 is not kept by node 'local'"), ({"node-b": 1}, "no data of node 'node-b', only of 'local'")],
 )
-def test_a_version_that_is_not_kept_is_refused(database: Database, version: object, told: str) -> None:
+def test_a_version_that_is_not_retained_is_refused(database: Database, version: object, told: str) -> None:
     with pytest.raises(UnknownVersionError, match=told):
         Cube.of(SALES, database).query_sync(CubeQuery(measures=["total"], version=version))  # type: ignore[arg-type]

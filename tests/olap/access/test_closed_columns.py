@@ -96,7 +96,7 @@ def test_each_table_has_its_own_right(ask, cube):
 @pytest.mark.parametrize(
     "measure", [{"max": "salary"}, {"formula": "max(salary)"}, {"first": "weekly", "by": "salary"}]
 )
-def test_a_definition_cannot_read_a_closed_column_even_if_its_answer_is_cached(ask, cube, measure):
+def test_a_definition_cannot_read_a_closed_column_even_if_its_result_is_cached(ask, cube, measure):
     query = {"measures": ["x"], "define": {"x": measure}}
     assert ask("eve", cube, "query", **query).is_success
     for user in ("ana", "max"):

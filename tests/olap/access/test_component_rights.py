@@ -242,7 +242,7 @@ def test_listeners_and_one_explicit_call_read_everything(node, cube):
     assert node[Cubes][cube].query("spend").value == 101
 
 
-def test_a_thread_that_has_lost_its_user_is_refused_with_the_cure(node):
+def test_a_thread_that_has_lost_its_user_is_refused_with_the_hint(node):
     assert ["asyncio.to_thread" in each for each in ask(node, "ana", "usage", "_bare_pool").json()] == [True, True]
 
 
@@ -345,7 +345,7 @@ def test_a_component_cannot_filter_a_deletion_by_a_closed_column(node, place):
 
 
 @pytest.mark.slow
-def test_remembered_rights_and_kept_cubes_follow_a_change_of_the_model(tmp_path):
+def test_remembered_rights_and_cached_cubes_follow_a_change_of_the_model(tmp_path):
     runner = prepare(tmp_path, "as-user")
     text = (file := tmp_path / "application.yml").read_text()
     text = text.replace("  access-rules:\n", "  access-rules:\n    - {path: /databases/hr/**, groups: finance}\n")

@@ -75,7 +75,7 @@ ADDRESSES = ("", "?format=json", "?level=city", "?level=customer", "?measures=re
 
 
 def answers(node: ApplicationContext, client: httpx.Client, *cubes: str) -> Iterator[tuple[str, httpx.Response]]:
-    """Yield the answers of all routes to everything that asks for the cubes."""
+    """Yield the responses of all routes to everything that asks for the cubes."""
     mappings = {(method, route.pattern) for route in node[WebApp].mappings for method in route.methods or ("GET",)}
     documented = node[WebApp].api.openapi()["paths"]
     mappings |= {(method.upper(), path) for path, operations in documented.items() for method in operations}
@@ -118,7 +118,7 @@ def test_no_route_shows_what_a_user_must_not_read(node: ApplicationContext) -> N
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", "application/vnd.apache.arrow.stream"])
 @pytest.mark.parametrize("body", BODIES[:1] + BODIES[7:10])
 @pytest.mark.parametrize("cube", ["sales", "world"])
-def test_answers_are_those_of_a_database_without_the_other_rows(
+def test_results_are_those_of_a_database_without_the_other_rows(
     node: ApplicationContext, truth: ApplicationContext, accept: str, body: Any, cube: str
 ) -> None:
     found = []
@@ -144,7 +144,7 @@ def test_users_without_a_rule_meet_no_cube(node: ApplicationContext) -> None:
         assert zoe.post("/cubes/sales/query", json=QUERY).json()["rows"] == [[None, None, None, 0]]
 
 
-def test_users_share_no_answers(node: ApplicationContext) -> None:
+def test_users_share_no_responses(node: ApplicationContext) -> None:
     """Neither from the cache, nor by an entity tag, nor of a continuous query."""
     with as_user(node, "ben") as ben, as_user(node, "ana") as ana:
         for _ in range(2):
@@ -180,7 +180,7 @@ def basic(name: str) -> str:
         ("{cube: other, groups: [a], where: {region: EU}}", "cube 'sales' has no rules, but it reaches"),
     ],
 )  # fmt: skip
-def test_mistakes_in_rules_are_refused_at_the_start(tmp_path: Path, rules: str, sentence: str) -> None:
+def test_errors_in_rules_are_refused_at_the_start(tmp_path: Path, rules: str, sentence: str) -> None:
     other = "      other: {dimensions: {Region: [region]}, measures: {rows: {count: '*'}}}\n"
     model = MODEL.replace("distribution:", f"{other if 'other' in rules else ''}distribution:")
     runner = opened(tmp_path, EU, f"{model}  cube-rules: [{rules}]\n")
@@ -256,7 +256,7 @@ def test_the_audit_log_has_who_reads_what_and_how_much(
             ana.post("/cubes/world/drillthrough", json={**cell, "limit": limit}).raise_for_status()
         ana.post("/cubes/sales/drillthrough", json={}).raise_for_status()
         assert followed(node, "ana") == 37
-        asyncio.run(until(lambda: len(caplog.messages) == 11))  # a line is written when its answer has been sent
+        asyncio.run(until(lambda: len(caplog.messages) == 11))  # a line is written when its response has been sent
     start, facts = "read user=ana from=127.0.0.1 method=", "levels=city measures=revenue filters=region rows=2"
     assert sorted(line.removeprefix(start) for line in caplog.messages) == sorted(
         [
@@ -273,7 +273,7 @@ def test_the_audit_log_has_who_reads_what_and_how_much(
 
 
 @pytest.mark.slow
-def test_the_audit_log_is_kept_in_a_file_for_each_day(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_audit_log_is_stored_in_a_file_for_each_day(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """Each read has one line, however long it is. Files are deleted when they are too old, also after a pause."""
     folder, day = tmp_path / "data" / "audit", timedelta(days=1)
     now = datetime.now(UTC)

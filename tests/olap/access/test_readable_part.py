@@ -1,4 +1,4 @@
-"""A cube of which only a part is readable answers like a cube whose database never had the rest."""
+"""A cube of which only a part is readable behaves like a cube whose database never had the rest."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ def test_cells_are_those_of_the_readable_rows(pairs: dict[str, Pair], rule: str,
 @pytest.mark.parametrize("aggregated", [False, True])
 @pytest.mark.parametrize("rule", [{"city": "Wien"}, {"item": "tea"}, {"city": ["Wien", *"abcdefghijklmnopqrstuvwxyz"]}])
 def test_a_filter_never_fails_for_the_rows_of_others(rule: dict[str, object], aggregated: bool) -> None:
-    """Otherwise its errors would tell their values, bit by bit."""
+    """Otherwise its errors would reveal their values, bit by bit."""
     tables = [
         Table("orders", columns={"shop": "int", "item": "text"}),
         Table("shops", columns={"id": "int", "city": "text"}, key=["id"]),

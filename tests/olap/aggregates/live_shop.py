@@ -1,4 +1,4 @@
-"""A shop whose rows change at random, and the answers that plain SQL gives over a separate copy of them."""
+"""A shop whose rows change at random, and the results that plain SQL gives over a separate copy of them."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ MEASURES: dict[str, Any] = {name: definition for name, (definition, _) in _MEASU
 
 
 class LiveShop:
-    """Makes random changes and queries, and checks answers."""
+    """Makes random changes and queries, and checks results."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -99,7 +99,7 @@ class LiveShop:
         }
 
     def check(self, query: dict[str, Any], version: int, rows: Iterable[Sequence[Any]]) -> None:
-        """Compare an answer with plain SQL over the rows of its version."""
+        """Compare a result with plain SQL over the rows of its version."""
         columns = ", ".join([*query["levels"], *(_MEASURES[name][1] for name in query["measures"])])
         where = " AND ".join(f"{level} = '{member}'" for level, member in query["where"].items()) or "true"
         expected = self._copy.sql(

@@ -36,7 +36,7 @@ def wait(condition: Callable[[], object]) -> None:
     asyncio.run(until(condition))
 
 
-def test_the_gain_is_told_before_anything_is_built(sales: Database) -> None:
+def test_the_gain_is_reported_before_anything_is_built(sales: Database) -> None:
     cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=NEVER, share_max=0.2, floor_rows=1))
     for levels in (["item"], ["item"], ["city", "item"], ["shop", "item"], ["big"]):
         cube.query_sync(CubeQuery(measures=["total"], levels=levels))
@@ -92,7 +92,7 @@ def test_an_aggregate_that_was_built_by_name_is_never_dropped_by_a_choice(sales:
 
 
 @pytest.mark.over_budget
-def test_what_the_model_names_is_kept_and_nothing_else(sales: Database) -> None:
+def test_what_the_model_names_is_materialized_and_nothing_else(sales: Database) -> None:
     declared = declaring([["city", "item"], ["city"]])
     cube = Cube.of(declared, sales, limits=SMALL)
     wait(lambda: len(cube.aggregates) == 2)
@@ -115,7 +115,7 @@ def declaring(aggregates: object) -> CubeDefinition:
     )
 
 
-def test_one_that_has_too_many_groups_is_refused_and_the_reason_kept(sales: Database) -> None:
+def test_one_that_has_too_many_groups_is_refused_and_the_reason_recorded(sales: Database) -> None:
     cube = Cube.of(declaring([["item", "shop"], ["city"]]), sales, limits=AggregateLimits(rows_max=10))
     wait(lambda: len(cube.aggregates) == 1 and bool(cube.aggregates.refused))
     (reason,) = cube.aggregates.refused.values()
@@ -124,7 +124,7 @@ def test_one_that_has_too_many_groups_is_refused_and_the_reason_kept(sales: Data
         cube.aggregates.build(cube.aggregates.shape(["shop", "item"])).result()
 
 
-def test_none_is_kept_where_the_model_says_so(sales: Database) -> None:
+def test_none_is_materialized_where_the_model_says_so(sales: Database) -> None:
     cube = Cube.of(declaring("none"), sales, limits=SMALL)
     for _ in range(9):
         cube.query_sync(CubeQuery(measures=["total"], levels=["city"]))
@@ -140,13 +140,13 @@ def test_none_is_kept_where_the_model_says_so(sales: Database) -> None:
         ([["item", "town"]], "cube 'sales' has no level 'town'."),
     ],
 )
-def test_a_mistake_in_it_is_told(sales: Database, aggregates: object, told: str) -> None:
+def test_an_error_in_it_is_reported(sales: Database, aggregates: object, told: str) -> None:
     with pytest.raises(ModelError) as caught:
         Cube.of(declaring(aggregates), sales)
     assert told in str(caught.value)
 
 
-def test_the_actuator_shows_what_is_kept() -> None:
+def test_the_actuator_shows_what_is_materialized() -> None:
     """How many groups, of which version, how often read; and by which advice."""
     runner = RUNNER.yaml(YAML.replace("dimensions:", "aggregates: [[flag]]\n        dimensions:"))
     with runner.run() as context:

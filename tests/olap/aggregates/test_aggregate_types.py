@@ -1,4 +1,4 @@
-"""An aggregate answers as the tables do: the same rows in the same order, with the same types."""
+"""An aggregate gives the results of the tables: the same rows in the same order, with the same types."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ FILTERS: dict[str, st.SearchStrategy[Any]] = {
 
 @st.composite
 def covered_questions(draw: st.DrawFn) -> tuple[list[str], list[dict[str, Any]]]:
-    """Return the levels of an aggregate, and questions about them."""
+    """Return the levels of an aggregate, and queries about them."""
     levels = [*draw(st.lists(st.sampled_from(LEVELS[:-2]), max_size=3, unique=True)), "plan", "kind"]
     about = [name for name in FILTERS if name in levels or (name == "City" and {"country", "city"} <= {*levels})]
     asked = []
@@ -251,7 +251,7 @@ def fill(database: Database, facts: Sequence[Mapping[str, Any]], cities: Sequenc
 
 
 def same(mine: CellSet, theirs: CellSet) -> bool:
-    """Whether two answers are one: floating numbers to nine digits, all else exactly, types included."""
+    """Whether two results are one: floating numbers to nine digits, all else exactly, types included."""
     return (
         mine.columns == theirs.columns
         and mine.grouping == theirs.grouping

@@ -1,4 +1,4 @@
-"""A cube answers from aggregates what it answers from rows: each measure, filter, total and order, at each version."""
+"""A cube gives the same results from aggregates as from rows: any measure, filter, total, order and version."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ COMMITS = st.lists(
 @given(
     FACTS, SHOPS, REGIONS, CITIES, KEPT, COMMITS, st.lists(calculated.questions(), min_size=1, max_size=3), st.data()
 )
-def test_an_answer_from_aggregates_is_the_answer_from_rows(
+def test_a_result_from_aggregates_is_the_result_from_rows(
     facts: list[dict[str, Any]],
     shops: list[dict[str, Any]],
     regions: list[dict[str, Any]],
@@ -113,7 +113,7 @@ def aggregated(database: Database, *levels: list[str]) -> Cube:
     return cube
 
 
-def test_the_smallest_aggregate_that_covers_a_question_is_read(sales: Database) -> None:
+def test_the_smallest_aggregate_that_covers_a_query_is_read(sales: Database) -> None:
     cube = aggregated(sales, ["item", "city", "shop"], ["item", "city"])
     assert scan(cube, "total", levels=["city"]) == "Scan aggregate item x city, 9 rows"
     assert scan(cube, "total", levels=["city"], where={"shop": 3}).startswith("Scan aggregate item x city x shop")
@@ -137,7 +137,7 @@ def test_each_cuboid_of_a_calculation_is_read_from_an_aggregate_of_its_own(sales
 
 
 def test_rows_that_came_later_are_grouped_with_an_aggregate(sales: Database) -> None:
-    """Until they have been merged into it, beside the questions."""
+    """Until they have been merged into it, beside the queries."""
     cube = aggregated(sales, ["item", "city"])
     sales.commit([Insert("sales", [sale(1, "new")])])
     assert scan(cube, "total") == "Scan aggregate item x city, 9 rows, with later additions"
@@ -229,7 +229,7 @@ def test_in_a_file_nothing_is_written_of_it(tmp_path: Path) -> None:
             assert sorted(database.query(tables)) == [("#sales",), ("shop",)]
 
 
-def test_a_version_that_is_not_kept_any_more_is_no_ground_to_go_on_from(sales: Database) -> None:
+def test_a_version_that_is_not_retained_any_more_is_no_ground_to_go_on_from(sales: Database) -> None:
     """What left since is forgotten: all groups are made anew."""
     cube = aggregated(sales, ["item"])
     for i in range(sales.limits.versions_kept + 1):
@@ -239,7 +239,7 @@ def test_a_version_that_is_not_kept_any_more_is_no_ground_to_go_on_from(sales: D
     assert scan(cube, "lines") == "Scan aggregate item, 3 rows"
 
 
-def test_a_branch_that_becomes_master_changes_what_is_kept(sales: Database) -> None:
+def test_a_branch_that_becomes_master_changes_what_is_materialized(sales: Database) -> None:
     cube = aggregated(sales, ["item"])
     sales.create_branch("what-if").result()
     sales.commit([Delete("sales", Condition("\"item\" = 'a'")), Insert("sales", [sale(1, "z")])], branch="what-if")
@@ -251,7 +251,7 @@ def test_a_branch_that_becomes_master_changes_what_is_kept(sales: Database) -> N
     assert scan(cube, "lines") == "Scan aggregate item, 3 rows"
 
 
-def test_a_commit_that_is_refused_changes_nothing_for_what_is_kept(sales: Database) -> None:
+def test_a_commit_that_is_refused_changes_nothing_for_what_is_materialized(sales: Database) -> None:
     cube = aggregated(sales, ["item", "city"])
     with pytest.raises(InvalidRowsError):
         sales.commit([Delete("sales", Condition("true")), Insert("shop", [{"id": 1}, {"id": 1}])])
@@ -264,7 +264,7 @@ def test_a_commit_that_is_refused_changes_nothing_for_what_is_kept(sales: Databa
 def test_members_of_an_aggregate_stand_in_the_order_of_their_level(
     order: object, members: list[str | None], slicing: bool
 ) -> None:
-    """Sort keys are kept too; so the first member of a slicing hierarchy is the same."""
+    """Sort keys are stored too; so the first member of a slicing hierarchy is the same."""
     check_member_order(
         order, members, slicing, "Scan aggregate month",
         lambda cube: cube.aggregates.build(cube.aggregates.shape(["month"])).result(),
@@ -274,7 +274,7 @@ def test_members_of_an_aggregate_stand_in_the_order_of_their_level(
 def check_member_order(
     order: object, members: list[str | None], slicing: bool, scanned: str, keep: Callable[[Cube], object]
 ) -> None:
-    """What is kept of some rows, and read with others that came later, stands in the order that rows stand in."""
+    """Aggregated rows that are read together with later ones are sorted as plain rows are."""
     rows = [dict(zip(("name", "number", "quarter", "amount"), row, strict=True)) for row in MONTHS]
     columns = {"name": "varchar", "number": "smallint", "quarter": "integer", "amount": "bigint"}
     with Database.open(tables=[Table("orders", columns=columns)]) as opened:
@@ -304,7 +304,7 @@ def test_a_member_whose_rows_were_all_replaced_is_sorted_by_its_new_sort_key() -
 
 
 def test_what_cannot_be_made_any_more_is_let_go_of(sales: Database) -> None:
-    """One measure cannot be computed of a row that came: the others are answered, from rows, and it is told why."""
+    """One measure fails on a new row: the others are computed from rows, and the reason is reported."""
     huge = CubeDefinition.of(
         "sales",
         base="sales",
@@ -366,7 +366,7 @@ def test_readers_beside_a_writer_never_see_an_aggregate_of_another_version(sales
     assert not torn
 
 
-def test_what_was_kept_is_dropped_when_nobody_reads_it(sales: Database) -> None:
+def test_what_was_materialized_is_dropped_when_nobody_reads_it(sales: Database) -> None:
     cube = aggregated(sales, ["item"], ["item", "city"])
     sales.commit([Insert("sales", [sale(1)])])
     cube.aggregates.advance().result()

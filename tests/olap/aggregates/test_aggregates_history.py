@@ -1,4 +1,4 @@
-"""A long life of one cube: rows come, change and leave, shops move, versions are forgotten; answers stay right."""
+"""A long life of one cube: rows come, change and leave, shops move, versions are forgotten; results stay right."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def question(random: Random) -> dict[str, object]:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 200))])
 @pytest.mark.parametrize("codes", ["auto", "always"])
-def test_at_each_version_aggregates_answer_as_rows_do(seed: int, codes: Any) -> None:
+def test_at_each_version_aggregates_give_the_results_of_rows(seed: int, codes: Any) -> None:
     """Exact numbers without those that left, others from rows or from groups made anew; older versions too."""
     random = Random(seed)
     limits = DatabaseLimits(versions_kept=random.choice([2, 4, 10]))

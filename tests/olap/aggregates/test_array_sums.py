@@ -83,7 +83,7 @@ def test_a_position_that_adds_up_to_zero_is_corrected_without_the_rows():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("outlier", [[1e30, 1.0], [inf, 1.0], [1.0, nan], [1.0], [1.0, 1.0, 1.0]], ids=str)
-def test_a_corrected_trade_leaves_no_trace(outlier):
+def test_a_corrected_trade_has_no_lasting_effect(outlier):
     with open_cube([make_trade(1, [0.5, 2.0]), make_trade(2, outlier)]) as cube:
         cube.database.commit([Insert("facts", [make_trade(2, [1.0, 1.0])])])
         assert read(cube) == [([1.5, 3.0],)]

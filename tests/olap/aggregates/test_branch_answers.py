@@ -1,4 +1,4 @@
-"""Generated histories: a branch has the rows of a simple model, and aggregates of master give its exact answers."""
+"""Generated histories: a branch has the rows of a simple model, and aggregates of master give its exact results."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def write_somewhere(shop: LiveShop, database: Database, model: dict[str, ModelBr
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 100))])
-def test_answers_of_branches(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_results_of_branches(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 2:  # as in a large table
         monkeypatch.setattr(key_index, "INDEXED_ROWS_MIN", 0)
         monkeypatch.setattr(statistics, "ROWS_MIN", 0)

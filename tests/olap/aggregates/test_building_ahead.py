@@ -64,7 +64,7 @@ def define_flags() -> CubeDefinition:
 
 
 def ask(cube: Cube, *levels: str, measure: str = "lines", **more: Any) -> list[str]:
-    """Answer a query, and return the levels of all aggregates afterwards."""
+    """Run a query, and return the levels of all aggregates afterwards."""
     cube.query_sync(CubeQuery([measure], levels, **more))
     return list_shapes(cube)
 
@@ -272,7 +272,7 @@ def test_closing_the_database_ends_a_build(sales: Database, endless_build: threa
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 60))])
-def test_answers_equal_sql_while_rows_change_and_aggregates_are_built(seed: int) -> None:
+def test_results_equal_sql_while_rows_change_and_aggregates_are_built(seed: int) -> None:
     shop = LiveShop(seed)
     definition = CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=MEASURES)
     with Database.open(tables=LIVE_TABLES, references=REFERENCES, inline=seed % 2 == 0) as database:

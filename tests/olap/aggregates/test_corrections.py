@@ -50,7 +50,7 @@ def count_removed(cube: Cube) -> object:
 
 
 @pytest.mark.over_budget
-def test_more_commits_than_kept_versions_are_corrected_without_an_update(cube: Cube) -> None:
+def test_more_commits_than_retained_versions_are_corrected_without_an_update(cube: Cube) -> None:
     built, measures = built_version(cube), ("units", "weight", "heaviest", "latest")
     delete(cube, 0, 1, 2, 3)
     assert scan(cube, *measures).endswith("and removals")
@@ -62,7 +62,7 @@ def test_more_commits_than_kept_versions_are_corrected_without_an_update(cube: C
 
 @pytest.mark.slow
 @pytest.mark.parametrize("outlier", [1e30, math.inf, math.nan])
-def test_a_removed_outlier_leaves_no_trace(cube: Cube, outlier: float) -> None:
+def test_a_removed_outlier_has_no_lasting_effect(cube: Cube, outlier: float) -> None:
     cube.database.commit([Insert("sales", pa.table({"id": [-1], "item": ["a"], "shop": [1], "w": [outlier]}))])
     cube.aggregates.advance().result()
     delete(cube, -1)
@@ -98,7 +98,9 @@ def test_updates_that_never_help_become_rare(cube: Cube) -> None:
 
 @pytest.mark.over_budget
 @pytest.mark.parametrize("limit", ["CHANGED_ROWS_MAX", "STILL_READS_MAX"])
-def test_many_changes_or_a_pause_cause_an_update(cube: Cube, monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
+def test_many_changes_or_an_idle_period_cause_an_update(
+    cube: Cube, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
     monkeypatch.setattr(store, limit, 2)
     monkeypatch.setattr(snapshot, "QUIET_S", 0)
     delete(cube, 0, 1, 2)

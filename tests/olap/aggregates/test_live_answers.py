@@ -1,4 +1,4 @@
-"""Generated histories: every answer, cached or from an aggregate, equals plain SQL for the version that it names."""
+"""Generated histories: every result, cached or from an aggregate, equals plain SQL for the version that it names."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def post(client: Any, cube: str, query: dict[str, Any], *, as_arrow: bool) -> tu
     return max(json.loads(response.headers["x-versions"]).values()), rows
 
 
-def test_answers_of_a_node(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_results_of_a_node(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(holds, "HELD_ROWS_MAX", 4 if seed % 2 else 1000)
     (tmp_path / "application.yml").write_text(json.dumps(MODEL))
     runner = ContextRunner([WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration]).directory(tmp_path)
@@ -67,7 +67,7 @@ def test_answers_of_a_node(seed: int, tmp_path: Path, monkeypatch: pytest.Monkey
         assert context[AnswerCache].hits
 
 
-def test_answers_during_commits(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_results_during_commits(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot, "QUIET_S", seed % 2)  # with 0, reads begin without a transaction
     shop = LiveShop(seed)
     queries = [shop.make_query() for _ in range(50)]
@@ -85,7 +85,7 @@ def test_answers_during_commits(seed: int, monkeypatch: pytest.MonkeyPatch) -> N
         assert count_hits(cube)
 
 
-def test_answers_and_members_of_a_query_cube(seed: int, distribution: DistributionTestHelper) -> None:
+def test_results_and_members_of_a_query_cube(seed: int, distribution: DistributionTestHelper) -> None:
     facts = {**MODEL, "distribution": {"data-cubes": {"sales": {"application": "shop"}}}}
     office = {"distribution": {"query-cubes": {"world": {"applications": {"shop": {}}}}}}
     data, front = distribution.cluster(Application("shop"), nodes={"a": facts, "q": office})

@@ -1,4 +1,4 @@
-"""Aggregates store their texts as codes, however they were made, and answer as the rows do."""
+"""Aggregates store their texts as codes, however they were made, and give the same results as the rows."""
 
 from __future__ import annotations
 

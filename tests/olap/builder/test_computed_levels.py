@@ -58,7 +58,7 @@ def places(_spare_engines: EnginePool) -> Iterator[dict[str, Ask]]:
         answers = dict[str, CellSet]()
 
         def expected(**query: Any) -> CellSet:
-            """Return the answer of the rows, which is the same for all places."""
+            """Return the result of the rows, which is the same for all places."""
             if (asked := repr(query)) not in answers:
                 answers[asked] = cubes[0].query_sync(CubeQuery(**query))
             return answers[asked]

@@ -85,7 +85,7 @@ def python(function: Callable[..., object] | str, *of: str, type: str = "double"
 
 
 def test_a_function_gets_a_column_of_each_measure_and_its_results_are_a_measure(database: Database) -> None:
-    """In the order of the levels, in the types of answers; in a thread of the database's, not on the event loop."""
+    """In the order of the levels, in the types of results; in a thread of the database's, not on the event loop."""
     seen: list[tuple[object, ...]] = []
 
     def watching(price: pa.Array, units: pa.Array) -> pa.Array:
@@ -195,7 +195,7 @@ def test_an_overflow_beside_a_function_is_blamed_on_its_own_measure(database: Da
         cube.query_sync(CubeQuery(measures=["twice", "big"]))
 
 
-def test_a_function_gets_no_more_cells_than_an_answer_may_have(database: Database) -> None:
+def test_a_function_gets_no_more_cells_than_a_result_may_have(database: Database) -> None:
     """With a limit as well: all of them are computed before it."""
     small = Cube(cube_of(database, twice=python(doubled, "units")).model, database, rows_max=2)
     with pytest.raises(TooManyCellsError, match=r"Measure 'twice' is computed in Python, for more than 2 cells"):
@@ -238,7 +238,7 @@ def test_no_cells_need_no_function(database: Database) -> None:
 
 
 def test_another_function_is_another_model(database: Database) -> None:
-    """Or a client would keep what the old one answered."""
+    """Or a client would keep what the old one returned."""
     one, same, other = (cube_of(database, m=python(f, "units")) for f in (doubled, doubled, rest))
     assert one.fingerprint == same.fingerprint != other.fingerprint
 
@@ -293,7 +293,7 @@ WRONG = """
 
 
 @pytest.mark.parametrize("line", WRONG.strip().splitlines())
-def test_what_is_wrong_with_a_function_is_told_at_its_place(database: Database, line: str) -> None:
+def test_what_is_wrong_with_a_function_is_reported_at_its_place(database: Database, line: str) -> None:
     written, _, told = line.strip().rpartition("; ")
     cube = {"dimensions": DIMENSIONS, "measures": {"units": {"sum": "units"}, "x": yaml.safe_load(written)}}
     model = read_model({"S": {"base": "sales", "cubes": {"m": cube}}}, {})
@@ -434,7 +434,7 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
             yield client
 
 
-def test_every_door_answers_what_python_computes(client: Client) -> None:
+def test_every_endpoint_returns_what_python_computes(client: Client) -> None:
     query = {"measures": ["score"], "levels": ["shop"], "totals": "grand", "order": [{"by": "score"}]}
     told = client.post("/cubes/sales/query", json=query).json()
     assert told["rows"] == [["b", 5.5], ["a", 9.0], [None, None], [None, 17.5]]
@@ -455,7 +455,7 @@ def test_every_door_answers_what_python_computes(client: Client) -> None:
     )  # fmt: skip
 
 
-def test_a_client_is_told_which_function_failed_and_nothing_of_the_data(client: Client) -> None:
+def test_a_client_learns_which_function_failed_and_nothing_of_the_data(client: Client) -> None:
     response = client.post("/cubes/sales/query", json={"measures": ["broken"]})
     told = response.json()
     assert (response.status_code, told["code"]) == (500, "INTERNAL")

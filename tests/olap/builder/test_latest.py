@@ -119,7 +119,7 @@ def test_each_order_has_the_attributes_of_its_day(
 
 
 def test_a_new_period_changes_only_the_orders_after_it() -> None:
-    """An answer by segment is computed again, one by day is not. A second row for the same day is refused."""
+    """A result by segment is computed again, one by day is not. A second row for the same day is refused."""
     with opened() as database:
         database.commit([
             Insert("orders", [{"customer": "ann", "day": f"2024-01-0{day}", "amount": day} for day in (1, 2, 3)]),

@@ -114,7 +114,7 @@ def test_a_model_over_rates_that_are_there_twice_is_refused(database: Database) 
 
 @pytest.mark.over_budget
 def test_what_no_promise_can_keep_is_an_error_that_names_the_measure(database: Database) -> None:
-    """A branch is not master: two rates there are told when a cell needs one of them, and never added up."""
+    """A branch is not master: two rates there are reported when a cell needs one of them, and never added up."""
     cube = Cube.of(DEFINITION, database)
     database.create_branch("what-if").result()
     database.commit([Insert("rates", [{**RATES[0], "rate": "1"}])], branch="what-if")
@@ -132,7 +132,7 @@ def test_an_older_version_has_its_own_rates(database: Database) -> None:
     assert cube.query_sync(CubeQuery(measures=["in_eur"], version=before)).rows == [(Decimal(25),)]
 
 
-def test_a_plan_says_that_the_answer_depends_on_the_rates_too(still: Database) -> None:
+def test_a_plan_says_that_the_result_depends_on_the_rates_too(still: Database) -> None:
     cube = Cube.of(DEFINITION, still)
     assert cube.plan(CubeQuery(measures=["part"], levels=["shop"])).tables == {"sales", "rates"}
     assert cube.plan(CubeQuery(measures=["amount"])).tables == {"sales"}
@@ -159,7 +159,7 @@ WRONG = """
 
 
 @pytest.mark.parametrize("line", WRONG.strip().splitlines())
-def test_what_is_wrong_with_a_lookup_is_told_at_its_place(still: Database, line: str) -> None:
+def test_what_is_wrong_with_a_lookup_is_reported_at_its_place(still: Database, line: str) -> None:
     text, _, told = line.strip().partition("; ")
     cube = {"dimensions": DIMENSIONS, "measures": {"x": yaml.safe_load(text)}}
     model = read_model({"S": {"base": "sales", "cubes": {"m": cube}}}, {})

@@ -65,7 +65,7 @@ def test_a_query_defines_measures_over_those_of_the_cube_and_over_each_other(cub
 
 
 def test_equal_names_in_two_queries_are_different_measures(cube: Cube) -> None:
-    """Whatever is kept of one query says nothing about the next."""
+    """Whatever is cached of one query says nothing about the next."""
     for column, expected in (("shop", 2), ("item", 2), ("day", 2), ("units", 5)):
         assert rows(cube, measures=["m"], define={"m": {"count_distinct": column}}) == [(expected,)]
     assert "m" not in cube.model.measures
@@ -87,7 +87,7 @@ def test_equal_names_in_two_queries_are_different_measures(cube: Cube) -> None:
         ({}, "define.m", "does not say what it computes"),
     ],
 )
-def test_a_mistake_in_a_definition_is_reported_once_with_its_place(
+def test_an_error_in_a_definition_is_reported_once_with_its_place(
     cube: Cube, measure: Mapping[str, object], field: str, words: str
 ) -> None:
     found = problems(cube, measures=["units", "m"], define={"m": measure})

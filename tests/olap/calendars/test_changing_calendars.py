@@ -1,4 +1,4 @@
-"""An answer along time depends on the model and the rows of its version, not on the rows at the start."""
+"""A result along time depends on the model and the rows of its version, not on the rows at the start."""
 
 import json
 import random
@@ -132,7 +132,7 @@ def test_a_query_cube_learns_of_a_calendar_that_is_filled_later(distribution, tm
 
 
 @pytest.mark.slow
-def test_a_kept_calendar_follows_commits_without_reading_all_facts(database, monkeypatch):
+def test_a_cached_calendar_follows_commits_without_reading_all_facts(database, monkeypatch):
     fill(database)
     cube, chance, scans, read = build(database), random.Random(5), [], MemberReader.read
     queries = [CubeQuery([name], ["year", "month", "date"]) for name in ("to_date", "stock")]

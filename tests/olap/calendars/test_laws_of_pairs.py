@@ -1,6 +1,6 @@
 """Four laws hold for measures along time together with every word, and with pairs of words.
 
-They compare answers with each other: from rows, from aggregates, over two nodes, and under a cube rule.
+They compare results with each other: from rows, from aggregates, over two nodes, and under a cube rule.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ MONTHS = ["year", "month"]
 
 @pytest.fixture(scope="module")
 def cubes(_spare_engines: EnginePool) -> Iterator[Cubes]:
-    """The function with which each cube answers a query."""
+    """The function with which each cube runs a query."""
     with ExitStack() as opened:
         rows, aggregated, few = (
             opened.enter_context(CubeTester.of(**write_model(*shops))).cube for shops in [(1, 2, 3, 4)] * 2 + [(2, 3)]
@@ -187,7 +187,7 @@ def test_february_reads_all_of_january(cubes: Cubes, by: object, names: list[str
 
 @pytest.mark.parametrize(("words", "source"), list_cases(ALONG, WORDS))
 def test_a_rule_hides_other_rows_and_no_days(cubes: Cubes, words: list[Any], source: str) -> None:
-    """The answer is that of a database with the whole calendar table, which never had the other rows."""
+    """The result is that of a database with the whole calendar table, which never had the other rows."""
     sources = "ruled nodes" if source == "nodes" else "ruled", "few"
     ruled, few = (ask(cubes[each], words, MONTHS, all_members=MONTHS, totals="grand") for each in sources)
     assert ruled.keys() == few.keys()

@@ -1,4 +1,4 @@
-"""Spans and kept calendars give the answers of the statement that computes everything itself."""
+"""Spans and cached calendars give the results of the statement that computes everything itself."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ def draw_queries(cube: CubeTester, seed: str, count: int) -> Iterator[CubeQuery]
 
 @pytest.mark.slow
 @pytest.mark.parametrize("spelling", sample(1, [*SPELLINGS]))
-def test_spans_and_kept_calendars_change_no_answer(spelling: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_spans_and_cached_calendars_change_no_result(spelling: str, monkeypatch: pytest.MonkeyPatch) -> None:
     with open_sales(spelling) as sales:
         store, count = sales.cube.aggregates, examples(10)
         for number, query in enumerate(draw_queries(sales, spelling, count)):

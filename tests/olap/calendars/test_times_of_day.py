@@ -135,6 +135,6 @@ def test_a_balance_along_times_is_carried_to_days_without_rows_by_one_along_days
     ],
     ids=["times", "days", "hours", "truncated"],
 )
-def test_answers_are_equal_to_the_rows(levels, seed):
+def test_results_are_equal_to_the_rows(levels, seed):
     with open_cube(levels, {}, UTC if seed % 2 else None) as tester:
         assert verify(tester, seed=seed, seconds=3600, questions_max=60).answers > 40

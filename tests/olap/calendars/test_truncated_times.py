@@ -1,4 +1,4 @@
-"""A level that truncates a time answers like a column whose times were truncated before they were stored."""
+"""A level that truncates a time behaves like a column whose times were truncated before they were stored."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -63,7 +63,7 @@ def test_the_total_of_yesterday_starts_again_each_day():
 
 
 @pytest.mark.slow
-def test_every_word_answers_as_over_stored_times():
+def test_every_word_behaves_as_over_stored_times():
     between = {"time": {"from": "2025-03-29T10:00:00", "to": "2025-03-30T10:00:00"}}
     with CubeTester.of(**write_model(HOUR)) as tester, open_stored() as stored:
         for word in WORDS:
@@ -83,7 +83,7 @@ def test_every_word_answers_as_over_stored_times():
     ],
     ids=["buckets", "seconds", "zone", "truncated day", "text"],
 )
-def test_other_spellings_answer_as_stored_times(time, minutes, model, finer):
+def test_other_spellings_behave_like_stored_times(time, minutes, model, finer):
     more = {"time_zone": "Europe/Berlin"} if "zone" in model else {}
     with CubeTester.of(**write_model(time, **model, **finer)) as tester, open_stored(minutes, **model) as stored:
         for word in SHIFTS:
@@ -105,7 +105,7 @@ def test_a_query_defines_the_level():
 
 
 @pytest.mark.slow
-def test_aggregates_and_query_cubes_give_the_same_answers():
+def test_aggregates_and_query_cubes_give_the_same_results():
     with CubeTester.of(**write_model(HOUR)) as tester, open_stored() as stored, DistributionTestHelper() as nodes:
         tester.cube.aggregates.build(tester.cube.aggregates.shape(["date", "time"])).result()
         nodes.data_node("a", **write_model(HOUR))

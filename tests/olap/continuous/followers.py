@@ -51,7 +51,7 @@ def cube(database: Database) -> Cube:
 
 
 class Reader:
-    """Somebody who follows a question with nothing but lists."""
+    """Somebody who follows a query with nothing but lists."""
 
     def __init__(self) -> None:
         self.follow: Follow
@@ -100,7 +100,7 @@ def applied(rows: list[tuple[object, ...]], told: AnswerMessage) -> list[tuple[o
 
 
 class Desk:
-    """A cube whose questions are followed, without a node."""
+    """A cube whose queries are followed, without a node."""
 
     def __init__(self, cube: Cube, limits: FollowLimits | None = None) -> None:
         self.cube = cube

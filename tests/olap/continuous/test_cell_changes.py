@@ -1,4 +1,4 @@
-"""The difference between two answers: applied to the first it makes the second, and noise is none."""
+"""The difference between two results: applied to the first it makes the second, and noise is none."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def answer(cells: Cells) -> CellSet:
 
 
 @given(before=CELLS, after=CELLS)
-def test_changes_lead_from_one_answer_to_the_other(before: Cells, after: Cells) -> None:
-    """Whatever comes, goes, changes or moves; and no row is told that is the same in its place."""
+def test_changes_lead_from_one_result_to_the_other(before: Cells, after: Cells) -> None:
+    """Whatever comes, goes, changes or moves; and no row is sent that is the same in its place."""
     changes = changes_between(answer(before), answer(after))
     if changes is None:
         assert len(after) > 1 or len(before) > 1
@@ -51,7 +51,7 @@ def test_one_row_that_moves_is_one_change() -> None:
 
 
 def test_most_of_it_is_all_of_it() -> None:
-    """Four of six rows are others: the answer had better be told again; so it had where its columns are others."""
+    """Four of six rows are others: the whole result is sent again, as it is when its columns differ."""
     before: Cells = [(float(size), 1.0, 0) for size in range(6)]
     after: Cells = [(size, 2.0 if size < 4 else sold, bits) for size, sold, bits in before]  # type: ignore[operator]
     assert changes_between(answer(before), answer(after)) is None
@@ -60,7 +60,7 @@ def test_most_of_it_is_all_of_it() -> None:
 
 
 def test_the_last_digits_of_a_double_are_no_change() -> None:
-    """And do not add up to one: what was told first stays until it is really another number."""
+    """And do not add up to one: what was sent first stays until it is really another number."""
     first = answer([(1.0, 100.0, 0), (2.0, 5.0, 0)])
     told, sold = first, 100.0
     for _ in range(3):

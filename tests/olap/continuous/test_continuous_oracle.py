@@ -1,4 +1,4 @@
-"""Generated commits, questions, pauses, changes of mind and branches: at every step a follower has what is true now."""
+"""Generated commits, queries, pauses, changes of mind and branches: at every step a follower has what is true now."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ class Story:
 @pytest.mark.slow
 @given(seed=st.integers(0, 2**32))
 @settings(max_examples=examples(3))
-def test_view_and_changes_are_the_newest_answer(seed: int) -> None:
+def test_view_and_changes_are_the_newest_result(seed: int) -> None:
     """Whatever is asked, whoever pauses, wherever rows come and go."""
     limits = DatabaseLimits(versions_kept=3)
     with Database.open(tables=TABLES, references=["sales.shop -> shop.id"], limits=limits) as database:

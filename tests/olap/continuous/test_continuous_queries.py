@@ -1,7 +1,7 @@
-"""Continuous queries: what a follower puts together from views and changes is what the cube answers now.
+"""Continuous queries: what a follower puts together from views and changes is what the cube returns now.
 
-The differential test knows nothing of how it is done: it commits, waits until the follower was told of the newest
-version, and compares with a question asked anew.
+The differential test knows nothing of how it is done: it commits, waits until the follower was notified of the newest
+version, and compares with a query asked anew.
 """
 
 from __future__ import annotations
@@ -66,8 +66,8 @@ def test_a_view_and_then_changes(database: Database, cube: Cube) -> None:
 
 
 @pytest.mark.over_budget
-def test_a_table_that_is_not_read_and_a_row_that_does_not_pass_cost_no_answer(database: Database, cube: Cube) -> None:
-    """The follower is told which version its view is true of."""
+def test_a_table_that_is_not_read_and_a_row_that_does_not_pass_cost_no_query(database: Database, cube: Cube) -> None:
+    """The follower learns which version its view is true of."""
 
     async def story(desk: Desk) -> None:
         reader = desk.follow(measures=["lines"], where={"item": "tea"})
@@ -104,8 +104,8 @@ def test_a_row_that_leaves_counts_as_well(database: Database, cube: Cube) -> Non
 
 
 @pytest.mark.over_budget
-def test_equal_questions_are_asked_once(database: Database, cube: Cube) -> None:
-    """Ten followers, one answer to each commit; the last to go ends it."""
+def test_equal_queries_are_asked_once(database: Database, cube: Cube) -> None:
+    """Ten followers, one result for each commit; the last to go ends it."""
 
     async def story(desk: Desk) -> None:
         readers = [desk.follow(**QUERY) for _ in range(10)]
@@ -143,7 +143,7 @@ def test_who_reads_slowly_skips_what_is_old(database: Database, cube: Cube) -> N
     following(cube, story)
 
 
-def test_a_changed_answer_says_how_many_documents_it_lacks(database: Database, cube: Cube) -> None:
+def test_a_changed_result_says_how_many_documents_it_lacks(database: Database, cube: Cube) -> None:
     async def story(desk: Desk) -> None:
         reader = desk.follow(**QUERY)
         await reader.until(lambda: reader.views == 1)
@@ -198,7 +198,7 @@ def test_who_pauses_costs_nothing(database: Database, cube: Cube) -> None:
 
 
 @pytest.mark.over_budget
-def test_a_branch_is_followed_and_its_end_is_told(database: Database, cube: Cube) -> None:
+def test_a_branch_is_followed_and_its_end_is_reported(database: Database, cube: Cube) -> None:
     """Its commits, not those of master; when it is deleted, that; when it is there again, its new rows."""
     database.create_branch("try").result()
     query = {**QUERY, "branch": "try"}
@@ -235,7 +235,7 @@ def test_a_fast_forward_reaches_those_who_follow_master(database: Database, cube
 
 
 @pytest.mark.over_budget
-def test_an_answer_that_is_too_large_is_told_and_comes_when_it_is_not(database: Database, cube: Cube) -> None:
+def test_a_result_that_is_too_large_is_reported_and_comes_when_it_is_not(database: Database, cube: Cube) -> None:
     """With the property that bounds it."""
     for item in "abc":
         sell(database, item, 1)
@@ -250,7 +250,7 @@ def test_an_answer_that_is_too_large_is_told_and_comes_when_it_is_not(database: 
     following(cube, story, FollowLimits(rows_max=2, pace_s=0.0))
 
 
-def test_what_is_wrong_with_a_question_is_told_at_once(cube: Cube) -> None:
+def test_what_is_wrong_with_a_query_is_reported_at_once(cube: Cube) -> None:
     """Everything, and that a version cannot be followed."""
 
     async def story(desk: Desk) -> None:
@@ -263,7 +263,7 @@ def test_what_is_wrong_with_a_question_is_told_at_once(cube: Cube) -> None:
 
 
 def test_another_model_is_asked_anew(database: Database) -> None:
-    """The same question is answered by the model that is there now; when the cube is gone, that is told."""
+    """The same query is answered by the model that is there now; when the cube is gone, that is reported."""
     modeler = Modeler(database, [SALES])
     manager = Manager(modeler.apply(read_model({}, {}))[0], modeler=modeler)
     sell(database, "tea", 3)

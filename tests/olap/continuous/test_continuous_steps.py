@@ -1,4 +1,4 @@
-"""A followed question as a state machine: one asking at a time, one message at a time, and nobody is left behind."""
+"""A followed query as a state machine: one asking at a time, one message at a time, and nobody is left behind."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def after(watch: Watch, *events: Event, now_s: float = 0.0) -> tuple[Watch, list
 
 
 def test_commits_while_it_is_asked_are_one_more_asking() -> None:
-    """Those that the answer has seen are none."""
+    """Those that the result has seen are none."""
     watch, effects = after(Watch(), Subscribed("ana"), news(2, "sales"), news(3, "sales"))
     assert effects == [RunQuery()]
     _, effects = after(watch, Answered(cells(3), 3, READ))
@@ -59,7 +59,7 @@ def test_commits_while_it_is_asked_are_one_more_asking() -> None:
 
 
 def test_what_concerns_others_is_only_noted() -> None:
-    """The follower learns that its answer is true of that version, too."""
+    """The follower learns that its result is true of that version, too."""
     watch, _ = after(Watch(), Subscribed("ana"), Answered(cells(1), 1, READ), Delivered("ana"))
     watch, effects = after(watch, news(2, "staff"))
     assert effects == [Skip(), SendAnswer("ana", watch.answer, watch.answer, 2)]  # type: ignore[arg-type]
@@ -75,7 +75,7 @@ def test_it_is_asked_no_more_often_than_its_pace() -> None:
 
 
 def test_a_failure_that_may_pass_is_followed_by_another_try() -> None:
-    """After one second, then two; the answer that was told stays, and is confirmed when it comes again."""
+    """After one second, then two; the result that was sent stays, and is confirmed when it comes again."""
     watch, _ = after(Watch(), Subscribed("ana"), Answered(cells(1), 1, READ), Delivered("ana"), news(2, "sales"))
     error = TimeoutError()
     watch, effects = after(watch, Failed(error, passing=True), Delivered("ana"), now_s=5.0)
@@ -91,7 +91,7 @@ def test_a_failure_that_may_pass_is_followed_by_another_try() -> None:
 
 
 def test_a_failure_that_will_not_pass_waits_for_a_commit() -> None:
-    """To whatever table: it may be what makes the question answerable."""
+    """To whatever table: it may be what lets the query succeed."""
     error = ValueError()
     watch, effects = after(Watch(), Subscribed("ana"), Failed(error, passing=False), Delivered("ana"), TimerExpired())
     assert effects == [RunQuery(), SendFailure("ana", error, passing=False)]
@@ -100,7 +100,7 @@ def test_a_failure_that_will_not_pass_waits_for_a_commit() -> None:
 
 
 class World(RuleBasedStateMachine):
-    """Followers, commits, answers and failures in any order; versions stand for data."""
+    """Followers, commits, results and failures in any order; versions stand for data."""
 
     @initialize()
     def start(self) -> None:

@@ -1,4 +1,4 @@
-"""Answers in batches of Arrow are the answers that come whole, and are sent before the last row is read."""
+"""Results in batches of Arrow are the results that come whole, and are sent before the last row is read."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ def received(cube: Cube, **question: Any) -> pa.Table:
         {"levels": ["origin"], "where": {"origin": "ZZZ"}},
     ],
 )
-def test_a_stream_is_the_same_answer(flights: Cube, more: dict[str, Any]) -> None:
+def test_a_stream_is_the_same_result(flights: Cube, more: dict[str, Any]) -> None:
     """Every row and type, whatever is asked: in order, with totals, with a part of it, with nothing."""
     question = {**EVERY, **more}
     whole = asyncio.run(flights.query_arrow(CubeQuery(**question)))
     assert received(flights, **question).equals(arrow.to_table(whole))
 
 
-def test_a_large_answer_begins_before_it_is_read(flights: Cube, database: Database) -> None:
+def test_a_large_result_begins_before_it_is_read(flights: Cube, database: Database) -> None:
     """Its first bytes are there while the rest is with the engine, which lets go of it when nobody wants it."""
     stream = asyncio.run(flights.query_stream(CubeQuery(**EVERY)))  # type: ignore[arg-type]
     assert (stream.complete, len(core_of(database).streams)) == (False, 1)
@@ -60,7 +60,7 @@ def test_a_large_answer_begins_before_it_is_read(flights: Cube, database: Databa
 
 
 def test_a_stream_that_is_too_large_is_refused_before_its_first_row(flights: Cube, database: Database) -> None:
-    """As an answer that comes whole; what a limit leaves may be asked."""
+    """As a result that comes whole; what a limit leaves may be asked."""
     cube = Cube(flights.model, database, rows_max=12)
     assert received(cube, measures=["flights"], levels=["month"]).num_rows == 12
     assert received(cube, measures=["flights"], levels=["day"], limit=12).num_rows == 12

@@ -57,7 +57,7 @@ NUMBERS = {"big_sum": "big", "price_sum": "price", "weight_sum": "weight"}
 def test_a_cell_has_as_many_rows_as_it_counts_and_they_add_up_to_it(
     facts: list[dict[str, Any]], shops: Any, regions: Any, cities: Any, levels: list[str], where: Any, totals: str
 ) -> None:
-    """Of every cell and every total of generated questions; missing members and missing references included."""
+    """Of every cell and every total of generated queries; missing members and missing references included."""
     rows = {"facts": facts, "shops": shops, "regions": regions, "cities": cities}
     oracle = oracle_cube(rows)
     with database(rows) as opened:
@@ -101,7 +101,7 @@ def test_the_columns_are_those_of_the_base_table_unless_named(flights: Cube) -> 
 
 
 def test_the_manager_finds_the_cube_of_a_cell(flights: Cube) -> None:
-    """As for every question; in a task and in a thread."""
+    """As for every query; in a task and in a thread."""
     manager = Manager(build_catalogs([], [flights]))
     cell = Drillthrough({"carrier": "OO", "month": 1}, ["origin", "dest"])
     assert list(manager.drillthrough_sync("flights", cell)) == [("LGA", "ORD")]
@@ -120,7 +120,7 @@ def test_the_statements_are_these(flights: Cube, golden: GoldenFiles) -> None:
     golden("drillthrough.sql", f"{count}\n-- {list(count.parameters)}\n\n{rows}\n-- {list(rows.parameters)}\n")
 
 
-def test_every_mistake_is_told_at_once(flights: Cube) -> None:
+def test_every_error_is_reported_at_once(flights: Cube) -> None:
     """Of names and of shapes, each with its field and what was meant."""
     manager = Manager(build_catalogs([], [flights]))
     document = {
@@ -152,7 +152,7 @@ def test_every_mistake_is_told_at_once(flights: Cube) -> None:
         flights.drillthrough_sync(Drillthrough(version=7))
 
 
-def test_a_question_for_rows_is_written_as_it_was_read() -> None:
+def test_a_query_for_rows_is_written_as_it_was_read() -> None:
     document = {"coordinates": {"a": None}, "columns": ["b"], "where": {"c": {"not": [1]}}, "limit": 3, "timeout": 5.0}
     assert Drillthrough(**document).to_dict() == document  # type: ignore[arg-type]
     assert Drillthrough(**document) == Drillthrough(**document)  # type: ignore[arg-type]
@@ -160,7 +160,7 @@ def test_a_question_for_rows_is_written_as_it_was_read() -> None:
 
 
 def test_a_slicing_hierarchy_that_is_not_named_stays_at_its_default(flights: Cube, database: Database) -> None:
-    """As in the answer that the cell is from."""
+    """As in the result that the cell is from."""
     definition = CubeDefinition.of(
         "sliced",
         base="flights",

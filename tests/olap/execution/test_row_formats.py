@@ -114,7 +114,7 @@ def test_a_list_in_pieces_is_the_list(database: Database, rows: list[dict[str, A
 @pytest.mark.parametrize(
     "text", ["", "[", "[1,", '[{"a": 1} {}]', '[{"a": 1}\n,\n {"b" 2}]', "[{}] x", '[{"a": "x]', "[,]", "[{},]"]
 )
-def test_what_is_no_json_is_told_with_line_and_column(
+def test_what_is_no_json_is_reported_with_line_and_column(
     text: str, piece: int, database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The same place as if it were read at once."""

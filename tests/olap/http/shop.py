@@ -1,4 +1,4 @@
-"""A shop that answers over HTTP, and generated requests to it."""
+"""A shop that responds over HTTP, and generated requests to it."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ FILTERS = st.one_of(
 TIMEOUTS = st.sampled_from(["30s", "1 day", "0s"]) | SCALARS.filter(
     lambda value: type(value) is not float or not 0 < value < 30
 )
-"""Of those that are taken none is so short that it ends before the answer: that is told as well, and another matter."""
+"""Of those that are taken none is so short that it ends before the response: that is another error."""
 QUERIES = st.fixed_dictionaries(
     {"measures": st.lists(NAMES, max_size=3)},
     optional={

@@ -97,7 +97,7 @@ def left() -> tuple[int, int]:
     return sum(issubclass(each, Cursor | RowStream) for each in types), ours
 
 
-def test_a_request_ends_with_its_answer(node: ApplicationContext) -> None:
+def test_a_request_ends_with_its_response(node: ApplicationContext) -> None:
     """Cancelled time limits do not keep it, which asyncio keeps for minutes if another timer is due before them."""
     url = httpx.URL(node.addresses["http"])
 

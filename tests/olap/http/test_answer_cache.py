@@ -1,4 +1,4 @@
-"""The cache of encoded answers: kept, shared while they are made, bounded, and nothing kept of what went wrong."""
+"""The cache of encoded responses: shared while computed, bounded in size, and without failures."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def answer(text: str = "1", size: int = 0) -> EncodedAnswer:
 
 
 class Kitchen:
-    """Makes answers when it is let go, and counts them."""
+    """Makes responses when it is let go, and counts them."""
 
     def __init__(self) -> None:
         self.go = asyncio.Event()
@@ -41,7 +41,7 @@ async def soon() -> None:
         await asyncio.sleep(0)
 
 
-def test_an_answer_is_made_once_and_then_found() -> None:
+def test_a_response_is_made_once_and_then_found() -> None:
     async def talk() -> None:
         cache, kitchen = AnswerCache(1 << 20), Kitchen()
         kitchen.go.set()
@@ -52,7 +52,7 @@ def test_an_answer_is_made_once_and_then_found() -> None:
     run_virtually(talk)
 
 
-def test_questions_at_the_same_time_share_one_answer_also_without_room() -> None:
+def test_queries_at_the_same_time_share_one_response_also_without_room() -> None:
     async def talk() -> None:
         cache, kitchen = AnswerCache(0), Kitchen()
         asking = [asyncio.ensure_future(cache.get("k", kitchen)) for _ in range(10)]
@@ -83,7 +83,7 @@ def test_who_goes_away_does_not_end_what_others_wait_for_and_the_last_one_does()
     run_virtually(talk)
 
 
-def test_who_comes_while_an_abandoned_answer_ends_gets_one_of_its_own() -> None:
+def test_who_comes_while_an_abandoned_response_ends_gets_one_of_its_own() -> None:
     """Ending takes a moment: the database has to be interrupted."""
 
     async def talk() -> None:
@@ -110,7 +110,7 @@ def test_who_comes_while_an_abandoned_answer_ends_gets_one_of_its_own() -> None:
     run_virtually(talk)
 
 
-def test_what_goes_wrong_is_told_to_all_who_wait_and_tried_again_by_the_next() -> None:
+def test_what_goes_wrong_is_reported_to_all_who_wait_and_tried_again_by_the_next() -> None:
     async def talk() -> None:
         cache = AnswerCache(1 << 20)
         tries = 0
@@ -161,8 +161,8 @@ def test_it_keeps_to_its_bound_and_forgets_what_was_asked_longest_ago(
 
 
 @pytest.mark.over_budget
-def test_its_bound_holds_for_all_memory_that_its_answers_take() -> None:
-    """The headers of short answers take more than their texts."""
+def test_its_bound_holds_for_all_memory_that_its_responses_take() -> None:
+    """The headers of short responses take more than their texts."""
     cache = AnswerCache(1 << 20)
     tracemalloc.start()
     try:
@@ -178,8 +178,8 @@ def test_its_bound_holds_for_all_memory_that_its_answers_take() -> None:
     assert held < 1.2 * cache.bytes_max
 
 
-def test_an_answer_is_kept_under_what_it_turned_out_to_be_the_answer_to() -> None:
-    """Data that changes while an answer is made makes it the answer of the newer version."""
+def test_a_response_is_cached_under_what_it_turned_out_to_be_the_response_to() -> None:
+    """Data that changes while a response is made makes it the response of the newer version."""
 
     async def talk() -> None:
         cache = AnswerCache(1 << 20)

@@ -1,4 +1,4 @@
-"""Several questions in one request, and questions where there are too many already."""
+"""Several queries in one request, and queries where there are too many already."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.over_budget
 
 @pytest.fixture(scope="module")
 def context(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationContext]:
-    """A node that takes little: one query at a time and four that wait, five questions in a batch, six rows."""
+    """A node that takes little: one query at a time and four that wait, five queries in a batch, six rows."""
     folder: Path = tmp_path_factory.mktemp("shop")
     (folder / "sales.csv").write_text(ROWS)
     (folder / "application.yml").write_text(MODEL)
@@ -62,7 +62,7 @@ def busy(context: ApplicationContext) -> Iterator[None]:
         ticket.result()
 
 
-def test_each_question_is_answered_as_if_it_were_alone(client: Client) -> None:
+def test_each_query_is_answered_as_if_it_were_alone(client: Client) -> None:
     """In order; one that is wrong has its problem in its place and spoils nothing."""
     batch: list[Any] = [
         {"cube": "sales", **QUERY},
@@ -91,7 +91,7 @@ def test_a_batch_is_a_list_of_bounded_length(client: Client) -> None:
     assert "at most 5 queries (`olap.max-batch`)" in refused.json()["detail"]
 
 
-def test_the_answers_of_a_batch_have_no_more_rows_than_one_may_have(client: Client) -> None:
+def test_the_results_of_a_batch_have_no_more_rows_than_one_may_have(client: Client) -> None:
     """Four and four are more than six: one of them is refused."""
     told = client.post("/cubes/query", json=[{"cube": "sales", **QUERY}] * 2).json()
     assert sorted(each.get("code", "answer") for each in told) == ["TOO_LARGE", "answer"]
@@ -107,7 +107,7 @@ def test_a_long_batch_is_the_same_in_pieces(client: Client, monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", ARROW])
-def test_where_the_line_is_full_a_question_is_refused_with_when_to_come_back(
+def test_where_the_line_is_full_a_query_is_refused_with_when_to_come_back(
     client: Client, context: ApplicationContext, busy: None, accept: str
 ) -> None:
     """429 and `Retry-After`; the bound is named. What was answered before is still answered."""
@@ -118,8 +118,8 @@ def test_where_the_line_is_full_a_question_is_refused_with_when_to_come_back(
         assert "database.queue-size" in answer.json()["detail"]
 
 
-def test_a_batch_of_which_nothing_can_be_answered_is_refused_as_one_question(client: Client, busy: None) -> None:
-    """Else those that were refused have their problem among the answers."""
+def test_a_batch_of_which_nothing_can_be_answered_is_refused_as_one_query(client: Client, busy: None) -> None:
+    """Else those that were refused have their problem among the results."""
     answer = client.post("/cubes/query", json=[{"cube": "sales", **QUERY}] * 2)
     assert (answer.status_code, answer.headers["retry-after"]) == (429, "1")
     mixed = client.post("/cubes/query", json=[{"cube": "sales", **QUERY}, 7])
@@ -144,7 +144,7 @@ def test_a_failure_of_the_node_is_one_problem_of_the_batch(
     assert "a query of a batch failed" in caplog.text
 
 
-def test_few_questions_of_a_batch_are_with_the_database_at_a_time() -> None:
+def test_few_queries_of_a_batch_are_with_the_database_at_a_time() -> None:
     """Side by side, and leaving room for others."""
     asked: list[int] = []
 

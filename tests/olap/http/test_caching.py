@@ -1,4 +1,4 @@
-"""Answers that are kept: the same as answers that are made, also while data changes, and made once for many who ask."""
+"""Cached responses equal computed ones, also while data changes, and are computed once for many clients."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ STEPS = st.lists(st.one_of(st.integers(0, len(QUESTIONS) - 1), st.lists(ROWS, mi
 @settings(max_examples=examples(15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(STEPS)
 def test_a_kept_answer_is_that_of_the_newest_data(context: ApplicationContext, steps: list[Any]) -> None:
-    """Commits and questions in any order, against the cube itself, which keeps nothing."""
+    """Commits and queries in any order, against the cube itself, which keeps nothing."""
     database, manager = context[Database], context[Manager]
     with Client(context) as client:
         for step in steps:
@@ -85,7 +85,7 @@ def test_polling_a_changing_table_does_not_fill_the_cache(context: ApplicationCo
 
 
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", ARROW])
-def test_the_second_answer_is_the_first_one_to_the_letter(context: ApplicationContext, accept: str) -> None:
+def test_the_second_response_is_the_first_one_to_the_letter(context: ApplicationContext, accept: str) -> None:
     with Client(context) as client:
         first, second = (
             client.post("/cubes/sales/query", json=QUESTIONS[1], headers={"Accept": accept}) for _ in range(2)
@@ -97,7 +97,7 @@ def test_the_second_answer_is_the_first_one_to_the_letter(context: ApplicationCo
 
 @pytest.mark.slow
 @pytest.mark.parametrize("accept", ["application/json", "application/json; numbers=text", "text/csv", ARROW])
-def test_an_answer_outlives_commits_to_other_tables(context: ApplicationContext, accept: str) -> None:
+def test_a_response_outlives_commits_to_other_tables(context: ApplicationContext, accept: str) -> None:
     database, cache = context[Database], context[AnswerCache]
     old = database.commit([Insert("sales", [{"id": 1, "city": '"versions":{}', "amount": 3}])]).version
     with Client(context) as client:
@@ -111,7 +111,7 @@ def test_an_answer_outlives_commits_to_other_tables(context: ApplicationContext,
         assert client.post("/cubes/sales/query", json=QUESTIONS[1], headers=known).status_code == 304
 
 
-def test_a_question_asked_by_many_at_once_is_answered_once(context: ApplicationContext) -> None:
+def test_a_query_asked_by_many_at_once_is_run_once(context: ApplicationContext) -> None:
     async def ask() -> None:
         async with AsyncClient(context) as client:
             answers = await asyncio.gather(*(client.post("/cubes/sales/query", json=QUESTIONS[0]) for _ in range(20)))
@@ -122,7 +122,7 @@ def test_a_question_asked_by_many_at_once_is_answered_once(context: ApplicationC
     assert (cache.misses, cache.hits) == (1, 19)
 
 
-def test_a_mistake_is_told_each_time(context: ApplicationContext) -> None:
+def test_an_error_is_reported_each_time(context: ApplicationContext) -> None:
     with Client(context) as client:
         told = [client.post("/cubes/sales/query", json={"measures": ["lnes"]}) for _ in range(2)]
         assert [each.status_code for each in told] == [400, 400]
@@ -131,10 +131,10 @@ def test_a_mistake_is_told_each_time(context: ApplicationContext) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", XLSX])
-def test_an_answer_without_some_nodes_is_not_kept(
+def test_a_response_without_some_nodes_is_not_cached(
     context: ApplicationContext, monkeypatch: pytest.MonkeyPatch, accept: str
 ) -> None:
-    """Also if the nodes were there when the request came, so that it has the key of a whole answer."""
+    """Also if the nodes were there when the request came, so that it has the key of a whole response."""
     cube = type(context[Manager].cube("sales"))
     whole = cube.query
 
@@ -156,7 +156,7 @@ def test_an_answer_without_some_nodes_is_not_kept(
         assert ask() != part
 
 
-def test_an_answer_of_a_model_that_changed_meanwhile_is_not_kept(
+def test_a_response_of_a_model_that_changed_meanwhile_is_not_cached(
     context: ApplicationContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It belongs neither to the old model nor to the new one."""

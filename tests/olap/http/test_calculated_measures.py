@@ -58,7 +58,7 @@ def test_discovery_says_how_a_measure_is_calculated(client: Client) -> None:
     assert (share["format"], share["partial"]) == ("0%", {"form": "derived", "parts": []})
 
 
-def test_json_csv_and_arrow_are_the_same_answer(client: Client) -> None:
+def test_json_csv_and_arrow_are_the_same_result(client: Client) -> None:
     """What is no number has no rank, and dates of YAML are members."""
     told = client.post("/cubes/sales/query", json=QUERY).json()
     assert told["rows"] == [

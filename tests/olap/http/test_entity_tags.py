@@ -1,4 +1,4 @@
-"""Who holds the newest answer already is told so, without asking the database."""
+"""A client that already has the newest response gets 304, without a query to the database."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ def at_rest(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(Database, name, refuse)
 
 
-def test_an_answer_has_a_tag_that_names_it(ask: Ask) -> None:
-    """The same for the same question, however it is written; another for another one, or another form."""
+def test_a_response_has_a_tag_that_names_it(ask: Ask) -> None:
+    """The same for the same query, however it is written; another for another one, or another form."""
     tag = ask().headers["etag"]
     assert (tag[0], tag[-1], ask().headers["etag"]) == ('"', '"', tag)
     written = {**QUERY, "where": {}, "order": [], "offset": 0, "limit": None, "timeout": "10s"}
@@ -66,7 +66,7 @@ def test_an_answer_has_a_tag_that_names_it(ask: Ask) -> None:
 
 
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", ARROW])
-def test_a_client_with_the_tag_gets_304_and_the_database_rests(
+def test_a_client_with_the_tag_gets_304_and_the_database_stays_idle(
     ask: Ask, accept: str, request: pytest.FixtureRequest
 ) -> None:
     """Alone, among others, or as a weak one."""
@@ -77,7 +77,7 @@ def test_a_client_with_the_tag_gets_304_and_the_database_rests(
         assert (answer.status_code, answer.content, answer.headers["etag"]) == (304, b"", tag)
 
 
-def test_new_data_is_a_new_answer(ask: Ask, context: ApplicationContext) -> None:
+def test_new_data_is_a_new_response(ask: Ask, context: ApplicationContext) -> None:
     """The tag of the version before does not help."""
     tag = ask().headers["etag"]
     context[Database].commit([Insert("sales", [{"city": "Lima", "amount": 1}])])
@@ -86,7 +86,7 @@ def test_new_data_is_a_new_answer(ask: Ask, context: ApplicationContext) -> None
 
 
 def test_a_version_that_is_gone_is_gone_for_a_client_that_holds_it_too(ask: Ask, context: ApplicationContext) -> None:
-    """As long as it is kept, naming it makes no difference."""
+    """As long as it is retained, naming it makes no difference."""
     database = context[Database]
     tag, version = ask().headers["etag"], database.version
     assert ask({**QUERY, "version": version}, tag).status_code == 304

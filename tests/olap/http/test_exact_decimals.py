@@ -157,7 +157,7 @@ def test_numbers_are_texts_for_browsers_where_these_would_round(
 
 @pytest.mark.slow
 def test_the_python_client_keeps_decimals_whole(node: ApplicationContext, tmp_path: Path) -> None:
-    """In filters, bounds and coordinates, and in what it is answered."""
+    """In filters, bounds and coordinates, and in responses."""
     with Client(node.addresses["http"], cache=TopologyCache(tmp_path)) as client:
         shop = client.cubes["shop"]
         for where in ({"fine": Decimal(FINE[1])}, {"large": {"from": Decimal(LARGE[1]), "to": Decimal(LARGE[1])}}):

@@ -120,7 +120,7 @@ def test_a_level_with_many_members_is_explained_when_it_is_named(client: Client)
     assert named["levels"][0]["members"] == [{"member": 20, "before": 1, "after": 1, "effect": -1}]
 
 
-def test_mistakes_are_named(client: Client) -> None:
+def test_errors_are_named(client: Client) -> None:
     body = {"measure": "amont", "from": {"month": 1}, "to": {"month": 2}}
     assert client.post("/cubes/sales/explain-change", json=body).json()["errors"][0]["near"] == ["amount"]
     body = {"measure": "amount", "from": {"mnth": 1}, "to": {"month": 2}}

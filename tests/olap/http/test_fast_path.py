@@ -1,4 +1,4 @@
-"""A question to a cube goes past FastAPI's routing, and nobody can tell but by the time it takes."""
+"""A query to a cube goes past FastAPI's routing, and only the time it takes shows this."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ own = APIRouter()
 
 @own.get("/cubes/{cube}/owner")
 async def read_owner(cube: str) -> str:
-    """A route that could be meant where a question is: with it, FastAPI decides."""
+    """A route that could be meant where a query is: with it, FastAPI decides."""
     return f"who owns {cube}"
 
 
@@ -71,7 +71,7 @@ REQUESTS: dict[str, tuple[str, str, dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize("name", REQUESTS)
-def test_both_ways_answer_the_same(nodes: tuple[ApplicationContext, ApplicationContext], name: str) -> None:
+def test_both_ways_give_the_same_result(nodes: tuple[ApplicationContext, ApplicationContext], name: str) -> None:
     """Status, headers and body, the first time and the second."""
     method, path, options = REQUESTS[name]
     short, long = ([_told(context, method, path, options) for _ in range(2)] for context in nodes)
@@ -89,8 +89,8 @@ def test_both_ways_are_the_same_route_in_the_metrics(nodes: tuple[ApplicationCon
         assert 'uri="/cubes/{cube}/query"' in context[Metrics].prometheus_text()[0]
 
 
-def test_a_question_that_is_held_is_not_planned_again(nodes: tuple[ApplicationContext, ApplicationContext]) -> None:
-    """Its tag is known by its bytes, and its answer by its tag."""
+def test_a_query_that_is_held_is_not_planned_again(nodes: tuple[ApplicationContext, ApplicationContext]) -> None:
+    """Its tag is known by its bytes, and its response by its tag."""
     context = nodes[0]
     client, cache = Client(context), context[AnswerCache]
     tag = client.post(PATH, json=QUERY).headers["etag"]
@@ -100,7 +100,7 @@ def test_a_question_that_is_held_is_not_planned_again(nodes: tuple[ApplicationCo
 
 
 def _told(context: ApplicationContext, method: str, path: str, options: dict[str, Any]) -> tuple[object, ...]:
-    """Return an answer without what differs from node to node: the number of the version, and the time it took."""
+    """Return a response without what differs from node to node: the number of the version, and the time it took."""
     answer = Client(context).request(method, path, **options)
     headers = dict(answer.headers)
     for name in ("x-request-id", "x-elapsed-ms", "content-length"):

@@ -1,4 +1,4 @@
-"""Whatever is asked of the doors of a cube, they answer or say in words that help why not."""
+"""Whatever is asked of the endpoints of a cube, they respond or say in words that help why not."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_no_drillthrough_makes_the_node_fail(client: Client, document: object, a
 @given(BATCHES)
 @settings(max_examples=examples(20), suppress_health_check=[HealthCheck.too_slow])
 def test_no_batch_makes_the_node_fail(client: Client, batch: list[object]) -> None:
-    """Each question has the answer that it would have alone."""
+    """Each query has the result that it would have alone."""
     answer = client.post("/cubes/query", content=encoding.dumps(batch))
     assert answer.status_code == 200
     told = answer.json()
@@ -91,7 +91,7 @@ def rows_of(answer: Any, accept: str) -> tuple[int, int]:
 
 
 def assert_problem(answer: Any) -> None:
-    """It is the client's mistake, told with its fields, and nothing of the inside is shown."""
+    """It is the client's error, reported with its fields, and nothing of the inside is shown."""
     assert answer.status_code in (400, 410), answer.text
     assert answer.headers["content-type"] == "application/problem+json"
     assert all(error["code"] and error["detail"] for error in answer.json()["errors"])

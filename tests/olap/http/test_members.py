@@ -49,7 +49,7 @@ def test_members_are_those_of_the_version_and_branch_that_is_asked_for(node: Cli
     assert members(node, "&branch=dearer&prefix=p&limit=1") == ["pot"]
 
 
-def test_every_mistake_is_told_at_once(node: Client) -> None:
+def test_every_error_is_reported_at_once(node: Client) -> None:
     put(node, "tea")
     answer = node.get("/cubes/shop/members?level=itm&branch=dearer&version=1")
     assert [error["code"] for error in answer.json()["errors"]] == [

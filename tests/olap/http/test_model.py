@@ -82,14 +82,14 @@ def test_a_year_is_a_filter_and_a_day_a_date(client: Client) -> None:
     assert answer["columns"][0] == {"name": "day", "role": "level", "type": "date", "format": "%d.%m.%Y"}
 
 
-def test_a_cube_of_one_line_answers(client: Client) -> None:
+def test_a_cube_of_one_line_can_be_queried(client: Client) -> None:
     """The default of the other cube's slicing hierarchy is not its own."""
     question = {"measures": ["count", "amount.avg"], "levels": ["size"], "where": {"shipped": {"from": "2024-03-01"}}}
     answer = client.post("/cubes/plain/query", json=question).json()
     assert answer["rows"] == [["huge", 1, 7.0], ["small", 1, 3.0]]
 
 
-def test_discovery_tells_what_people_see(client: Client) -> None:
+def test_discovery_shows_what_people_see(client: Client) -> None:
     """Captions, descriptions, folders, formats, what is hidden, and the order of members."""
     cube = client.get("/cubes/sales").json()
     time, size = cube["dimensions"]

@@ -1,4 +1,4 @@
-"""`/actuator/cubes`: the files are read again, and the cubes are what they say, or every problem is told."""
+"""`/actuator/cubes`: the files are read again, and the cubes are what they say, or every problem is reported."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def ask(node: Client, **headers: str) -> Any:
 
 
 def test_a_file_that_was_changed_is_the_model_after_a_refresh(node: Client, file: Path) -> None:
-    """Answers that clients and the node keep are those of the old model, and are not used any more."""
+    """Responses that clients and the node keep are those of the old model, and are not used any more."""
     before, models = ask(node), node.get("/actuator/cubes").json()
     assert ask(node, **{"If-None-Match": before.headers["ETag"]}).status_code == 304
     file.write_text(TABLES + MODEL % "sum: n")

@@ -1,4 +1,4 @@
-"""`GET /cubes/{cube}/query`: an address answers like the same query in a body."""
+"""`GET /cubes/{cube}/query`: an address gets the response of the same query in a body."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def posted(client: Client, query: dict[str, Any]) -> object:
         ),
     ],
 )
-def test_an_address_answers_like_a_body(client: Client, address: str, query: dict[str, Any]) -> None:
+def test_an_address_gets_the_response_of_a_body(client: Client, address: str, query: dict[str, Any]) -> None:
     answer = client.get(f"/cubes/flights/query?{address}")
     assert answer.status_code == 200, answer.text
     assert answer.json()["rows"] == posted(client, query) != [[None]]
@@ -149,7 +149,7 @@ def test_format_chooses_the_media_type(client: Client) -> None:
         ("measures=flights&format=pdf", "format", "json, csv, arrow"),
     ],
 )
-def test_mistakes_are_explained(client: Client, address: str, field: str, words: str) -> None:
+def test_errors_are_explained(client: Client, address: str, field: str, words: str) -> None:
     answer = client.get(f"/cubes/flights/query?{address}")
     (mistake,) = answer.json()["errors"]
     assert (answer.status_code, mistake["field"]) == (400, field)

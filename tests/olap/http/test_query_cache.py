@@ -30,7 +30,7 @@ def cube(database: Database) -> Cube:
     )
 
 
-def test_a_question_is_found_by_cube_media_type_and_bytes(cube: Cube, database: Database) -> None:
+def test_a_query_is_found_by_cube_media_type_and_bytes(cube: Cube, database: Database) -> None:
     """Another cube may have the same name: the model that it was read with counts."""
     questions, question = QueryCache(), ParsedQuery(cube, QUERY, JSON)
     questions.keep(b"{}", question)
@@ -41,7 +41,7 @@ def test_a_question_is_found_by_cube_media_type_and_bytes(cube: Cube, database: 
     ] * 3
 
 
-def test_what_was_asked_longest_ago_is_forgotten_and_what_is_long_is_not_kept(cube: Cube) -> None:
+def test_what_was_asked_longest_ago_is_forgotten_and_what_is_long_is_not_cached(cube: Cube) -> None:
     questions, question = QueryCache(), ParsedQuery(cube, QUERY, JSON)
     for number in range(QUERIES_MAX):
         questions.keep(str(number).encode(), question)

@@ -102,7 +102,7 @@ def test_the_client_and_the_command_say_the_days(http: httpx.Client) -> None:
 
 
 @pytest.mark.over_budget
-def test_a_cached_answer_and_its_tag_end_with_the_day_of_the_zone(http: httpx.Client) -> None:
+def test_a_cached_response_and_its_tag_end_with_the_day_of_the_zone(http: httpx.Client) -> None:
     def ask(zone: str, tag: str = '""') -> httpx.Response:
         return http.post("/cubes/till/query", json={**QUERY, "time-zone": zone}, headers={"If-None-Match": tag})
 
@@ -137,6 +137,6 @@ def test_a_followed_query_moves_on(
         if words == "today":
             CLOCK.moment = datetime(2025, 3, 13, tzinfo=UTC)
         else:
-            sell(http, 20)  # outside of the days that the answer has read
+            sell(http, 20)  # outside of the days that the response has read
         moved = json.loads(socket.recv(30))
         assert (moved["type"], moved["rows"]) == ("view", [[after]])

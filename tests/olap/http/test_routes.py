@@ -40,7 +40,7 @@ def test_discovery_lists_catalogs_and_cubes(client: Client) -> None:
     assert cube["dimensions"][1]["hierarchies"][0]["levels"][0]["type"] == "date"
 
 
-def test_an_answer_has_the_shape_of_the_contract(client: Client) -> None:
+def test_a_response_has_the_shape_of_the_contract(client: Client) -> None:
     """Columns, rows, grouping; a missing member is null with its bit clear, a total null with its bits set."""
     answer = client.post("/cubes/sales/query", json=QUERY)
     assert answer.headers["content-type"] == "application/json"
@@ -67,7 +67,7 @@ def test_instants_end_in_z_and_nan_is_null(client: Client) -> None:
     assert rows[:2] == [["2013-01-01T05:00:00Z", 0.5], ["2013-01-01T06:30:00Z", None]]
 
 
-def test_arrow_is_the_same_answer(client: Client) -> None:
+def test_arrow_is_the_same_result(client: Client) -> None:
     """Typed columns, grouping last, cube and versions as metadata and as headers."""
     answer = client.post("/cubes/sales/query", json=QUERY, headers={"Accept": ARROW})
     table = pa.ipc.open_stream(answer.content).read_all()
@@ -80,7 +80,7 @@ def test_arrow_is_the_same_answer(client: Client) -> None:
     assert json.loads(answer.headers["x-versions"]) == json.loads(table.schema.metadata[b"versions"])
 
 
-def test_csv_is_the_same_answer(client: Client) -> None:
+def test_csv_is_the_same_result(client: Client) -> None:
     """A missing member is N/A, a rolled-up cell empty."""
     answer = client.post("/cubes/sales/query", json=QUERY, headers={"Accept": "text/csv"})
     assert answer.headers["content-type"] == "text/csv; charset=utf-8"
@@ -102,12 +102,12 @@ def test_other_media_types_are_refused_before_anything_is_asked(client: Client) 
 
 
 def test_what_is_accepted_may_be_said_in_several_lines(client: Client) -> None:
-    """As one list: the best of all of it is answered."""
+    """As one list: the best of all of it is returned."""
     headers = [("Accept", "application/json;q=0.1"), ("Accept", "text/csv")]
     assert client.post("/cubes/sales/query", json=QUERY, headers=headers).headers["content-type"].startswith("text/csv")
 
 
-def test_a_long_answer_is_the_same_in_pieces(
+def test_a_long_response_is_the_same_in_pieces(
     context: ApplicationContext, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Encoded bit by bit, so that other requests are served in between; many columns make it long, too."""
@@ -146,7 +146,7 @@ def test_a_cell_shows_the_rows_it_counts(client: Client) -> None:
     assert client.post("/cubes/sales/drillthrough", json={"coordinates": {"city": "Bonn"}}).json()["rows"] == []
 
 
-def test_a_wrong_drillthrough_is_told_all_its_mistakes(client: Client) -> None:
+def test_a_wrong_drillthrough_reports_all_its_errors(client: Client) -> None:
     wrong = {"coordinates": {"cty": "Oslo"}, "columns": ["prise"], "limit": "x"}
     problem = client.post("/cubes/sales/drillthrough", json=wrong).json()
     assert [(error["field"], error["near"]) for error in problem["errors"]] == [
@@ -168,7 +168,7 @@ def test_an_unknown_cube_is_404_with_the_near_one(client: Client, method: str) -
     assert (answer.json()["errors"][0]["field"], answer.json()["errors"][0]["near"]) == ("cube", ["sales"])
 
 
-def test_all_wrong_names_of_a_query_are_told_at_once(client: Client) -> None:
+def test_all_wrong_names_of_a_query_are_reported_at_once(client: Client) -> None:
     """Each with its field and what was meant."""
     wrong = {"measures": ["line", "price"], "levels": ["cty"], "where": {"dya": "2013-01-01"}}
     problem = client.post("/cubes/sales/query", json=wrong).json()
@@ -181,7 +181,7 @@ def test_all_wrong_names_of_a_query_are_told_at_once(client: Client) -> None:
 
 
 def test_wrong_shapes_do_not_hide_wrong_names(client: Client) -> None:
-    """One round trip tells what is wrong, on both routes that take a query."""
+    """One round trip shows what is wrong, on both routes that take a query."""
     wrong = {"measures": ["line"], "levels": ["city"], "limit": -1, "order": [{"by": "lines"}]}
     for route in ("query", "explain"):
         problem = client.post(f"/cubes/sales/{route}", json=wrong).json()
@@ -215,7 +215,7 @@ def test_a_query_is_explained(client: Client) -> None:
 
 
 def test_members_are_listed(client: Client) -> None:
-    """In order, null last, as far as the limit; a wrong level or limit is told."""
+    """In order, null last, as far as the limit; a wrong level or limit is reported."""
     assert client.get("/cubes/sales/members?level=city").json()["members"] == ["Oslo", "Rome", None]
     assert client.get("/cubes/sales/members?level=city&prefix=R&limit=1").json()["members"] == ["Rome"]
     assert client.get("/cubes/sales/members?level=cty").json()["errors"][0]["near"] == ["city"]
@@ -224,7 +224,7 @@ def test_members_are_listed(client: Client) -> None:
 
 
 def test_the_documentation_describes_queries_and_their_errors(client: Client) -> None:
-    """Request, answer by media type, and each problem."""
+    """Request, response by media type, and each problem."""
     document = client.get("/openapi.json").json()
     operation = document["paths"]["/cubes/{cube}/query"]["post"]
     assert operation["operationId"] == "queryCube"
@@ -257,7 +257,7 @@ def test_the_studio_shows_the_cube_with_a_query_that_works(client: Client) -> No
 def test_work_is_cancelled_when_its_client_leaves(
     context: ApplicationContext, method: str, path: str, part: str
 ) -> None:
-    """Nobody waits for the answer, so nothing works on it."""
+    """Nobody waits for the response, so nothing works on it."""
     cancelled: list[str] = []
     context[AnswerCache].clear()
 
@@ -295,7 +295,7 @@ def test_work_is_cancelled_when_its_client_leaves(
 @pytest.mark.slow
 @given(QUERIES | DOCUMENTS, st.sampled_from(["application/json", "text/csv", ARROW]))
 @settings(max_examples=examples(60), suppress_health_check=[HealthCheck.too_slow])
-def test_no_question_makes_the_node_fail(client: Client, document: object, accept: str) -> None:
+def test_no_query_makes_the_node_fail(client: Client, document: object, accept: str) -> None:
     """Whatever is asked is answered, or refused in words that help; nothing of the inside is shown."""
     answer = client.post("/cubes/sales/query", content=encoding.dumps(document), headers={"Accept": accept})
     if answer.status_code == 200:

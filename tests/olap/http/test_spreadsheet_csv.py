@@ -59,7 +59,7 @@ def test_text_is_defused_on_request_and_numbers_stay(client: Client, path: str, 
 
 @pytest.mark.parametrize("rows_each", [2, 1_000])
 def test_an_address_asks_for_it_by_its_format(client: Client, rows_each: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Also for an answer that is sent in pieces."""
+    """Also for a response that is sent in pieces."""
     monkeypatch.setattr("app_framework.olap.http.routes.rows_at_once", lambda columns: rows_each)
     answer = client.get(f"/cubes/sales/query?measures=total&levels=name&limit={rows_each + 9}&format=spreadsheet-csv")
     assert columns_of(answer.text) == (DEFUSED, {"-5"})

@@ -73,7 +73,7 @@ def talking(context: ApplicationContext, talk: Callable[[ClientConnection], Awai
 
 @pytest.mark.over_budget
 def test_a_view_and_then_changes(node: ApplicationContext) -> None:
-    """The view is what the query door answers; a change names places, before and after."""
+    """The view is what the query endpoint returns; a change names places, before and after."""
 
     async def talk(socket: ClientConnection) -> None:
         await say(socket, "register", query=QUERY)
@@ -92,7 +92,7 @@ def test_a_view_and_then_changes(node: ApplicationContext) -> None:
     talking(node, talk)
 
 
-def test_a_version_without_a_change_is_told(node: ApplicationContext) -> None:
+def test_a_version_without_a_change_is_reported(node: ApplicationContext) -> None:
     """So that a client knows how fresh its view is."""
 
     async def talk(socket: ClientConnection) -> None:
@@ -147,7 +147,7 @@ BAD: list[tuple[str | bytes, str, str, list[str]]] = [
 ]
 
 
-def test_a_bad_message_is_told_and_the_connection_goes_on(node: ApplicationContext) -> None:
+def test_a_bad_message_is_reported_and_the_connection_goes_on(node: ApplicationContext) -> None:
     """As over HTTP, with the id where it could be read."""
 
     async def talk(socket: ClientConnection) -> None:
@@ -313,7 +313,7 @@ def test_what_a_client_does_not_read_does_not_outlive_it(till: ContextRunner) ->
 
 @pytest.mark.over_budget
 def test_a_client_that_follows_a_failing_query_later_gets_its_problem_too(till: ContextRunner) -> None:
-    """And then the answer, when there is one."""
+    """And then the result, when there is one."""
 
     async def ask(context: ApplicationContext) -> None:
         async with connect(door(context)) as first, connect(door(context)) as second:

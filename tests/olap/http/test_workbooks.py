@@ -1,4 +1,4 @@
-"""Answers as workbooks: what a spreadsheet program reads from them."""
+"""Results as workbooks: what a spreadsheet program reads from them."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ def test_formats_come_from_the_model_and_totals_are_bold(client: Client) -> None
     assert are_bold == [{True}, {False}, {False}, {False}, {False}, {True}]
 
 
-def test_accept_chooses_a_workbook_and_equal_answers_have_equal_bytes(client: Client) -> None:
+def test_accept_chooses_a_workbook_and_equal_responses_have_equal_bytes(client: Client) -> None:
     query = {"measures": ["n"], "levels": ["word"]}
     first = client.post(URL, json=query, headers={"Accept": XLSX})
     assert (first.status_code, first.headers["content-type"]) == (200, XLSX)
@@ -127,7 +127,7 @@ def test_accept_chooses_a_workbook_and_equal_answers_have_equal_bytes(client: Cl
 
 
 def test_the_rows_of_a_cell_come_as_a_workbook(client: Client) -> None:
-    """Each value is what it is in the table, and the second sheet tells how many rows the cell counts."""
+    """Each value is what it is in the table, and the second sheet shows how many rows the cell counts."""
     address = URL.replace("query", "drillthrough")
     answer = client.post(address, json={"coordinates": {}, "limit": 3}, headers={"Accept": XLSX})
     assert (answer.status_code, answer.headers["content-type"], answer.headers["x-count"]) == (200, XLSX, "4")
@@ -139,7 +139,7 @@ def test_the_rows_of_a_cell_come_as_a_workbook(client: Client) -> None:
     assert sheet(answer.content, "about")[-2:] == [["rows of the cell", "4"], ["rows here", "3"]]
 
 
-def test_a_partial_answer_says_so_in_its_workbook() -> None:
+def test_a_partial_result_says_so_in_its_workbook() -> None:
     cells = CellSet(
         "world",
         [CellColumn("shop", "level", "string"), CellColumn("n", "measure", "int64")],

@@ -1,4 +1,4 @@
-"""Compares the answers of one kind of cube with those of the local cube, and its refusals with the reference."""
+"""Compares the results of one kind of cube with those of the local cube, and its refusals with the reference."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def ask(subject, name, request):
 
 @dataclass
 class Comparison:
-    """Collects the answers of a kind first, because no other node can run beside a simulated cluster."""
+    """Collects the results of a kind first, because no other node can run beside a simulated cluster."""
 
     family: str
     refusals: list[Refusal] = field(default_factory=read_refusals)
@@ -64,7 +64,7 @@ class Comparison:
     faults: list[str] = field(default_factory=list)
 
     def collect(self, subject: Subject, question, outputs, mark=""):
-        """Ask a question through some outputs. `mark` is the pattern of the mark that they must show."""
+        """Ask a query through some outputs. `mark` is the pattern of the warning that they must show."""
         for name in outputs:
             self._collect(subject, question, name, mark, OUTPUTS[name].lacks)
 

@@ -1,4 +1,4 @@
-"""The outputs in the matrix. Each sends a request to a `Subject`, and decodes the answer as its users would."""
+"""The outputs in the matrix. Each sends a request to a `Subject`, and decodes the result as its users would."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.olap.matrix.questions import BY_COUNTRY, FIELDS, FILTERS, NOWHERE
 
 @dataclass(frozen=True)
 class Result:
-    """An answer. Parts that an output does not have are None."""
+    """A result. Parts that an output does not have are None."""
 
     columns: list[str] | None
     rows: list
@@ -279,4 +279,4 @@ OUTPUTS = {
     "AsyncCubes.query_all": in_node("cells", query_all),
 }
 PLAIN = {"cells": "Manager.query", "rows": "Manager.drillthrough", "members": "Manager.members"}
-"""The outputs through which the expected answers are read."""
+"""The outputs through which the expected results are read."""

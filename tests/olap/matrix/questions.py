@@ -1,4 +1,4 @@
-"""Seeded questions. Each has the fields of a query, of a drillthrough and of a list of members."""
+"""Seeded queries. Each has the fields of a query, of a drillthrough and of a list of members."""
 
 from __future__ import annotations
 
@@ -77,10 +77,10 @@ FIELDS = {
         "limit": lambda draw: draw.randint(1, 3),
     },
 }
-"""The generator of each field, by the shape of the answer."""
+"""The generator of each field, by the shape of the result."""
 NAMES = sorted({name for fields in FIELDS.values() for name in fields})
 EXCLUSIVE = ["branch", "version", "fresh"]
-"""A question has at most one of these."""
+"""A query has at most one of these."""
 
 
 @dataclass(frozen=True)
@@ -115,7 +115,7 @@ class Question:
 
 
 def cover_fields(seed):
-    """Return three questions that have all fields between them."""
+    """Return three queries that have all fields between them."""
     others = [name for name in NAMES if name not in (*EXCLUSIVE, "min-version")]
     Random(seed).shuffle(others)
     groups = [{name, *others[at::3]} for at, name in enumerate(EXCLUSIVE)]
@@ -124,7 +124,7 @@ def cover_fields(seed):
 
 
 def isolate_fields(seed, count):
-    """Return questions with one field each, so that no other field can hide its effect."""
+    """Return queries with one field each, so that no other field can hide its effect."""
     return [Question(f"{seed} only {name}", frozenset({name})) for name in Random(seed).sample(NAMES, count)]
 
 

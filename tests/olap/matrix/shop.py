@@ -85,7 +85,7 @@ class Shop:
         return {"key": "id", "source": {"parquet": str(path)}}
 
     def configure(self, *, cube="sales", regions=REGIONS, items="old", has_documents=True):
-        """Return the settings of a node. The shops are documents, so that one that does not fit causes a mark."""
+        """Return the settings of a node. The shops are documents, so that one that does not fit causes a warning."""
         accounts = [dict(zip(("id", "parent", "title"), row, strict=True)) for row in ACCOUNTS]
         documents = {"source": {"documents": "Chain/Shops"}, "columns": {"country": "varchar", "floors": "integer"}}
         tables = {

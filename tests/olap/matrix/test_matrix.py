@@ -1,4 +1,4 @@
-"""Every kind of cube, through every output, with every field: the local cube's rows and marks, or a listed refusal."""
+"""Every kind of cube, output and field gives the local cube's rows and warnings, or a listed refusal."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ pytestmark = [
 
 
 def check_kind(name, shop, questions, *, step=1):
-    """Ask each question through all outputs, or through every `step`th one, so that the outputs take turns."""
+    """Ask each query through all outputs, or through every `step`th one, so that the outputs take turns."""
     comparison, turns = Comparison(KINDS[name].family), cycle([*OUTPUTS][at::step] for at in range(step))
     with KINDS[name].start(shop) as subject:
         for question in questions:
             comparison.collect(subject, question, next(turns))
         if subject.has_documents:
             marked = Question(f"{shop.seed} marks", frozenset({"columns", "unavailable"}), BY_COUNTRY)
-            comparison.collect(subject, marked, outputs := next(turns))  # caches keep the answers without marks
+            comparison.collect(subject, marked, outputs := next(turns))  # caches keep the results without warnings
             subject.put_shops([{"id": "shops/4", "country": "SE", "floors": "many"}])
             comparison.collect(subject, marked, outputs, mark="left.out")
             subject.fall_behind()

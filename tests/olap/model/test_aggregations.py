@@ -45,7 +45,7 @@ XT = {"x": "integer", "t": "integer"}
 
 
 def test_of_rows_with_the_same_time_first_takes_the_least_value_and_last_the_largest(tmp_path: Path) -> None:
-    """Else the answer would change from run to run."""
+    """Else the result would change from run to run."""
     rows = "5,1\n3,1\n9,2\n4,2\n,0\n7,\n"
     assert answer(tmp_path, rows, XT, a={"first": "x", "by": "t"}, b={"last": "x", "by": "t"}) == (3, 9)
 
@@ -119,7 +119,7 @@ def test_without_rows_counts_are_0_and_everything_else_is_null(tmp_path: Path) -
 def test_every_aggregation_takes_the_ends_of_narrow_types(
     kind: str, values: list[object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The answer is the same from rows, from an aggregate, over nodes with one row each, and as naive SQL."""
+    """The result is the same from rows, from an aggregate, over nodes with one row each, and as naive SQL."""
     measures: dict[str, Mapping[str, object]] = {"most": {"max": "x"}}
     for name, known in AGGREGATIONS.items():
         multiplies = known.factors > 1 or known.power > 1

@@ -75,7 +75,7 @@ def test_a_filter_on_a_year_finds_its_days(database: Database) -> None:
 
 
 def test_a_zone_does_not_move_with_the_machine(database: Database) -> None:
-    """The parts of a timestamp with a zone are those of UTC, as its answers are."""
+    """The parts of a timestamp with a zone are those of UTC, as its results are."""
     asked = cube(database, Date={"date": "zoned", "levels": ["year", "day", "hour", "minute"]})
     assert members(asked, "year", "day", "hour", "minute") == [(2024, 29, 0, 0), (2025, 1, 1, 59), (None,) * 4]
 
@@ -122,8 +122,10 @@ MISTAKES: list[tuple[dict[str, object], str, str]] = [
 
 
 @pytest.mark.parametrize(("dimension", "place", "told"), MISTAKES)
-def test_what_is_no_date_is_told_once(database: Database, dimension: dict[str, object], place: str, told: str) -> None:
-    """Each mistake is one problem at its place, not one for each level."""
+def test_what_is_no_date_is_reported_once(
+    database: Database, dimension: dict[str, object], place: str, told: str
+) -> None:
+    """Each error is one problem at its place, not one for each level."""
     with pytest.raises(ModelError) as caught:
         cube(database, Date=dimension)
     (problem,) = caught.value.problems

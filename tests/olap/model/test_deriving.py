@@ -135,7 +135,7 @@ def test_a_cube_of_another_word_is_refused() -> None:
     assert "`auto` is true or false" in failure.description
 
 
-def test_what_is_wrong_beside_is_told() -> None:
+def test_what_is_wrong_beside_is_reported() -> None:
     with pytest.raises(ModelError, match="there is no aggregation 'summ'"):
         CubeDefinition.derive("sales", "sales", measures={"x": {"summ": "amount"}})
     with pytest.raises(ModelError, match="there is no table 'slaes'"), Database.open() as opened:
@@ -149,7 +149,7 @@ LEVELS = ["shop", "from_city", "word", "flag", "year", "quarter", "month", "day_
 @pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(FACTS, st.lists(st.sampled_from(LEVELS), max_size=3, unique=True))
-def test_the_oracle_answers_the_same(facts: list[dict[str, Any]], asked: list[str]) -> None:
+def test_the_oracle_gives_the_same_result(facts: list[dict[str, Any]], asked: list[str]) -> None:
     """The derived levels and measures over generated rows."""
 
     def part(read: Any) -> Any:

@@ -45,7 +45,7 @@ def orders(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Database]:
 
 
 @pytest.mark.parametrize(("order", "members"), CHOICES)
-def test_answers_and_members_stand_in_the_order_of_the_level(
+def test_results_and_members_stand_in_the_order_of_the_level(
     orders: Database, order: object, members: list[str | None]
 ) -> None:
     """Rows, their JSON, CSV and Arrow, and the list of members are in one order; reversed, nothing is last again."""

@@ -1,4 +1,4 @@
-"""Models: what their short forms mean, and that everything wrong with them is told at once, each with its place."""
+"""Models: what their short forms mean, and that everything wrong with them is reported at once, each with its place."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_the_short_form_is_one_hierarchy_named_like_its_dimension(database: Data
     ]
 
 
-def test_types_are_kept_end_to_end(database: Database) -> None:
+def test_types_are_preserved_end_to_end(database: Database) -> None:
     """Integers sum as int64, decimals with 38 digits; min and max keep the type; avg, median and `/` are double."""
     built = cube(database, {"D": {"levels": {"line": "l_line", "year": "year(l_ship)", "at": "l_at"}}}, {
         "sum_line": {"sum": "l_line"}, "sum_quantity": {"sum": "l_quantity"}, "sum_tax": {"sum": "l_tax"},
@@ -218,7 +218,7 @@ MISTAKES = """
 """
 
 
-def test_everything_wrong_with_a_model_is_told_at_once(database: Database, golden: GoldenFiles) -> None:
+def test_everything_wrong_with_a_model_is_reported_at_once(database: Database, golden: GoldenFiles) -> None:
     """Shapes, names, types, expressions and formulas, of all cubes together."""
     import yaml
 
@@ -248,7 +248,7 @@ CAUSES = """
 """
 
 
-def test_what_follows_from_a_mistake_is_not_told_beside_it(database: Database) -> None:
+def test_what_follows_from_an_error_is_not_reported_beside_it(database: Database) -> None:
     """A misspelt key is not missing as well, and a formula over a wrong measure is not wrong as well."""
     import yaml
 
@@ -278,7 +278,7 @@ def test_names_that_differ_in_case_alone_are_refused(database: Database) -> None
     assert "measure 'Lines' and measure 'lines' differ in case only" in problems[0]
 
 
-def test_a_base_that_is_wrong_for_several_cubes_is_told_once(database: Database) -> None:
+def test_a_base_that_is_wrong_for_several_cubes_is_reported_once(database: Database) -> None:
     schema = {"base": "lineitm", "cubes": {name: {"measures": {"n": {"count": "*"}}} for name in "ab"}}
     with pytest.raises(ModelError) as caught:
         build_cubes(read_model({"S": schema}, {}).cubes, database)

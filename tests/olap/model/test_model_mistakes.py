@@ -1,4 +1,4 @@
-"""Mistakes that slip through easily: each is told once, at its place, in words that say what to do."""
+"""Errors that slip through easily: each is reported once, at its place, in words that say what to do."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ MEASURES = [
 ]  # fmt: skip
 
 
-def test_each_mistake_is_told_once_at_its_place(database: Database, golden: GoldenFiles) -> None:
-    """Nothing of what follows from it is told beside it; the golden file is there to be read aloud."""
+def test_each_error_is_reported_once_at_its_place(database: Database, golden: GoldenFiles) -> None:
+    """Nothing of what follows from it is reported beside it; the golden file is there to be read aloud."""
     told = []
     for text in DIMENSIONS:
         found = problems(database, f"{{dimensions: {{{text}}}, measures: {{rows: {{count: '*'}}}}}}")
@@ -74,7 +74,7 @@ def test_each_mistake_is_told_once_at_its_place(database: Database, golden: Gold
         "{per: [x], of: n, aggregate: sum}", "{filter: n, where: {x: 1}}", "{at: n, members: {x: 1}}",
     ],
 )  # fmt: skip
-def test_measures_repeat_no_mistake_of_the_levels_that_they_use(database: Database, measure: str) -> None:
+def test_measures_repeat_no_error_of_the_levels_that_they_use(database: Database, measure: str) -> None:
     """The hierarchy has no other level."""
     dimensions = "{A: {levels: {x: year(shiped)}}, Region: [Region]}"
     found = problems(database, f"{{dimensions: {dimensions}, measures: {{n: {{sum: n}}, m: {measure}}}}}")

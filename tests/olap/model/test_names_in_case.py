@@ -1,4 +1,4 @@
-"""Levels whose names differ in case only: SQL takes them for one name, an answer has both."""
+"""Levels whose names differ in case only: SQL takes them for one name, a result has both."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_arrow_and_the_order_in_a_plan_have_both_names_too(cube: Cube) -> None:
 
 
 def test_names_as_they_are_written_may_differ_in_case_as_well(cube: Cube) -> None:
-    """Two levels of one name are called as the question wrote them."""
+    """Two levels of one name are called as the query wrote them."""
     answer = cube.query_sync(CubeQuery(measures=["per"], levels=["A.x", "a.x"], order=[{"by": "a.x"}], limit=1))
     assert [column.name for column in answer.columns] == ["A.x", "a.x", "per"]
     assert answer.rows == [("p", "u!", 10)]
@@ -76,7 +76,7 @@ def test_one_level_twice_is_refused(cube: Cube) -> None:
         cube.plan(CubeQuery(measures=["n"], levels=["X", "B.X"]))
 
 
-def test_a_level_that_is_called_as_a_measure_of_the_answer_is_refused() -> None:
+def test_a_level_that_is_called_as_a_measure_of_the_result_is_refused() -> None:
     """Where two levels share a name, each is called as it is written; then a measure may be called so too."""
     dimensions = {"A": {"levels": {"x": "letter"}}, "B": {"levels": {"x": "word"}}}
     measures = {"rows": {"count": "*"}, "a.X": {"sum": "n"}}

@@ -1,4 +1,4 @@
-"""Distinct integers are counted in bitmaps, exactly: the same answers as without, whatever the values are."""
+"""Distinct integers are counted in bitmaps, exactly: the same results as without, whatever the values are."""
 
 from __future__ import annotations
 

@@ -73,7 +73,7 @@ def database() -> Iterator[Database]:
 
 
 def check(cube: Cube, *, rule: Any = None, **more: Any) -> str:
-    """Compare an answer with that of a cube without rewrites, and return the levels that had codes."""
+    """Compare a result with that of a cube without rewrites, and return the levels that had codes."""
     query = CubeQuery(["lines", "part"], ["channel", "city", "own"], totals="all", **more)
     plain = Cube.of(SALES, cube.database, rewrites=NEVER)
     if rule is not None:

@@ -1,4 +1,4 @@
-"""Each rewrite of the planner shows in `explain`, and the answer is the same with it and without it."""
+"""Each rewrite of the planner shows in `explain`, and the result is the same with it and without it."""
 
 from __future__ import annotations
 
@@ -178,7 +178,7 @@ def build_pair(database: Database) -> tuple[Cube, Cube]:
         ("member-codes", {"levels": ["note", "region", "brand"]}, "Note.Note.note, Customer.Customer.region\n"),
     ],
 )
-def test_a_rewrite_is_a_step_of_the_plan_and_changes_no_answer(
+def test_a_rewrite_is_a_step_of_the_plan_and_changes_no_result(
     shop: Database, name: Any, document: dict[str, Any], step: str
 ) -> None:
     only, plain = Cube.of(SALES, shop, rewrites=Rewrites({name: "always"}, "never")), build_pair(shop)[1]
@@ -236,7 +236,7 @@ def draw_query(draw: random.Random) -> dict[str, Any]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("rule", [None, {"region": "north"}, {"units": [1, 2, 3, 5, 8, 13, 21, 34]}])
-def test_generated_queries_have_the_same_answers(any_shop: Database, rule: Any) -> None:
+def test_generated_queries_have_the_same_results(any_shop: Database, rule: Any) -> None:
     rewritten, plain = build_pair(any_shop)
     if rule is not None:
         rewritten, plain = (cube.readable(ReadablePart(rows=(rule,))) for cube in (rewritten, plain))
@@ -246,7 +246,7 @@ def test_generated_queries_have_the_same_answers(any_shop: Database, rule: Any) 
 
 
 @pytest.mark.slow
-def test_query_cubes_have_the_same_answers() -> None:
+def test_query_cubes_have_the_same_results() -> None:
     with (
         open_shop(has_match=False) as whole,
         open_shop(range(0), has_match=False) as complete,
@@ -262,7 +262,7 @@ def test_query_cubes_have_the_same_answers() -> None:
         draw = random.Random(1)
         for _ in range(examples(25)):
             document = draw_query(draw)
-            # The split cube compares its Arrow answers exactly.
+            # The split cube compares its Arrow results exactly.
             exact = [name for name in document["measures"] if name not in ("mean", "spread")]
             assert_same(split, plain, {**document, "measures": exact or ["lines"]})
 

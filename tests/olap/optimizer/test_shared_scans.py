@@ -1,4 +1,4 @@
-"""Queries of a batch share scans of the rows, and each has the answer that it has alone."""
+"""Queries of a batch share scans of the rows, and each has the result that it has alone."""
 
 from __future__ import annotations
 
@@ -249,7 +249,7 @@ def test_a_cancelled_batch_stops_its_scan(shop: Database, monkeypatch: pytest.Mo
     st.one_of(st.just({}), generated.FILTERS),
     st.booleans(),
 )
-def test_generated_batches_have_the_answers_of_their_queries_alone(
+def test_generated_batches_have_the_results_of_their_queries_alone(
     facts: Any, shops: Any, regions: Any, cities: Any, asked: list[dict[str, Any]], where: dict[str, Any], every: bool
 ) -> None:
     with generated.database({"facts": facts, "shops": shops, "regions": regions, "cities": cities}) as database:

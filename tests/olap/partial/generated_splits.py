@@ -21,7 +21,7 @@ def splits(draw: st.DrawFn) -> tuple[dict[str, Any], list[int]]:
 
 @st.composite
 def calculated(draw: st.DrawFn) -> dict[str, Any]:
-    """Questions for calculated measures, which read cells without rows, too."""
+    """Queries for calculated measures, which read cells without rows, too."""
     question = draw(calculations.questions())
     return {**question, "all-members": plain.completed(draw, question["levels"])}
 

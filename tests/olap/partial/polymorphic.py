@@ -186,7 +186,7 @@ class Oracle:
         }
 
     def cells(self, measures: Sequence[str], levels: Sequence[str], where: Mapping[str, Sequence[Any]]) -> Cells:
-        """Return the cells of a question without totals."""
+        """Return the cells of a query without totals."""
         where = dict(where)
         if "scenario" not in levels and "scenario" not in where:
             where["scenario"] = [self.default("Scenario")]

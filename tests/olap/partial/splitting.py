@@ -1,4 +1,4 @@
-"""A cube split over several databases, asked through messages as nodes are: its answers are those of one cube."""
+"""A cube split over several databases, asked through messages as nodes are: its results are those of one cube."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node answers for its part, and what it refuses."""
+"""What a node returns for its part, and what it refuses."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def ask(answerer: PartialExecutor, *cuboids: PartialCuboid, **how: object) -> Pa
 def test_every_cuboid_is_a_table_of_keys_and_parts_of_one_version(
     answerer: PartialExecutor, database: Database
 ) -> None:
-    """All of them as the same version has them, which the answer names."""
+    """All of them as the same version has them, which the result names."""
     answer = ask(answerer, BY_CITY, TOTAL)
     assert answer.version == database.version
     by_city, total = answer.tables
@@ -111,9 +111,7 @@ def test_what_the_cube_does_not_have_is_refused_with_what_is_near(answerer: Part
         ask(answerer, TOTAL, version=99)
 
 
-def test_a_node_keeps_to_its_own_limit_and_to_that_of_the_question(
-    answerer: PartialExecutor, database: Database
-) -> None:
+def test_a_node_keeps_to_its_own_limit_and_to_that_of_the_query(answerer: PartialExecutor, database: Database) -> None:
     """Whichever is smaller."""
     with pytest.raises(TooLargeError, match="more than 1 rows"):
         ask(answerer, BY_CITY, rows_max=1)
@@ -142,13 +140,13 @@ def test_bitmaps_that_a_commit_has_made_too_narrow_are_not_sent(
     assert sorted(values.column(0).to_pylist()[0]) == [1, 2]
 
 
-def test_a_question_ends_with_its_time(answerer: PartialExecutor, database: Database) -> None:
+def test_a_query_ends_with_its_time(answerer: PartialExecutor, database: Database) -> None:
     """What waits behind others for longer than it may is over."""
     with pytest.raises(QueryTimeoutError):
         ask(answerer, BY_CITY, timeout_s=1e-9)
 
 
-def test_an_answer_travels_in_pieces_that_a_messenger_carries() -> None:
+def test_a_result_travels_in_pieces_that_a_messenger_carries() -> None:
     """None larger than it may be, and the whole is the same."""
     tables = (pa.table({"key": [str(n) for n in range(50_000)]}), pa.table({"#rows": [3]}), pa.table({"k": [None]}))
     answer = PartialAnswer(7, tables, 1.5)
@@ -159,7 +157,7 @@ def test_an_answer_travels_in_pieces_that_a_messenger_carries() -> None:
     assert arrived.bytes == sum(map(len, chunks))
 
 
-def test_what_is_no_answer_is_refused() -> None:
+def test_what_is_not_a_result_is_refused() -> None:
     """Cut, changed or empty bytes are an error of the node that sent them, never a number."""
     data = b"".join(PartialAnswer(1, (pa.table({"k": [1, 2, 3]}), pa.table({"t": ["a", "b"]}))).chunks())
     for wrong in (b"", b"\xff" * 100, data[:-1], data + b"x", b"\xff\xff\xff\xff" + data[4:], data[:4] + b"[]"):

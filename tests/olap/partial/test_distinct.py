@@ -72,7 +72,7 @@ def test_lists_and_bitmaps_of_different_ranges_are_united(nodes: list[tuple[Any,
     ],
 )
 def test_values_of_other_types_are_numbered(kind: pa.DataType, groups: list[Any], count: int) -> None:
-    """By one dictionary for all nodes, as the engine tells values apart."""
+    """By one dictionary for all nodes, as the engine distinguishes values."""
     assert counted([as_lists(groups, kind), as_lists(groups[:1], kind)]) == count
 
 
@@ -113,7 +113,7 @@ PARTS = st.lists(st.tuples(st.integers(0, 2), TEXTS), min_size=1, max_size=4)
 def test_texts_that_nodes_number_are_counted_whatever_of_them_is_known(
     answers: list[list[tuple[int, list[Any]]]], bytes_max: int
 ) -> None:
-    """A dictionary grows from answer to answer, each text of it is sent once, and one node sends plain texts."""
+    """A dictionary grows from result to result, each text of it is sent once, and one node sends plain texts."""
     nodes, known = [OwnDictionaries(0), OwnDictionaries(0), None], KnownDictionaries()
     sent: dict[int, list[str]] = {0: [], 1: []}
     for answer in answers:
@@ -140,8 +140,8 @@ def came_along(field: pa.Field) -> list[str]:
         return [str(text) for text in reader.read_all().column(0).to_pylist()]
 
 
-def test_a_dictionary_that_there_is_no_room_for_comes_with_every_answer() -> None:
-    """What is kept is bounded, and no answer depends on it."""
+def test_a_dictionary_that_there_is_no_room_for_comes_with_every_result() -> None:
+    """What is cached is bounded, and no result depends on it."""
     known = KnownDictionaries(bytes_max=1)
     for word in ("a", "b", "c"):
         column, field = as_lists([[word, "x"]], pa.string())

@@ -76,7 +76,7 @@ def test_groups_are_read_in_place_of_rows_where_they_cover_what_is_asked(sales: 
 
 @pytest.mark.slow
 def test_rows_that_came_and_left_since_are_in_what_is_sent(sales: SplitCube) -> None:
-    """An answer is of one version, whether groups are brought up to it or rows are read."""
+    """A result is of one version, whether groups are brought up to it or rows are read."""
     came = [{"shop": "d", "day": 9, "price": 100, "weight": 1.0, "word": "z"}]
     gone = Condition("shop = 'a' AND day = 0")
     for change in (Insert("facts", came), Delete("facts", gone)):

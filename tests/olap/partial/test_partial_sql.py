@@ -30,7 +30,7 @@ QUESTIONS: dict[str, dict[str, object]] = {
 
 
 @pytest.mark.parametrize("name", QUESTIONS)
-def test_a_question_becomes_these_statements_of_nodes_and_this_merge(
+def test_a_query_becomes_these_statements_of_nodes_and_this_merge(
     flights: Cube, database: Database, golden: GoldenFiles, name: str
 ) -> None:
     """A node reads keys and parts; totals, formulas, order and limit come after the merge."""

@@ -1,4 +1,4 @@
-"""What a node is asked travels as words, and what is no question is refused before anything is read."""
+"""What a node is asked travels as words, and what is not a query is refused before anything is read."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ QUESTION = PartialQuery(
 )
 
 
-def test_a_question_is_the_same_after_it_travelled() -> None:
+def test_a_query_is_the_same_after_it_travelled() -> None:
     """Levels, filters of every kind, contexts, measures, branch, version and limits."""
     assert PartialQuery.parse(QUESTION.to_bytes()) == QUESTION
 
@@ -70,8 +70,8 @@ def test_a_member_travels_as_a_query_writes_it(member: object, text: object) -> 
     assert arrived.where == (Restriction("a.b.c", In((text, "x"))),)
 
 
-def test_more_members_than_a_query_may_list_travel_to_a_node_that_answers_for_them() -> None:
-    """Where nodes share members, each is told all those that it answers for."""
+def test_more_members_than_a_query_may_list_travel_to_a_node_that_is_responsible_for_them() -> None:
+    """Where nodes share members, each receives all those that it is responsible for."""
     cuboid = PartialCuboid(where=(Restriction("a.b.c", In(tuple(range(20_000)))),))
     assert PartialQuery.parse(PartialQuery((cuboid,)).to_bytes()).cuboids == (cuboid,)
 
@@ -108,7 +108,7 @@ def changed(*path: str | int, to: object) -> bytes:
         (changed("dictionaries", to={"3f": -1}), "the length of a dictionary is not a whole number"),
     ],
 )
-def test_what_is_no_question_is_refused(data: bytes, reason: str) -> None:
+def test_what_is_not_a_query_is_refused(data: bytes, reason: str) -> None:
     """From whomever it comes, with the reason."""
     with pytest.raises(PartialQueryError) as caught:
         PartialQuery.parse(data)

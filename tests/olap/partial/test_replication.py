@@ -102,7 +102,7 @@ def test_an_application_without_rows_has_no_cells_where_its_values_would_repeat(
         assert world.query(measures=["rows", "amount"], levels=["year"]).rows == [(2023, 0, 1), (2024, 0, 14)]
 
 
-def test_a_question_that_no_application_is_asked_for_has_its_one_row_of_nothing() -> None:
+def test_a_query_that_no_application_is_asked_for_has_its_one_row_of_nothing() -> None:
     """And no cells at all by levels."""
     with world_of([PLANNING], "never") as world:
         assert world.query(measures=["budget", "rows"], where={"year": 2023}).rows == [(None, 0)]

@@ -1,4 +1,4 @@
-"""The same rows in one cube and split over several give the same answers (the merge itself, without messages)."""
+"""The same rows in one cube and split over several give the same results (the merge itself, without messages)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.olap.planner import generated_calculations as calculations
 @pytest.mark.slow
 @settings(max_examples=examples(8, soak=2500))
 @given(splits(), QUESTIONS)
-def test_what_several_nodes_answer_is_what_one_would(
+def test_what_several_nodes_return_is_what_one_would(
     split: tuple[dict[str, Any], list[int]], asked: list[dict[str, Any]]
 ) -> None:
     """Every measure kind and calculation, with filters, totals, order, limit and nulls."""

@@ -70,7 +70,7 @@ def test_a_value_of_any_type_is_the_same_after_it_travelled(name: str, values: S
 
 
 def test_a_sum_of_parts_may_be_larger_than_any_of_its_numbers_and_what_it_cannot_hold_is_refused() -> None:
-    """Parts are kept in 128 bits; the sum that does not fit int64 is refused and the measure named."""
+    """Parts are stored in 128 bits; the sum that does not fit int64 is refused and the measure named."""
     most = 2**63 - 1
     definition = CubeDefinition.of(
         "numbers", base="facts", dimensions={"Key": ["key"]}, measures={"number": {"sum": "number"}}
@@ -162,7 +162,7 @@ def test_a_mean_of_arrays_weighs_nodes_by_their_rows() -> None:
 
 @pytest.mark.slow
 def test_whole_numbers_in_arrays_may_add_up_to_less_than_the_sums_of_a_node() -> None:
-    """An element is a sum too: its parts are kept in 128 bits, and what does not fit is refused."""
+    """An element is a sum too: its parts are stored in 128 bits, and what does not fit is refused."""
     most = 2**63 - 1
     definition = CubeDefinition.of("lists", base="facts", dimensions={}, measures={"list": {"sum": "list"}})
     facts = [{"list": [most, 1]}, {"list": [most, 1]}, {"list": [-most, 1]}]

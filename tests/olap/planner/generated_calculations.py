@@ -76,7 +76,7 @@ CALCULATED: dict[str, Mapping[str, object]] = {
 }
 
 OWN = "own "
-"""The beginning of the names of measures that questions define for themselves."""
+"""The beginning of the names of measures that queries define for themselves."""
 
 CALCULATIONS = CubeDefinition.of("sales", base="facts", dimensions={}, measures=CALCULATED)
 WITH_CALCULATIONS = replace(CUBE, measures=(*CUBE.measures, *CALCULATIONS.measures))

@@ -190,7 +190,7 @@ def same(mine: Any, theirs: Any) -> bool:
 
 @dataclass(frozen=True)
 class Question:
-    """A question to a cube."""
+    """A query to a cube."""
 
     levels: list[str]
     where: Mapping[str, Any]
@@ -222,7 +222,7 @@ def draw(
     others: Sequence[Mapping[str, Any]] = (*NO_FILTER, *OTHER_FILTERS),
     totals: Sequence[str] = ("none", "grand", "all"),
 ) -> Question:
-    """Return a question with some of these filters and totals."""
+    """Return a query with some of these filters and totals."""
     time, other = chance.choice(TIMES), chance.choice([[], ["item"], ["shop"], SHOP])
     levels = [*time, *other] if chance.random() < 0.5 else [*other, *time]
     return Question(levels, {**chance.choice(times), **chance.choice(others)}, chance.choice(totals))

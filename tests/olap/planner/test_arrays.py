@@ -50,7 +50,7 @@ pytestmark = pytest.mark.over_budget
 
 
 def asked(rows: Sequence[Mapping[str, object]], query: CubeQuery, definition: CubeDefinition = DEFINITION) -> Any:
-    """Return the rows of an answer over some trades."""
+    """Return the rows of a result over some trades."""
     with Database.open(tables=[Table("trades", columns=COLUMNS)]) as database:
         database.commit([Insert("trades", rows)])
         return Cube.of(definition, database).query_sync(query).rows
@@ -179,7 +179,7 @@ WRONG = """
 
 
 @pytest.mark.parametrize("line", WRONG.strip().splitlines())
-def test_what_an_array_cannot_be_is_told_at_its_place(trades: Database, line: str) -> None:
+def test_what_an_array_cannot_be_is_reported_at_its_place(trades: Database, line: str) -> None:
     text, _, told = line.strip().partition("; ")
     measures = {"pnl": {"sum": "pnl"}, "lots": {"sum": "lots"}, **yaml.safe_load(text)}
     model = read_model(
@@ -219,7 +219,7 @@ CASH = st.one_of(st.none(), st.integers(-500, 500).map(lambda n: Decimal(n) / 10
 
 
 def arrays(elements: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
-    """Return arrays that are mostly of one length, for most cells shall have an answer."""
+    """Return arrays that are mostly of one length, for most cells shall have a result."""
     usual = st.lists(elements, min_size=3, max_size=3)
     return st.one_of(st.none(), usual, usual, usual, st.lists(elements, max_size=2))
 
@@ -386,7 +386,7 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
         yield client
 
 
-def test_arrays_come_in_and_go_out_by_every_door(client: Client) -> None:
+def test_arrays_come_in_and_go_out_by_every_interface(client: Client) -> None:
     """Parquet, JSON, CSV and Arrow in; JSON, CSV, Arrow, explain and discovery out."""
     door, query = "/database/tables/trades/rows", {"measures": ["pnl", "lots", "var", "rows"], "levels": ["trade"]}
     assert client.post(door, json=[{"trade": 3, "pnl": [1, None], "lots": [3, 4]}]).status_code == 200

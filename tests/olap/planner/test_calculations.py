@@ -52,7 +52,7 @@ def cube(sales: Database) -> Callable[..., Cube]:
 
 @pytest.fixture
 def ask(cube: Callable[..., Cube]) -> Ask:
-    """Return the rows of a question about one calculated measure, `m`."""
+    """Return the rows of a query about one calculated measure, `m`."""
 
     def asked(levels: Sequence[str], m: Mapping[str, object], **more: Any) -> Rows:
         others = more.pop("others", {})
@@ -84,7 +84,7 @@ def test_a_rank_is_among_the_children_of_one_parent(ask: Ask) -> None:
 
 
 def test_shares_are_of_the_parent_or_of_the_whole_hierarchy(ask: Ask) -> None:
-    """The other levels of the question stay as they are, and a total is of what passed the filters."""
+    """The other levels of the query stay as they are, and a total is of what passed the filters."""
     levels, where = ["kind", "item"], {"kind": {"not": [None]}}
     assert ask(levels, {"parent_value": "x", "hierarchy": "Item"}, where=where) == [
         ("cold", "soda", 10), ("hot", "cocoa", 22), ("hot", "tea", 22),
@@ -143,7 +143,7 @@ def test_a_shift_keeps_the_levels_below_its_own(ask: Ask) -> None:
     ]  # fmt: skip
 
 
-def test_a_running_total_goes_on_from_year_to_year_unless_it_is_told_where_to_begin_again(ask: Ask) -> None:
+def test_a_running_total_goes_on_from_year_to_year_unless_the_model_says_where_to_begin_again(ask: Ask) -> None:
     levels = ["year", "month"]
     going_on = [(2024, 1, 6), (2024, 2, 14), (2024, 4, 14), (2024, 5, 22), (2025, 1, 33)]
     assert ask(levels, {"cumulative": "x", "level": "month"}) == going_on
@@ -197,7 +197,7 @@ def test_a_filter_can_have_alternatives(ask: Ask) -> None:
     "body",
     [{"not": ["soda", None]}, {"from": "t"}, {"prefix": "te"}, ["tea", *(f"t{i}" for i in range(30))]],
 )
-def test_every_filter_of_a_question_filters_a_measure(ask: Ask, body: object) -> None:
+def test_every_filter_of_a_query_filters_a_measure(ask: Ask, body: object) -> None:
     where = {"item": body} if body != {"not": ["soda", None]} else {"item": body, "Item": {"path": [["hot", "tea"]]}}
     assert ask([], {"filter": "x", "where": where}) == [(20,)]
 
@@ -316,7 +316,7 @@ def test_order_and_limit_come_after_every_calculation(ask: Ask) -> None:
     assert rows == [("soda", 2), ("cocoa", 3), (None, 1)]
 
 
-def test_a_question_without_rows_has_its_one_row(ask: Ask) -> None:
+def test_a_query_without_rows_has_its_one_row(ask: Ask) -> None:
     where = {"year": 1999}
     assert ask([], {"share": "n", "hierarchy": "Item"}, where=where) == [(None,)]
     assert ask([], {"per": ["item"], "aggregate": "count", "of": "x"}, where=where) == [(0,)]
@@ -324,7 +324,7 @@ def test_a_question_without_rows_has_its_one_row(ask: Ask) -> None:
     assert ask(["item"], {"total": "n", "hierarchy": "Item"}, where=where, totals="grand") == [(None, 0)]
 
 
-def test_a_walk_is_refused_with_the_levels_that_the_question_leaves_out(cube: Callable[..., Cube]) -> None:
+def test_a_walk_is_refused_with_the_levels_that_the_query_leaves_out(cube: Callable[..., Cube]) -> None:
     """Where it names one below: whose month is this day in?"""
     built = cube(
         prior={"shift": "x", "level": "month"},

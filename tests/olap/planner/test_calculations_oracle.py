@@ -1,4 +1,4 @@
-"""Every calculated measure equals what plain Python finds in the rows, over generated rows and questions."""
+"""Every calculated measure equals what plain Python finds in the rows, over generated rows and queries."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ WALKED: dict[str, list[tuple[str, list[str]]]] = {
     "name_after": [("region", ["shop_name", "shop"]), ("shop_name", ["shop"])],
     "running_rows": [("region", ["shop"])],
 }
-"""The measures that need a level where the question names one of those below it."""
+"""The measures that need a level where the query names one of those below it."""
 
 
 @pytest.mark.slow

@@ -52,7 +52,7 @@ def calculated(database: Database) -> Cube:
 
 
 @pytest.mark.parametrize("name", QUESTIONS)
-def test_a_calculated_question_becomes_this_plan_and_this_sql(calculated: Cube, golden: GoldenFiles, name: str) -> None:
+def test_a_calculated_query_becomes_this_plan_and_this_sql(calculated: Cube, golden: GoldenFiles, name: str) -> None:
     plan = calculated.plan(CubeQuery.parse(QUESTIONS[name]))
     statement = write_sql(plan)
     golden(f"calculated-{name}.sql", f"/*\n{plan}\n*/\n{statement}\n-- {list(statement.parameters)}\n")
@@ -65,7 +65,7 @@ def test_the_statement_is_one_that_the_engine_takes(calculated: Cube, name: str)
 
 
 def test_a_plain_measure_beside_a_calculated_cube_costs_what_it_did(calculated: Cube) -> None:
-    """Without a calculated measure in the question there is nothing but the cells."""
+    """Without a calculated measure in the query there is nothing but the cells."""
     statement = write_sql(calculated.plan(CubeQuery(measures=["flights"], levels=["origin"])))
     assert str(statement).startswith("WITH cells AS (\n  SELECT\n")
     assert "#grouping" not in str(statement)

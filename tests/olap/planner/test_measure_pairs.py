@@ -141,7 +141,7 @@ class Cubes:
     def differences(
         self, situation: str, question: Question, measures: Mapping[str, Mapping[str, object]]
     ) -> list[str]:
-        """Return where an answer is not that of the oracle. `measures` has the definition of those that are new."""
+        """Return where a result is not that of the oracle. `measures` has the definition of those that are new."""
         levels, totals = question.levels, question.totals
         asked = CubeQuery(
             measures=[*measures],

@@ -1,6 +1,6 @@
 """Levels from measures, such as customers by their number of orders.
 
-Plain Python computes the members and adds them to the rows. A cube over these rows must give the same answers.
+Plain Python computes the members and adds them to the rows. A cube over these rows must give the same results.
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ LEVELS = st.lists(st.sampled_from(["orders_made", "size", "year", "shop", "custo
 @given(
     ORDERS, WHERE, LEVELS, st.lists(st.sampled_from([*MEASURES]), min_size=1, max_size=4, unique=True), st.booleans()
 )
-def test_an_answer_is_that_over_rows_that_have_the_members(
+def test_a_result_is_that_over_rows_that_have_the_members(
     database: Database, orders: Rows, where: dict[str, Any], levels: list[str], measures: list[str], aggregated: bool
 ) -> None:
     """With filters on the levels and beside them, totals and calculations, from rows and from aggregates."""
@@ -139,7 +139,7 @@ def test_an_answer_is_that_over_rows_that_have_the_members(
 
 @pytest.mark.over_budget
 def test_members_are_listed_without_filters_and_computed_again_after_a_commit(database: Database) -> None:
-    """An answer depends on all rows of the customers, not only on those that pass its filters."""
+    """A result depends on all rows of the customers, not only on those that pass its filters."""
     rows = [
         {"customer": "ann", "year": 2024, "amount": 4}, {"customer": "ann", "year": 2025, "amount": 8},
         {"customer": "bob", "year": 2025, "amount": None},
@@ -217,7 +217,7 @@ def problems_of(database: Database, level: object, **measures: object) -> list[s
 
 
 @pytest.mark.parametrize("line", WRONG.strip().splitlines())
-def test_what_a_level_from_a_measure_cannot_be_is_told_at_its_place(database: Database, line: str) -> None:
+def test_what_a_level_from_a_measure_cannot_be_is_reported_at_its_place(database: Database, line: str) -> None:
     text, _, told = line.strip().partition("; ")
     few = {"few": {"filter": "orders", "where": {"x": {"to": 2}}}} if "of: few" in text else {}
     (problem,) = problems_of(database, yaml.safe_load(text), **few)
@@ -278,7 +278,7 @@ def test_a_query_cube_computes_its_levels_over_all_nodes(
     orders: Rows,
     asked: Sequence[tuple[dict[str, Any], list[str], list[str]]],
 ) -> None:
-    """The orders of a customer are on several nodes. The answers are those of one cube."""
+    """The orders of a customer are on several nodes. The results are those of one cube."""
     fill(database, orders, {})
     whole = Cube.of(DEFINITION, database)
     with DistributionTestHelper(engines=spare_engines) as distribution:
@@ -317,7 +317,7 @@ def test_a_query_cube_refuses_what_needs_the_rows_of_a_member(distribution: Dist
         world._node.living.wait(world.cube.drillthrough(Drillthrough({"made": 2})))
 
 
-def test_mistakes_in_levels_of_a_query_cube_are_told() -> None:
+def test_errors_in_levels_of_a_query_cube_are_reported() -> None:
     """Their shape at the start; their names once the applications are known."""
     wrong = {"F": {"levels": {"a": "b"}}, "G": {"levels": {"x": {"per": ["customer"]}}}}
     problems = problems_of_cubes([], [QueryCubeDefinition("w", {"app": []}, dimensions=wrong)])

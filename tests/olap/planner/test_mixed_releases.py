@@ -1,4 +1,4 @@
-"""Answers that release 0.1 got wrong are right, whatever releases the other nodes of a cluster run."""
+"""Results that release 0.1 got wrong are right, whatever releases the other nodes of a cluster run."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ def database() -> Iterator[Database]:
 
 
 def answers(database: Database, levels: list[str]) -> list[list[tuple[object, ...]]]:
-    """Return answers by the days of delivery, which are levels under each of the names, without and with other days."""
+    """Return results by the days of delivery, which are levels under each of the names, without and with other days."""
     measures = {"n": {"sum": "n"}, "who": {"count_distinct": "who"}, **WORDS}
     dimensions = {"Order": ["at"], **{f"Delivery {name}": {"levels": {name: "delivered"}} for name in levels}}
     cube = Cube.of(CubeDefinition.of("c", base="sales", dimensions=dimensions, measures=measures), database)
@@ -47,7 +47,7 @@ def answers(database: Database, levels: list[str]) -> list[list[tuple[object, ..
 
 
 @pytest.mark.slow
-def test_names_change_no_answer(database: Database) -> None:
+def test_names_change_no_result(database: Database) -> None:
     """A level `day` was once taken for the days to which `date_shift` moves rows."""
     plain = answers(database, [f"{name} of delivery" for name in NAMES])
     assert all(any(value is not None for value in column) for column in zip(*plain[1], strict=True))

@@ -1,4 +1,4 @@
-"""Question → plan → SQL is pure: the golden files are the plans and statements, to be read."""
+"""Query → plan → SQL is pure: the golden files are the plans and statements, to be read."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ QUESTIONS: dict[str, dict[str, object]] = {
 
 
 @pytest.mark.parametrize("name", QUESTIONS)
-def test_a_question_becomes_this_plan_and_this_sql(flights: Cube, golden: GoldenFiles, name: str) -> None:
+def test_a_query_becomes_this_plan_and_this_sql(flights: Cube, golden: GoldenFiles, name: str) -> None:
     plan = flights.plan(CubeQuery.parse(QUESTIONS[name]))
     statement = write_sql(plan)
     golden(f"{name}.sql", f"/*\n{plan}\n*/\n{statement}\n-- {list(statement.parameters)}\n")

@@ -1,4 +1,4 @@
-"""Members of a slicing hierarchy are never added up, whichever way an answer is computed and whatever names it."""
+"""Members of a slicing hierarchy are never added up, whichever way a result is computed and whatever names it."""
 
 from __future__ import annotations
 
@@ -88,9 +88,7 @@ def added_up(levels: Sequence[str], where: Mapping[str, Any], scenario: str | No
 @pytest.mark.over_budget
 @pytest.mark.parametrize("way", [of_rows, of_aggregate])
 @pytest.mark.parametrize("default", ["plan", None])
-def test_a_question_reads_one_member(
-    sales: Database, way: Callable[[Cube, Database], None], default: str | None
-) -> None:
+def test_a_query_reads_one_member(sales: Database, way: Callable[[Cube, Database], None], default: str | None) -> None:
     """It is the default, also where only a lower level is named, or the one that a filter leaves."""
     cube = Cube.of(definition(default), sales)
     way(cube, sales)
@@ -130,7 +128,7 @@ def test_an_aggregate_reads_the_same_member(sales: Database) -> None:
 
 @pytest.mark.parametrize("default", ["plan", None])
 def test_measures_that_choose_members_do_not_add_them_up_either(sales: Database, default: str | None) -> None:
-    """With a filter on a lower level they stay at the default; several members need the level in the question."""
+    """With a filter on a lower level they stay at the default; several members need the level in the query."""
     cube = Cube.of(definition(default), sales)
     read = default or "actual"
     first, second = (added_up([], {"version": version}, read)[0][0] for version in ("v1", "v2"))
@@ -184,7 +182,7 @@ def days(distribution: DistributionTestHelper) -> tuple[Any, QueryNode]:
 
 @pytest.mark.slow
 def test_measures_over_other_cells_stay_within_one_member(days: tuple[Any, QueryNode]) -> None:
-    """Where a question names the first level, each of its members has results of its own, or the measure is refused."""
+    """Where a query names the first level, each of its members has results of its own, or the measure is refused."""
     for cube in days:
         for name in ("running", "nearby"):
             with pytest.raises(QueryError, match=rf"'{name}' would combine members of level 'scenario'.*Leave 'scen"):

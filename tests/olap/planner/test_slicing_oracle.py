@@ -1,6 +1,6 @@
 """Calculated measures over cubes with slicing hierarchies equal what plain Python finds in the rows.
 
-Each measure is computed as if it was the only one of its question, whichever members the others read.
+Each measure is computed as if it was the only one of its query, whichever members the others read.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ COMBINING = {
     "of_all_versions": ("scenario", ["version"]),
     "largest_so_far": ("currency", []),
 }
-"""The measures that would combine members of a level, unless the question has one of the finer ones."""
+"""The measures that would combine members of a level, unless the query has one of the finer ones."""
 CHOOSING = {
     **dict.fromkeys(["planned", "plan_lines", "plan_running", "plan_place", "so_far_of_plan"], PLAN),
     "in_euro": MONEY,
@@ -151,7 +151,7 @@ class SlicingOracle:
         ]
 
     def answer(self, question: Mapping[str, Any]) -> tuple[list[tuple[Any, ...]], list[int]]:
-        """Return rows and grouping of the answer."""
+        """Return rows and grouping of the result."""
         open_ = {name: member for name, member in self._defaults.items() if not self._is_named(question, name)}
         chosen = {first for measure in question["measures"] for first in CHOOSING.get(measure, [])}
         fixed = {name: member for name, member in open_.items() if name not in chosen}
@@ -168,7 +168,7 @@ class SlicingOracle:
         return level in question["levels"] or level in question["where"]
 
     def _value(self, name: str, cell: oracle.Cell, question: Mapping[str, Any], open_: Mapping[str, Any]) -> Any:
-        """Return a measure as if it was the only one of its question."""
+        """Return a measure as if it was the only one of its query."""
         if name == "so_far_of_plan":
             return sum(self._value(used, cell, question, open_) or 0 for used in ("running", "plan_running"))
         own = CHOOSING.get(name, [])
@@ -176,7 +176,7 @@ class SlicingOracle:
         kept = [row for row in self._cube.facts if self._cube.keeps(row, where)]
         cells = oracle.Cells(self._cube, kept, CALCULATIONS, where, question["levels"])
         if name in OF_OTHER_CELLS and cell and not cells.rows(cell):
-            return None  # the cell is only in the answer because of other measures
+            return None  # the cell is only in the result because of other measures
         return cells.value(name, cell)
 
 

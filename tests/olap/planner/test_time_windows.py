@@ -60,7 +60,7 @@ def scratch() -> Iterator[Database]:
 
 
 def asked(database: Database, rows: list[dict[str, Any]], measures: Mapping[str, Any], **query: Any) -> list[Any]:
-    """Return the rows of an answer over some sales."""
+    """Return the rows of a result over some sales."""
     database.commit([Delete("sales", Condition("true")), Insert("sales", rows)])
     known = {"n": {"sum": "n"}, **measures}
     definition = CubeDefinition.of("c", base="sales", dimensions=DIMENSIONS, measures=known)
@@ -117,7 +117,7 @@ WRONG = """
 
 @pytest.mark.over_budget
 @pytest.mark.parametrize("line", WRONG.strip().splitlines())
-def test_what_is_wrong_with_a_window_is_told_at_its_place(scratch: Database, line: str) -> None:
+def test_what_is_wrong_with_a_window_is_reported_at_its_place(scratch: Database, line: str) -> None:
     written, _, told = line.strip().partition("; ")
     cube = {"dimensions": DIMENSIONS, "measures": {"n": {"sum": "n"}, "x": yaml.safe_load(written)}}
     model = read_model({"S": {"base": "sales", "cubes": {"m": cube}}}, {})

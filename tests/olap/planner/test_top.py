@@ -1,4 +1,4 @@
-"""The first rows of each group: what a plain answer has, cut in plain Python."""
+"""The first rows of each group: what a plain result has, cut in plain Python."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ ORDERS: list[list[dict[str, Any]]] = [
 def test_the_first_rows_of_each_group_are_kept(
     cube: Cube, totals: str, order: list[dict[str, Any]], count: int, per: list[str]
 ) -> None:
-    """In the order of the answer, null being a member too; totals stay those of everything."""
+    """In the order of the result, null being a member too; totals stay those of everything."""
     levels = ["region", "city", "day"]
     question = {"measures": ["n", "half", "rank"], "levels": levels, "totals": totals, "order": order}
     whole = cube.query_sync(CubeQuery.parse(question))
@@ -94,7 +94,7 @@ def test_the_first_members_of_each_group_are_kept(cube: Cube, per: list[str], de
     assert cube.query_sync(replace(query, top={"count": count, "per": per})).rows == expected
 
 
-def test_aggregates_and_streams_answer_the_same(cube: Cube) -> None:
+def test_aggregates_and_streams_give_the_same_result(cube: Cube) -> None:
     query = CubeQuery(
         measures=["n"], levels=["region", "city"], order=[{"by": "n", "descending": True}],
         top={"count": 2, "per": ["Region.Region.region"]},

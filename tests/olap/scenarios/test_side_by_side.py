@@ -94,7 +94,7 @@ def bank(request: pytest.FixtureRequest) -> Iterator[Bank]:
         yield Bank(helper, request.param)
 
 
-def test_each_branch_has_the_answer_of_its_own_query(bank: Bank) -> None:
+def test_each_branch_has_the_result_of_its_own_query(bank: Bank) -> None:
     assert bank.compare() == bank.compare(fresh=True) == SHOCKED
     assert bank.compare(measures=["worst"]) == {"master": 40, "crash": 120, "frozen": 30}
     assert bank.compare(measures=["shock"]) == {"master": 1, "crash": 3, "frozen": 1}
