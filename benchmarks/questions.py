@@ -113,4 +113,4 @@ SUITE = (
 
 def documents() -> Sequence[Mapping[str, object]]:
     """Return the queries as they are asked over HTTP."""
-    return [query.query for query in SUITE]
+    return [entry.query for entry in SUITE]

@@ -23,7 +23,7 @@ class Peer(Protocol):
     """An engine with the facts in it."""
 
     def run(self, question: SuiteQuestion) -> object:
-        """Run a query; the Run is whole when this returns."""
+        """Run a query; the result is complete when this returns."""
 
     def checksum(self, question: SuiteQuestion) -> Checksum:
         """Run a query and return the checksum of its result."""
