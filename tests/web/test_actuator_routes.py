@@ -21,8 +21,8 @@ def test_only_health_is_exposed_by_default(web: ContextRunner) -> None:
         assert client.get("/actuator/env").json()["code"] == "NOT_FOUND"
 
 
-def test_health_and_its_groups_answer(web: ContextRunner) -> None:
-    """UP is 200; every answer is fresh."""
+def test_health_and_its_groups_respond(web: ContextRunner) -> None:
+    """UP is 200; every response is fresh."""
     with web.run() as context, Client(context) as client:
         for path in ("/actuator/health", "/actuator/health/liveness", "/actuator/health/readiness"):
             answer = client.get(path)
@@ -42,7 +42,7 @@ def test_refused_readiness_is_503(web: ContextRunner) -> None:
 @pytest.mark.parametrize(
     "path", ["beans", "conditions", "env", "env/server.docs", "metrics", "mappings", "loggers", "startup"]
 )
-def test_exposed_endpoints_answer_json(web: ContextRunner, path: str) -> None:
+def test_exposed_endpoints_return_json(web: ContextRunner, path: str) -> None:
     """Each is linked and readable."""
     with web.properties(ALL).run() as context, Client(context) as client:
         answer = client.get(f"/actuator/{path}")
@@ -52,7 +52,7 @@ def test_exposed_endpoints_answer_json(web: ContextRunner, path: str) -> None:
 
 
 def test_a_log_level_is_changed(web: ContextRunner) -> None:
-    """POST answers 204 without a body; a mistake in it is told."""
+    """POST returns 204 without a body; an error in it is reported."""
     with web.properties(ALL).with_logging().run() as context, Client(context) as client:
         answer = client.post("/actuator/loggers/acme.orders", json={"configuredLevel": "DEBUG"})
         assert (answer.status_code, answer.content) == (204, b"")
@@ -78,7 +78,7 @@ def test_the_base_path_moves(web: ContextRunner) -> None:
         assert "/manage/health" in client.get("/studio").text
 
 
-def test_probes_answer_where_platforms_look_for_them(web: ContextRunner) -> None:
+def test_probes_respond_where_platforms_look_for_them(web: ContextRunner) -> None:
     """`/livez` and `/readyz`, when asked for."""
     properties = {"management.endpoint.health.probes.add-additional-paths": True}
     with web.properties(properties).run() as context, Client(context) as client:

@@ -66,7 +66,7 @@ def test_the_application_lives_as_long_as_the_lifespan(web: ContextRunner) -> No
     assert inside == ["hello"]
 
 
-def test_a_failed_start_is_told_in_words(web: ContextRunner) -> None:
+def test_a_failed_start_is_explained(web: ContextRunner) -> None:
     """Description and action, as on the command line."""
     messages = asyncio.run(run_lifespan(AsgiApplication(web.sources(router).start), []))
     assert messages[0]["type"] == "lifespan.startup.failed"
@@ -74,8 +74,8 @@ def test_a_failed_start_is_told_in_words(web: ContextRunner) -> None:
     assert "Action:" in messages[0]["message"]
 
 
-def test_a_server_without_lifespan_is_told_so() -> None:
-    """Nothing answers before the application has started."""
+def test_a_server_without_lifespan_gets_an_explanation() -> None:
+    """Nothing responds before the application has started."""
 
     async def ask() -> None:
         async with httpx.AsyncClient(transport=httpx.ASGITransport(asgi_app(Application("shop")))) as client:

@@ -60,6 +60,6 @@ def test_a_public_address_is_not_used_without_security(
     [("port", 70000), ("max-body-size", "many"), ("request-timeout", "soon"), ("shutdown", "maybe"), ("prot", 1)],
 )
 def test_wrong_settings_are_refused_with_their_place(web: ContextRunner, setting: str, value: object) -> None:
-    """A mistake in the section `server` never half-starts a node."""
+    """An error in the section `server` never half-starts a node."""
     failure = web.yaml(f"server:\n  {setting}: {value}\n").fails()
     assert "<inline>:2:" in failure.description

@@ -138,8 +138,8 @@ def test_a_websocket_gets_components_too(web: ContextRunner) -> None:
     assert asyncio.run(talk(b"http://evil.example")) == ["websocket.close"]
 
 
-def test_a_component_of_the_request_is_made_once_and_closed_with_the_answer(web: ContextRunner) -> None:
-    """Also when the answer is streamed: the scope ends after the last row."""
+def test_a_component_of_the_request_is_made_once_and_closed_with_the_response(web: ContextRunner) -> None:
+    """Also when the response is streamed: the scope ends after the last row."""
     journal = Journal()
     only = APIRouter()
     only.add_api_route("/visit", visit)
@@ -176,7 +176,7 @@ def test_what_handlers_ask_for_can_be_read_from_routers() -> None:
 
 
 def test_one_router_serves_two_applications_in_one_loop(web: ContextRunner) -> None:
-    """Each answers with its own component, also when requests overlap."""
+    """Each responds with its own component, also when requests overlap."""
     only = APIRouter()
     only.add_api_route("/greet/{name}", greet)
 
@@ -193,7 +193,7 @@ def test_one_router_serves_two_applications_in_one_loop(web: ContextRunner) -> N
 
 
 def test_the_routes_of_the_user_come_before_those_of_starters(web: ContextRunner) -> None:
-    """An application may answer `/` itself."""
+    """An application may serve `/` itself."""
     own = APIRouter()
 
     @own.get("/")
@@ -320,7 +320,7 @@ def test_a_handler_whose_hint_is_ambiguous_or_wrong_is_refused_before_the_start(
     assert "(parameter 'lost') by the name 'vta', and there is none of that name" in description
 
 
-def test_a_mistake_in_a_section_that_only_a_handler_needs_is_found(web: ContextRunner) -> None:
+def test_an_error_in_a_section_that_only_a_handler_needs_is_found(web: ContextRunner) -> None:
     only = APIRouter()
     only.add_api_route("/properties", rate)
     assert "Did you mean: rate" in web.sources(only).yaml("taxes: {rtae: 7}").fails().description

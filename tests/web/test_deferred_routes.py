@@ -70,12 +70,12 @@ def test_who_describes_the_routes_sees_all_of_them(running: ContextRunner, path:
 
 @pytest.mark.parametrize(("path", "loaded"), [("/note/a", ["notes"]), ("/favicon.ico", [])])
 def test_a_404_loads_only_the_routes_that_may_have_been_meant(running, path, loaded):
-    """Loading all of them would hold up the answer for a second."""
+    """Loading all of them would hold up the response for a second."""
     with running.run() as context:
         assert (Client(context).get(path).status_code, made) == (404, loaded)
 
 
-def test_a_wrong_method_and_a_slash_too_many_are_told_as_ever(running: ContextRunner) -> None:
+def test_a_wrong_method_and_a_slash_too_many_are_reported_as_usual(running: ContextRunner) -> None:
     with running.run() as context:
         client = Client(context)
         assert client.get("/notes/a/").headers["location"].endswith("/notes/a")

@@ -1,4 +1,4 @@
-"""Exception handlers of an application answer its errors, by default with problem details."""
+"""Exception handlers of an application handle its errors, by default with problem details."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def shop(listening: ContextRunner) -> ContextRunner:
     return listening.sources(router, session, stock, Answers)
 
 
-def test_the_closest_handler_answers_with_problem_details(shop: ContextRunner) -> None:
+def test_the_closest_handler_responds_with_problem_details(shop: ContextRunner) -> None:
     with shop.run() as context:
         url = f"{context.addresses['http']}/fail"
         answer = httpx.get(f"{url}/stock")
@@ -124,10 +124,10 @@ def test_components_of_the_request_see_the_error(shop: ContextRunner) -> None:
     assert [each.ended for each in SESSIONS] == ["rolled back for SoldOutError", "rolled back for ValueError"]
 
 
-def test_a_handler_for_all_errors_gets_what_nobody_answers(
+def test_a_handler_for_all_errors_gets_what_no_other_one_handles(
     shop: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The framework still answers its own errors, and the log still has the traceback."""
+    """The framework still handles its own errors, and the log still has the traceback."""
 
     @exception_handler(Exception, status=503)
     def everything(_: Exception) -> str:
@@ -140,7 +140,7 @@ def test_a_handler_for_all_errors_gets_what_nobody_answers(
     assert "ValueError: secret" in caplog.text
 
 
-def test_an_application_can_replace_the_answers_of_the_framework(shop: ContextRunner) -> None:
+def test_an_application_can_replace_the_responses_of_the_framework(shop: ContextRunner) -> None:
     @exception_handler(HTTPException)
     def teapot(request: Request, error: HTTPException) -> PlainTextResponse:
         return PlainTextResponse(f"{request.url.path} {error.detail}", error.status_code)
@@ -168,7 +168,7 @@ def test_errors_of_a_websocket_refuse_or_close_it(shop: ContextRunner) -> None:
         assert caught.value.rcvd.code == 1011
 
 
-def test_a_mounted_application_uses_them_for_what_it_does_not_answer(shop: ContextRunner) -> None:
+def test_a_mounted_application_uses_them_for_what_it_does_not_handle(shop: ContextRunner) -> None:
     mounted = FastAPI()
 
     @mounted.get("/mounted/{name}")

@@ -1,4 +1,4 @@
-"""HEAD answers what GET does, without the body."""
+"""HEAD returns what GET does, without the body."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def client(node: ApplicationContext) -> Iterator[httpx.Client]:
         yield client
 
 
-def test_every_route_that_answers_get_answers_head(node: ApplicationContext, client: httpx.Client) -> None:
+def test_every_route_that_serves_get_serves_head(node: ApplicationContext, client: httpx.Client) -> None:
     """Pages, files, data and problems: the same status and headers; the connection goes on."""
     patterns = {route.pattern for route in node[WebApp].mappings if "GET" in (route.methods or ("GET",))}
     paths = {re.sub(r"{\w+(:path)?}", "sales", pattern) for pattern in patterns} - {"/endless", "/own"}
@@ -83,13 +83,13 @@ def headers(answer: httpx.Response) -> list[tuple[str, str]]:
     return sorted((name, value) for name, value in answer.headers.items() if name not in VARYING)
 
 
-def test_an_answer_in_pieces_ends_with_its_head(client: httpx.Client) -> None:
+def test_a_response_in_pieces_ends_with_its_head(client: httpx.Client) -> None:
     """What nobody reads is not made."""
     assert client.head("/endless").headers["content-type"].startswith("text/plain")
     assert client.get("/actuator").status_code == 200
 
 
-def test_a_handler_may_answer_head_itself(client: httpx.Client) -> None:
+def test_a_handler_may_serve_head_itself(client: httpx.Client) -> None:
     assert client.head("/own").headers["x-answered-by"] == "HEAD"
     assert client.get("/own").headers["x-answered-by"] == "GET"
 

@@ -113,7 +113,7 @@ OF_QUERIES += [(path, *each) for each in reversed(OF_A_QUERY) for path in (BATCH
 
 @pytest.mark.parametrize(("path", "part", "told"), sample(len(OF_A_QUERY) + 12, OF_QUERIES))
 def test_every_part_of_a_query_has_a_limit(client: Client, path: str, part: dict[str, Any], told: str) -> None:
-    """Also in a batch, where the other questions are answered."""
+    """Also in a batch, where the other queries are answered."""
     asked = ASKED | part
     if path != BATCH:
         assert told in refusal(client.post(path, json=asked))["detail"]
@@ -284,7 +284,7 @@ def test_a_long_name_of_a_cube_is_not_repeated_whole(client: Client) -> None:
     assert (answer.json()[0]["code"], len(answer.content) < 100_000) == ("UNKNOWN_CUBE", True)
 
 
-def test_of_many_problems_the_first_are_told(client: Client) -> None:
+def test_of_many_problems_the_first_are_reported(client: Client) -> None:
     """To look for what each name was meant to be takes time."""
     problem = refusal(client.post(QUERY, json={"measures": [f"line{i}" for i in range(1_000)]}))
     assert [error["field"] for error in problem["errors"]] == [f"measures[{i}]" for i in range(20)]
@@ -293,7 +293,7 @@ def test_of_many_problems_the_first_are_told(client: Client) -> None:
 
 @pytest.mark.slow
 def test_rejected_rows_are_bounded_as_refused_ones(client: Client) -> None:
-    """Each row has other unknown columns, and all of them are kept for whoever looks for the reason."""
+    """Each row has other unknown columns, and all of them are retained for whoever looks for the reason."""
     rows = [{"id": i, f"n{i}": 1} for i in range(11_000)]
     answer = client.post(f"{ROWS}?on-error=reject", json=rows)
     assert (answer.status_code, answer.json()["rejected"]) == (200, 11_000)

@@ -1,4 +1,4 @@
-"""Every error has one shape, and tells what the client can use and nothing else."""
+"""Every error has one shape, and reports what the client can use and nothing else."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ STATUSES = {
 
 @dataclass
 class Part:
-    """One mistake, as a room of the domain describes it."""
+    """One error, as a package of the domain describes it."""
 
     code: str
     field: str
@@ -45,7 +45,7 @@ class Part:
 
 
 class SeveralError(UserError):
-    """An error that holds several mistakes."""
+    """An error that holds several errors."""
 
     code = "INVALID_QUERY"
 
@@ -116,7 +116,7 @@ def test_codes_have_the_statuses_of_the_contract() -> None:
         assert {code: CODES[code][0] for code in codes.split()} == dict.fromkeys(codes.split(), status)
 
 
-def test_one_mistake_gives_the_problem_its_code() -> None:
+def test_one_error_gives_the_problem_its_code() -> None:
     """The top-level code is the only one."""
     problem = problem_of(SeveralError(Part("UNKNOWN_LEVEL", "levels[0]", "no such level", ("year",))))
     assert problem.as_json() == {
@@ -130,13 +130,13 @@ def test_one_mistake_gives_the_problem_its_code() -> None:
 
 
 def test_several_codes_make_an_invalid_query() -> None:
-    """Every mistake keeps its own code."""
+    """Every error keeps its own code."""
     problem = problem_of(SeveralError(Part("UNKNOWN_LEVEL", "a", "x"), Part("UNKNOWN_MEASURE", "b", "y")))
     assert (problem.code, problem.status, problem.detail) == ("INVALID_QUERY", 400, "x; y")
     assert [mistake.code for mistake in problem.errors] == ["UNKNOWN_LEVEL", "UNKNOWN_MEASURE"]
 
 
-def test_several_mistakes_of_one_code_keep_it() -> None:
+def test_several_errors_of_one_code_keep_it() -> None:
     """INVALID_QUERY stands for different codes only."""
     problem = problem_of(SeveralError(Part("UNKNOWN_VERSION", "a", "x"), Part("UNKNOWN_VERSION", "b", "y")))
     assert (problem.code, problem.status) == ("UNKNOWN_VERSION", 410)
@@ -160,7 +160,7 @@ def test_a_wrong_method_names_the_right_ones(client: Client) -> None:
 
 
 def test_checks_of_fastapi_are_invalid_requests_with_their_fields(client: Client) -> None:
-    """All mistakes at once, each with its field, none with the value that was sent."""
+    """All errors at once, each with its field, none with the value that was sent."""
     answer = client.post("/body", json={"sizes": [1, "hunter2"]})
     assert (answer.status_code, answer.json()["code"]) == (400, "INVALID_REQUEST")
     assert [error["field"] for error in answer.json()["errors"]] == ["name", "sizes[1]"]
@@ -199,7 +199,7 @@ def test_exceptions_of_handlers_keep_their_status(client: Client) -> None:
     assert found["facts"].json()["data"] == {"version": 3}
 
 
-def test_an_error_tells_the_facts_it_knows(client: Client) -> None:
+def test_an_error_reports_the_facts_it_knows(client: Client) -> None:
     """Node, members and whether to try again."""
     answer = client.get("/raise/gone")
     assert (answer.status_code, answer.headers["retry-after"]) == (503, "1")

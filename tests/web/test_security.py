@@ -1,4 +1,4 @@
-"""Nobody comes in without credentials once there are users, by any door; and what was refused is written down."""
+"""Once there are users, every endpoint requires credentials, and refusals are logged."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def users() -> dict[str, object]:
 
 @pytest.fixture(scope="module")
 def secured(web: ContextRunner, users: dict[str, object]) -> ContextRunner:
-    """An application with users that answers in the process only."""
+    """An application with users that responds in the process only."""
     return web.auto(SecurityAutoConfiguration).sources(router).properties(users)
 
 
@@ -110,8 +110,8 @@ def audit(caplog: pytest.LogCaptureFixture) -> Iterator[list[str]]:
 
 
 @pytest.mark.parametrize("path", ["/cubes", "/studio", "/", "/docs", "/openapi.json", "/assets/docs.css", "/nothing"])
-def test_every_door_asks_who_is_there(node: ApplicationContext, path: str) -> None:
-    """Also the one that does not exist: a stranger does not learn what does."""
+def test_every_endpoint_requires_a_login(node: ApplicationContext, path: str) -> None:
+    """Also the one that does not exist: an anonymous client does not learn what does."""
     with Client(node) as client:
         answer = client.get(path)
         assert (answer.status_code, answer.json()["code"]) == (401, "UNAUTHENTICATED")
@@ -122,7 +122,7 @@ def test_every_door_asks_who_is_there(node: ApplicationContext, path: str) -> No
 
 
 def test_no_route_of_the_whole_node_is_forgotten(node: ApplicationContext) -> None:
-    """Every route that is there answers a stranger with 401, except health, probes, the login and calls of nodes."""
+    """Every route returns 401 to an anonymous client, except health, probes, the login and calls of nodes."""
     found: dict[int, set[str]] = {}
     with Client(node) as client:
         for route in node[WebApp].mappings:
@@ -166,7 +166,7 @@ def test_users_and_tokens_come_in(node: ApplicationContext) -> None:
     ],
 )
 def test_wrong_credentials_stay_outside(node: ApplicationContext, authorization: str) -> None:
-    """Whatever is wrong with them, the answer does not say which part, nor repeat it."""
+    """Whatever is wrong with them, the response does not say which part, nor repeat it."""
     with Client(node) as client:
         answer = client.get("/whoami", headers={"Authorization": authorization})
         assert answer.status_code == 401
@@ -178,7 +178,7 @@ def test_wrong_credentials_stay_outside(node: ApplicationContext, authorization:
         assert "YW5h" not in answer.text
 
 
-def test_a_user_without_the_role_is_told_which_one_is_missing(node: ApplicationContext) -> None:
+def test_a_user_without_the_role_learns_which_one_is_missing(node: ApplicationContext) -> None:
     """403 names it, in words and as a fact."""
     with Client(node, auth=ANA) as client:
         answer = client.post("/notes")
@@ -198,7 +198,7 @@ def test_a_role_includes_those_below_it(node: ApplicationContext) -> None:
 
 
 def test_a_reader_may_ask_cubes(node: ApplicationContext) -> None:
-    """Questions are posted, but they change nothing."""
+    """Queries are posted, but they change nothing."""
     with Client(node, auth=ANA) as client:
         for path in ("/cubes/x/query", "/cubes/x/explain"):
             assert client.post(path, content=b"{}").json()["code"] == "UNKNOWN_CUBE"
@@ -235,7 +235,7 @@ def test_the_other_endpoints_are_for_admins(node: ApplicationContext, secured: C
             check(context, base, "env", "loggers/root", "prometheus")
 
 
-def test_an_application_says_what_its_own_doors_need(secured: ContextRunner) -> None:
+def test_an_application_says_what_its_own_endpoints_need(secured: ContextRunner) -> None:
     """`security.doors`; the first that fits counts, before the built-in table."""
     doors = [
         {"path": "/notes", "methods": ["POST"], "role": "reader"},
@@ -262,13 +262,13 @@ def test_an_application_says_what_its_own_doors_need(secured: ContextRunner) -> 
     ],
 )
 def test_no_spelling_of_a_path_leads_around_the_gate(node: ApplicationContext, path: str) -> None:
-    """What a router would take for an admin's door is one; what it would not take is nothing."""
+    """What a router would take for an admin's endpoint is one; what it would not take is nothing."""
     with Client(node, auth=BOB, follow_redirects=True) as client:
         assert client.request("POST", path, content=b"{}").status_code in {403, 404, 405}
 
 
 def test_below_the_path_of_an_outer_application_the_table_holds(secured: ContextRunner) -> None:
-    """Mounted at `/inner`, an admin's door is still one."""
+    """Mounted at `/inner`, an admin's endpoint is still one."""
 
     async def ask() -> list[int]:
         async with secured.start() as context:
@@ -302,7 +302,7 @@ def test_a_browser_that_opens_with_many_requests_costs_one_check(secured: Contex
 
 
 def test_a_storm_of_guesses_is_bounded_and_leaves_the_node_to_those_it_knows(secured: ContextRunner) -> None:
-    """Further guesses answer 429 and name the property; who was known before is served."""
+    """Further guesses return 429 and name the property; who was known before is served."""
 
     async def ask() -> tuple[set[int], int, str]:
         async with secured.properties({"security.max-checks": 2}).start() as context:
@@ -377,7 +377,7 @@ def test_what_administers_is_a_line_in_the_audit(node: ApplicationContext, audit
     ]
 
 
-def test_without_users_the_audit_is_kept_too(web: ContextRunner, audit: list[str]) -> None:
+def test_without_users_the_audit_log_is_written_too(web: ContextRunner, audit: list[str]) -> None:
     """Foreign pages, and whoever administers from this machine."""
     with web.run() as context, Client(context) as client:
         client.post("/nothing", headers={"Origin": "https://evil.example"})
@@ -417,7 +417,7 @@ def test_without_users_the_documentation_knows_no_schemes(web: ContextRunner) ->
     assert "securitySchemes" not in schema["components"]
 
 
-def test_a_secured_node_listens_where_it_is_told(
+def test_a_secured_node_listens_where_configured(
     secured_listening: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Beyond loopback, with a word about what HTTP does not hide."""
@@ -439,7 +439,7 @@ def test_an_unsecured_node_does_not(listening: ContextRunner, caplog: pytest.Log
 
 
 def test_a_websocket_is_refused_before_it_opens(secured_listening: ContextRunner, audit: list[str]) -> None:
-    """With the same answers as a request: 401 with the ways to log in, 403 with the role."""
+    """With the same responses as a request: 401 with the ways to log in, 403 with the role."""
 
     async def refused(url: str, authorization: str | None = None) -> tuple[int, dict[str, object]]:
         headers = {"Authorization": authorization} if authorization else {}

@@ -30,7 +30,7 @@ print(OpenAPI.__pydantic_complete__, Item.__pydantic_complete__, json.dumps(api.
 
 @pytest.mark.processes
 def test_validators_are_made_when_the_documentation_is_read() -> None:
-    """Models of the application are complete at once, so their mistakes are found at the start."""
+    """Models of the application are complete at once, so their errors are found at the start."""
     outcomes = [
         subprocess.run([sys.executable, "-c", PROGRAM, validators], capture_output=True, text=True, check=True).stdout
         for validators in ("now", "later")

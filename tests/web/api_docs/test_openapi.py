@@ -41,7 +41,7 @@ def operations(schema: dict[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def test_every_error_of_every_route_is_a_problem(schema: dict[str, Any]) -> None:
-    """No 422 of FastAPI's; what any route may answer is documented on each."""
+    """No 422 of FastAPI's; what any route may return is documented on each."""
     assert {"HTTPValidationError", "ValidationError"}.isdisjoint(schema["components"]["schemas"])
     for operation in operations(schema):
         errors = {status: answer for status, answer in operation["responses"].items() if int(status) >= 400}

@@ -50,7 +50,7 @@ def test_an_application_that_hides_its_description_shows_none(path: str) -> None
 @pytest.mark.over_budget
 @pytest.mark.parametrize("kind", [APIRouter, FastAPI])
 @pytest.mark.parametrize("path", ["/openapi.json", "/studio/application/openapi.json"])
-def test_probes_are_answered_while_a_description_is_created(kind: type[APIRouter | FastAPI], path: str) -> None:
+def test_probes_are_served_while_a_description_is_created(kind: type[APIRouter | FastAPI], path: str) -> None:
     begun, probed = threading.Event(), threading.Event()
 
     def wait_for_probe(_: object) -> None:

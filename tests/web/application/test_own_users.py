@@ -189,7 +189,7 @@ def test_a_user_without_a_role_sees_no_details_of_health() -> None:
     assert ["components" in each for each in seen] == [False, True]
 
 
-def test_an_own_role_is_refused_with_the_cure() -> None:
+def test_an_own_role_is_refused_with_a_hint() -> None:
     with pytest.raises(ValueError, match=r"'editor' .* Give your own roles as `groups`"):
         Principal.of("ana", ["editor"])
 

@@ -196,7 +196,7 @@ def fail() -> None:
 
 
 @pytest.mark.parametrize("order", [-1, 1])
-def test_middleware_sees_the_answer_to_an_error(order: int, caplog: pytest.LogCaptureFixture) -> None:
+def test_middleware_sees_the_response_to_an_error(order: int, caplog: pytest.LogCaptureFixture) -> None:
     async def stamp(request: Request, call_next: Any) -> Response:
         answer: Response = await call_next(request)
         answer.headers["x-seen"] = str(answer.status_code)
@@ -236,7 +236,7 @@ def test_the_limit_of_bodies_holds_on_paths_that_look_like_those_of_the_node() -
         assert client.post("/backups/upload", content=b"x" * 2000).status_code == 413
 
 
-def test_the_client_of_tests_reads_compressed_answers() -> None:
+def test_the_client_of_tests_reads_compressed_responses() -> None:
     own = FastAPI(middleware=[Middleware(GZipMiddleware, minimum_size=1)])
     own.get("/mine")(mine)
     with serving(own) as client:

@@ -93,7 +93,7 @@ class Pool:
 
 
 def test_several_applications_share_the_paths() -> None:
-    """The first one with a route answers. The last one also answers what nobody knows."""
+    """The first one with a matching route responds. The last one also serves unknown paths."""
     first, second = FastAPI(), FastAPI()
     for name, own in (("first", first), ("second", second)):
         own.get(f"/{name}")(nothing)

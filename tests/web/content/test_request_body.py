@@ -1,4 +1,4 @@
-"""One declaration of a body gives its check, the message for each mistake, and its entry in the API documentation."""
+"""One declaration of a body gives its check, the message for each error, and its entry in the API documentation."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ DELIVERY, TIME = "post, courier or an integer from 0 to 9", "a time such as 500m
         ({"lines": [{**TEA, "pieces": 1.0}]}, {"lines[0].pieces": f"lines[0].pieces is {PIECES}, and not 1.0"}),
     ],
 )
-def test_every_mistake_says_where_it_is_and_what_is_permitted(
+def test_every_error_says_where_it_is_and_what_is_permitted(
     client: Client, body: object, mistakes: dict[str, str]
 ) -> None:
     answer = client.post("/orders", json=body)
@@ -160,7 +160,7 @@ def test_a_body_beyond_the_limit_is_not_read_to_its_end(client: Client) -> None:
     assert (answer.status_code, answer.json()["code"]) == (413, "TOO_LARGE")
 
 
-def test_of_many_mistakes_the_first_are_named() -> None:
+def test_of_many_errors_the_first_are_named() -> None:
     with pytest.raises(InvalidBodyError) as caught:
         Order.read(dumps({"lines": [{}] * 1_000}))
     assert len(caught.value.problems) == 20

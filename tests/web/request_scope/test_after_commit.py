@@ -191,7 +191,7 @@ def test_a_listener_hears_of_what_is_committed(
     assert journal == expected
 
 
-def test_an_error_of_a_delayed_call_is_logged_and_does_not_change_the_answer(
+def test_an_error_of_a_delayed_call_is_logged_and_does_not_change_the_response(
     shop: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
     with Client(shop.cached()) as client:
@@ -231,7 +231,7 @@ def test_a_websocket_delays_calls_only_if_it_has_a_transaction(
 
 
 def test_outside_of_a_request_a_call_is_made_at_once(shop: ContextRunner, journal: Journal) -> None:
-    """Its error reaches the caller, as without the mark."""
+    """Its error reaches the caller, as without the marker."""
     context = shop.cached()
     journal.clear()
     context.call(context[Events].publish(Placed()))

@@ -252,7 +252,7 @@ async def talk(context: ApplicationContext, path: str) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["included router", "route class", "application"])
-def test_answers_and_events_are_those_of_the_solver(web: ContextRunner, solved: list[str], place: str) -> None:
+def test_responses_and_events_are_those_of_the_solver(web: ContextRunner, solved: list[str], place: str) -> None:
     """Each request is sent twice. An override that nobody needs makes the solver do everything."""
     source: APIRouter | FastAPI = FastAPI() if place == "application" else APIRouter()
     routes = add_routes(APIRouter(route_class=NotingRoute if place == "route class" else APIRoute))
@@ -293,7 +293,7 @@ def test_only_the_first_request_needs_the_solver(web: ContextRunner, solved: lis
     run(web, add_routes(APIRouter()), check)
 
 
-def test_an_answered_request_is_freed_without_the_garbage_collector(web: ContextRunner) -> None:
+def test_a_finished_request_is_freed_without_the_garbage_collector(web: ContextRunner) -> None:
     class Connection:
         """Refers to the scope and sends for it, as that of a server does."""
 

@@ -1,4 +1,4 @@
-"""Components of a request end before its answer leaves, and are told how the request went."""
+"""Components of a request end before its response leaves, and are notified of the outcome."""
 
 from __future__ import annotations
 
@@ -241,7 +241,7 @@ def test_a_request_that_succeeds_is_committed(shop: ContextRunner, journal: Jour
 def test_a_request_that_fails_is_rolled_back(
     shop: ContextRunner, journal: Journal, path: str, status: int, told: str
 ) -> None:
-    """Whatever it failed with, also where an answer is made of that."""
+    """Whatever it failed with, also where that becomes a response."""
     with shop.properties({"server.request-timeout": "1s"} if path == "/hangs" else {}).run() as context:
         assert Client(context).get(path).status_code == status
     assert journal == [f"rollback: {told}"]
@@ -258,8 +258,8 @@ def test_a_client_that_does_not_wait_changes_nothing(listening: ContextRunner, j
     assert journal == ["commit"]
 
 
-def test_a_commit_that_fails_is_the_answer(shop: ContextRunner, journal: Journal) -> None:
-    """The client has not heard of a success, and what ends later is told of the failure."""
+def test_a_commit_that_fails_is_the_response(shop: ContextRunner, journal: Journal) -> None:
+    """The client has not seen a success, and what ends later is notified of the failure."""
     with shop.run() as context:
         failed = Client(context).get("/cannot-commit")
         outrun = Client(context).get("/cannot-commit?status=409")
@@ -290,7 +290,7 @@ def test_background_tasks_come_after_the_commit(shop: ContextRunner, journal: Jo
 
 
 def test_background_tasks_of_a_stream_come_after_it_too(listening: ContextRunner, journal: Journal) -> None:
-    """One that fails changes neither the commit nor the answer."""
+    """One that fails changes neither the commit nor the response."""
     with listening.sources(router, session, outbox, stock, notes, cursor).override(Journal, journal).run() as context:
         url = f"{context.addresses['http']}/later-streams"
         assert httpx.get(f"{url}?fails=false").text == "row"
@@ -344,7 +344,7 @@ def test_generators_without_async_work_where_they_may_block(shop: ContextRunner)
 
 
 class Prices:
-    """A component of the application that works for whichever request is answered."""
+    """A component of the application that works for whichever request is being served."""
 
     def __init__(self, session: Lazy[Session]) -> None:
         self.session = session

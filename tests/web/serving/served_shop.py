@@ -62,7 +62,7 @@ async def send_events(padding: int = 0) -> StreamingResponse:
 
 @router.get("/report")
 async def send_report() -> StreamingResponse:
-    """Answer until the test, which has seen the stop begin, creates a file."""
+    """Respond until the test, which has seen the stop begin, creates a file."""
 
     async def produce() -> AsyncIterator[str]:
         yield "begin\n"

@@ -25,7 +25,7 @@ schemas: {Shop: {base: sales, cubes: {sales: {dimensions: {Place: [city]}, measu
 """)
 
 
-def test_browsers_are_told_how_long_to_cache_the_rules() -> None:
+def test_browsers_learn_how_long_to_cache_the_rules() -> None:
     cors = {"allowed-origins": ["https://shop.example"], "max-age": "2m"}
     headers = {"Origin": "https://shop.example", "Access-Control-Request-Method": "GET"}
     with WEB.properties({"server.cors": cors}).run() as context, Client(context) as client:
@@ -58,7 +58,7 @@ def test_a_large_message_of_a_follower_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("size", "checks"), [(1, 3), (2, 2)])
-def test_only_so_many_verified_passwords_are_kept(size: int, checks: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_so_many_verified_passwords_are_cached(size: int, checks: int, monkeypatch: pytest.MonkeyPatch) -> None:
     checked = []
     monkeypatch.setattr(PasswordHash, "matches", lambda _, password: checked.append(password) or True)
     users = {name: {"password": name * 5, "roles": ["reader"]} for name in ("ana", "bob")}

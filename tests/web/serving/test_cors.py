@@ -54,7 +54,7 @@ def test_a_browser_needs_no_login_to_ask_what_a_page_may_do(url: str) -> None:
     assert httpx.options(url).status_code == 401  # any other OPTIONS is a request like others
 
 
-def test_a_page_can_read_answers_and_errors(url: str) -> None:
+def test_a_page_can_read_responses_and_errors(url: str) -> None:
     for path, status in (("/actuator/health", 200), ("/studio", 401)):
         answer = httpx.get(f"{url}{path}", headers={"Origin": SHOP})
         assert (answer.status_code, answer.headers["access-control-allow-origin"]) == (status, SHOP)

@@ -31,7 +31,7 @@ def seen(listening: ContextRunner) -> ContextRunner:
     return listening.sources(router).properties({"server.allowed-hosts": ["shop.example"]})
 
 
-def test_a_trusted_proxy_tells_client_scheme_host_and_prefix(
+def test_a_trusted_proxy_supplies_client_scheme_host_and_prefix(
     seen: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
     with seen.properties({"server.forwarded-headers.trusted": "127.0.0.1"}).run() as context:

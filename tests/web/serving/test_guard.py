@@ -97,7 +97,7 @@ def test_pages_of_other_origins_are_foreign(origin: str) -> None:
     assert caught.value.header == "Origin"
 
 
-def test_a_foreign_page_is_answered_403_before_anything_is_done(web: ContextRunner) -> None:
+def test_a_foreign_page_gets_403_before_anything_is_done(web: ContextRunner) -> None:
     """Unsafe methods are refused, on routes that exist and on those that do not."""
     with web.run() as context, Client(context) as client:
         for path in ("/cubes/x/query", "/nothing"):
@@ -113,7 +113,7 @@ PROBES = {"management.endpoint.health.probes.add-additional-paths": True}
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
 def test_without_users_an_unknown_host_reads_nothing(web: ContextRunner, method: str) -> None:
-    """A page whose name leads to 127.0.0.1 would get the answer (DNS rebinding)."""
+    """A page whose name leads to 127.0.0.1 would get the response (DNS rebinding)."""
     with web.run() as context, Client(context) as client:
         for path in ("/studio", "/openapi.json", "/api/cluster", "/assets/studio.css", "/nothing"):
             answer = client.request(method, path, headers={"Host": "evil.example"})
@@ -152,7 +152,7 @@ def test_another_node_is_no_exception(web: ContextRunner) -> None:
 
 
 def test_a_page_of_another_site_may_link_here(web: ContextRunner) -> None:
-    """A browser shows it no answer; the origin of a read does not matter."""
+    """A browser shows it no response; the origin of a read does not matter."""
     with web.run() as context, Client(context) as client:
         assert client.get("/studio", headers={"Origin": "https://other.example"}).status_code == 200
 

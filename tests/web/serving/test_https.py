@@ -196,7 +196,7 @@ def test_streams_and_idle_connections_do_not_hold_the_stop(
 
 
 @pytest.mark.slow
-def test_a_slow_client_receives_all_of_a_large_answer(listening: ContextRunner, certificates: Certificates) -> None:
+def test_a_slow_client_receives_all_of_a_large_response(listening: ContextRunner, certificates: Certificates) -> None:
     """The end of a TLS connection does not wait for the client, but its data does."""
     router, size = APIRouter(), 30_000_000
     router.get("/large")(lambda: PlainTextResponse("x" * size, headers={"Connection": "close"}))

@@ -1,4 +1,4 @@
-"""Health checks before the first other request get the same answers as after it."""
+"""Health checks before the first other request get the same responses as after it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CHECKS = [
 
 
 @pytest.mark.parametrize("security", ["", USERS])
-def test_the_api_changes_no_answer_to_a_health_check(security: str) -> None:
+def test_the_api_changes_no_response_to_a_health_check(security: str) -> None:
     """Also with a login, a wrong password, an unknown part, and for a browser."""
     runner = ContextRunner(auto=[WebAutoConfiguration, SecurityAutoConfiguration]).properties({"server.port": 0})
     settings = {"management.endpoint.health.probes.add-additional-paths": True}

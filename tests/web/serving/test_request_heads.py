@@ -73,7 +73,7 @@ def send(node: ApplicationContext, data: bytes) -> tuple[int, dict[str, Any]]:
     ids=["one long header", "many headers", "a long address", "no end"],
 )
 def test_a_head_that_is_too_large_is_refused(node: ApplicationContext, request_head: bytes) -> None:
-    """The answer names the setting, and arrives also while the client still sends."""
+    """The response names the setting, and arrives also while the client still sends."""
     status, problem = send(node, request_head)
     assert (status, problem["status"], problem["code"]) == (431, 431, "TOO_LARGE")
     assert problem["detail"] == "the request's headers are larger than 8000 bytes (server.max-header-size)"
@@ -121,7 +121,7 @@ def test_a_request_has_one_host(node: ApplicationContext, hosts: bytes) -> None:
     ],
     ids=["an empty line", "a part of a refused body"],
 )
-def test_a_connection_is_closed_if_no_request_follows_the_answer(
+def test_a_connection_is_closed_if_no_request_follows_the_response(
     hasty: ApplicationContext, request_head: bytes, rest: bytes
 ) -> None:
     """Also if the client sends something that is not a request."""

@@ -47,7 +47,7 @@ def log_context_of_a_span() -> dict[str, str]:
         return dict(current_request_fields())
 
 
-def test_every_answer_names_its_request(web: ContextRunner) -> None:
+def test_every_response_names_its_request(web: ContextRunner) -> None:
     """The client's id where it is well-formed, else one of ours."""
     with web.run() as context, Client(context) as client:
         for path in ("/studio", "/nothing", "/actuator/health"):
@@ -89,7 +89,7 @@ def test_a_request_is_one_line_in_the_log(web: ContextRunner, caplog: pytest.Log
 
 
 def test_a_refusal_is_no_warning(web: ContextRunner, caplog: pytest.LogCaptureFixture) -> None:
-    """The line of its request has the reason; of a client's mistake the code, for the text may quote the client."""
+    """The line of its request has the reason; of a client's error the code, for the text may quote the client."""
     refusing = APIRouter()
 
     @refusing.get("/refuses/{who}")
@@ -183,7 +183,7 @@ def test_a_body_over_the_bound_is_not_an_internal_error_of_the_application(web: 
     assert (response.status_code, response.json()["code"]) == (413, "TOO_LARGE")
 
 
-def test_a_handler_that_does_not_answer_is_ended(web: ContextRunner) -> None:
+def test_a_handler_that_does_not_respond_is_ended(web: ContextRunner) -> None:
     """504, naming the bound."""
     runner = web.sources(router).properties({"server.request-timeout": "20ms"})
     with runner.run() as context, Client(context) as client:
@@ -218,7 +218,7 @@ def test_more_requests_than_the_bound_are_refused(web: ContextRunner) -> None:
 def test_a_client_that_leaves_while_it_sends_is_no_failure(
     web: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Nobody is there to be answered; the log says 499 and shows no traceback."""
+    """The client has disconnected; the log says 499 and shows no traceback."""
 
     async def leave() -> None:
         async with web.sources(router).start() as context:

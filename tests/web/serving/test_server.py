@@ -46,7 +46,7 @@ def process_with_a_port() -> Iterator[tuple[int, int]]:
         process.communicate("")
 
 
-def test_the_address_is_published_when_requests_are_answered(listening: ContextRunner) -> None:
+def test_the_address_is_published_when_requests_are_served(listening: ContextRunner) -> None:
     """Port 0 takes a free one, known as soon as the application has started."""
     with listening.run() as context:
         url = context.addresses["http"]
@@ -182,7 +182,7 @@ def test_loopback_addresses_are_kept(address: str, caplog: pytest.LogCaptureFixt
 
 
 def test_requests_in_flight_finish_before_components_stop(listening: ContextRunner) -> None:
-    """New connections are refused while the answer that had begun is sent to its end."""
+    """New connections are refused while the response that had begun is sent to its end."""
     router = APIRouter()
     entered, release = asyncio.Event(), asyncio.Event()
 
@@ -229,7 +229,7 @@ async def _refused(url: str) -> bool:
 def test_streams_without_an_end_do_not_hold_the_stop(
     listening: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """An event stream ends whole, for its client connects again; a WebSocket is told that the server restarts."""
+    """An event stream ends whole, for its client connects again; a WebSocket is notified that the server restarts."""
     router = APIRouter()
 
     @router.get("/events")
@@ -327,7 +327,7 @@ def test_tasks_of_a_socket_end_with_its_client(listening: ContextRunner, caplog:
     assert record.getMessage().startswith("/gather: the handler was cancelled, because it held the stop")
 
 
-def test_a_request_that_outlasts_the_stop_is_told_so(
+def test_a_request_that_outlasts_the_stop_is_notified(
     listening: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Its client may ask another node; the log has one line and no traceback."""
@@ -385,7 +385,7 @@ def test_a_request_that_never_ends_is_cut_at_the_bound(caplog: pytest.LogCapture
 
 
 @pytest.mark.slow
-def test_a_refused_body_leaves_a_server_that_answers(listening: ContextRunner) -> None:
+def test_a_refused_body_leaves_a_server_that_responds(listening: ContextRunner) -> None:
     """A body that is too large is not read to its end; the next request is served."""
     router = APIRouter()
 
@@ -415,14 +415,14 @@ def test_two_applications_listen_in_one_loop(listening: ContextRunner) -> None:
     assert asyncio.run(both()) == [200, 200, 200]
 
 
-def test_a_node_without_a_port_answers_in_the_process_only(web: ContextRunner) -> None:
+def test_a_node_without_a_port_responds_in_the_process_only(web: ContextRunner) -> None:
     """`server.enabled: false`."""
     with web.run() as context:
         assert "http" not in context.addresses
         assert not context.all(WebServer)
 
 
-def test_a_kept_connection_does_not_wait_for_nagle() -> None:
+def test_a_keep_alive_connection_does_not_wait_for_nagle() -> None:
     """Asyncio switches Nagle's delay off only where the listening socket says that it is TCP."""
     with bind("127.0.0.1", 0) as listener:
         assert listener.proto == socket.IPPROTO_TCP

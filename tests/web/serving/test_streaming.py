@@ -1,4 +1,4 @@
-"""Answers that are sent while they are made."""
+"""Responses that are sent while they are made."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from app_framework.web.serving.disconnect import PulledResponse
 
 
 def sent(response: PulledResponse, *, spec: str, leave_after: int) -> list[bytes]:
-    """Send a response to a client that leaves after some pieces, as servers of both kinds tell it."""
+    """Send a response to a client that leaves after some pieces, as servers of both kinds report it."""
     bodies: list[bytes] = []
 
     async def conversation() -> None:
@@ -41,7 +41,7 @@ def sent(response: PulledResponse, *, spec: str, leave_after: int) -> list[bytes
 
 @pytest.mark.parametrize("spec", ["2.3", "2.4"])
 def test_what_is_left_unread_is_closed_when_the_client_leaves(spec: str) -> None:
-    """Pieces are made when they are sent, so an endless answer ends too."""
+    """Pieces are made when they are sent, so an endless response ends too."""
     closed: list[str] = []
     endless = (b"piece" for _ in itertools.count())
     response = PulledResponse(endless, lambda: closed.append("closed"), media_type="text/plain")
@@ -49,14 +49,14 @@ def test_what_is_left_unread_is_closed_when_the_client_leaves(spec: str) -> None
     assert closed == ["closed"]
 
 
-def test_a_whole_answer_is_closed_as_well() -> None:
+def test_a_whole_response_is_closed_as_well() -> None:
     closed: list[str] = []
     response = PulledResponse(iter(["a", "ä"]), lambda: closed.append("closed"), media_type="text/csv")
     assert b"".join(sent(response, spec="2.4", leave_after=9)) == "aä".encode()
     assert closed == ["closed"]
 
 
-def test_an_error_in_the_middle_breaks_the_answer_off() -> None:
+def test_an_error_in_the_middle_breaks_the_response_off() -> None:
     """Nobody takes a part for the whole."""
 
     def broken() -> Any:

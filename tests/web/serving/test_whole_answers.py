@@ -1,4 +1,4 @@
-"""An answer leaves in one piece where it is one, and its head does not wait for a body that is not there yet."""
+"""A response leaves in one piece where it is one, and its head does not wait for a body that is not there yet."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def read_until(connection: socket.socket, end: bytes) -> bytes:
     return received
 
 
-def test_a_short_answer_is_one_packet(connection: socket.socket) -> None:
+def test_a_short_response_is_one_packet(connection: socket.socket) -> None:
     for _ in range(3):
         ask(connection, "/short")
         received = connection.recv(1 << 16)
@@ -88,7 +88,7 @@ def test_a_short_answer_is_one_packet(connection: socket.socket) -> None:
         assert received.endswith(b"\r\n\r\na few bytes")
 
 
-def test_answers_to_requests_that_were_sent_together_come_in_order(connection: socket.socket) -> None:
+def test_responses_to_requests_that_were_sent_together_come_in_order(connection: socket.socket) -> None:
     ask(connection, "/short", "/nothing", "/long", "/short")
     received = read_until(connection, b"a few bytes")
     if received.count(b"a few bytes") == 1:

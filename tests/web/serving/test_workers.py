@@ -70,7 +70,7 @@ def two_workers(folder: Path, settings: str) -> Iterator[Path]:
 
 
 @pytest.mark.processes
-def test_each_worker_answers_and_runs_the_schedules(tmp_path: Path) -> None:
+def test_each_worker_responds_and_runs_the_schedules(tmp_path: Path) -> None:
     with two_workers(tmp_path, "app.name: shop") as log:
         url = re.search(r"http://[\d.:]+", log.read_text())[0]
         asyncio.run(until(lambda: len([*tmp_path.glob("sent-*")]) == 2, timeout_s=60))

@@ -86,7 +86,7 @@ def test_the_studio_is_readable_offline(visit: Visit) -> None:
 
 
 def test_the_head_of_a_page_is_not_green_while_the_health_is_down(chromium: Browser) -> None:
-    """A node that lost its majority is still ready, because it answers what it can alone."""
+    """A node that lost its majority is still ready, because it serves what it can alone."""
     from app_framework.web.autoconfigure import WebAutoConfiguration
 
     runner = ContextRunner(auto=[WebAutoConfiguration]).sources(AwayHealth).properties({"server.port": 0})

@@ -44,7 +44,7 @@ def test_every_link_of_the_page_works(web: ContextRunner) -> None:
         assert page.headers["content-security-policy"] == CONTENT_SECURITY_POLICY
 
 
-def test_the_page_and_its_twin_tell_node_versions_and_readiness(web: ContextRunner) -> None:
+def test_the_page_and_its_twin_report_node_versions_and_readiness(web: ContextRunner) -> None:
     """The same facts for people and for programs."""
     with web.properties({"app.name": "shop", "app.version": "7.1"}).run() as context, Client(context) as client:
         twin = client.get("/studio?format=json").json()
