@@ -195,7 +195,7 @@ def test_a_parameter_with_another_name_is_refused(tmp_path: Path) -> None:
         ("sql: {databases: {session: {url: 'sqlite:///a.db'}}}", "stands for that of sql.url"),
     ],
 )
-def test_a_mistake_in_the_settings_is_explained(written: str, expected: str) -> None:
+def test_an_error_in_the_settings_is_explained(written: str, expected: str) -> None:
     failure = runner.yaml(written).fails()
     assert expected in f"{failure.description} {failure.action}"
 
@@ -215,7 +215,7 @@ def test_a_driver_without_async_has_no_async_session(monkeypatch: pytest.MonkeyP
 
 
 def test_asyncpg_has_sessions_with_async_only(server: str, tmp_path: Path) -> None:
-    """Migrations run over it, too, and its conflicts are repeated."""
+    """Migrations run over it, too, and its conflicts are retried."""
     (tmp_path / "notes.py").write_text(
         "from alembic import op\nrevision, down_revision = 'notes', None\n"
         "def upgrade():\n    op.execute('CREATE TABLE notes (id int)')\n"
@@ -300,7 +300,7 @@ def test_the_application_recovers_when_the_server_returns(own_server: PostgresSe
 
 
 def test_a_connection_that_ends_before_the_commit_is_no_defect(server: str) -> None:
-    """After a commit that got no answer, the same request may do its work twice, so nobody is asked to repeat it."""
+    """After a commit that got no response, the same request may do its work twice, so nobody is asked to retry it."""
     end = "SELECT pg_terminate_backend(pg_backend_pid())"
     at_commit = (
         "CREATE FUNCTION pg_temp.ended() RETURNS trigger LANGUAGE plpgsql AS "
@@ -357,7 +357,7 @@ def test_a_cancelled_statement_gives_its_connection_back(server: str) -> None:
 
 
 @pytest.mark.over_budget
-def test_a_full_pool_answers_503_and_names_its_limit(server: str) -> None:
+def test_a_full_pool_returns_503_and_names_its_limit(server: str) -> None:
     settings = {"sql.url": server, "sql.pool-size": 1, "sql.pool-timeout": "100ms"}
     with web.sources(Notes, router).properties(settings).run() as context, Client(context) as client:
         answer = client.post("/two-connections")

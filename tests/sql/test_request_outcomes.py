@@ -277,7 +277,7 @@ def conflict(error: IntegrityError) -> str:
 
 FRONTS = dict.fromkeys(("none", "middleware", "gzip", "buffer", "transaction"), "")
 FRONTS |= {"mount": "/mount", "nested": "/nested"}
-WAYS: dict[str, tuple[int | str, int | str]] = {  # the answer if the commit would succeed, and if it would fail
+WAYS: dict[str, tuple[int | str, int | str]] = {  # the response if the commit would succeed, and if it would fail
     "plain": (200, 409),
     "no-content": (204, 409),
     "background-task": (200, 409),
@@ -356,7 +356,7 @@ def test_status_rows_and_mails_agree(
             status = client.post(f"{FRONTS[front]}/{kind}/{way}", params=query, headers={"x-front": front}).status_code
         except httpx.RemoteProtocolError:
             status = BROKEN
-        rows = stored(shop, name)  # the answer comes after the commit
+        rows = stored(shop, name)  # the response comes after the commit
         shop.call(settle(shop))
         mails = [each for each in shop[Shop].mails if each.startswith(name)]
         if expected == BROKEN and front == "buffer":  # nothing was sent yet

@@ -429,7 +429,7 @@ def test_a_background_task_that_fails_is_no_failure_of_its_request(context: Appl
 
 @pytest.mark.over_budget
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_block_around_a_yield_ends_before_the_answer(context: ApplicationContext, case: Case, fails: bool) -> None:
+def test_a_block_around_a_yield_ends_before_the_response(context: ApplicationContext, case: Case, fails: bool) -> None:
     async def work() -> None:
         if fails:
             raise HTTPException(409)

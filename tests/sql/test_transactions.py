@@ -295,7 +295,7 @@ def test_an_error_of_the_database_has_the_status_of_its_handler(context: Applica
     assert (answer.status_code, answer.json()["detail"]) == (409, "it exists")
 
 
-def test_a_commit_that_fails_decides_the_answer(context: ApplicationContext, client: Client) -> None:
+def test_a_commit_that_fails_decides_the_response(context: ApplicationContext, client: Client) -> None:
     assert client.post("/orphans/lid").status_code == 409
     assert context[Stock].mails == []
 
@@ -368,7 +368,7 @@ def test_a_stream_reads_in_the_transaction_of_its_request(context: ApplicationCo
     assert client.get("/stream").text == "cup tea "
 
 
-def test_work_after_the_answer_has_a_transaction_of_its_own(context: ApplicationContext, client: Client) -> None:
+def test_work_after_the_response_has_a_transaction_of_its_own(context: ApplicationContext, client: Client) -> None:
     client.post("/later/tea").raise_for_status()
     assert names(context) == ["tea"]
 
@@ -380,7 +380,7 @@ def test_databases_refuse_writes_of_reading_transactions(context: ApplicationCon
     assert names(context) == ["tea"]
 
 
-def test_concurrent_increments_are_repeated_until_none_is_lost(context: ApplicationContext) -> None:
+def test_concurrent_increments_are_retried_until_none_is_lost(context: ApplicationContext) -> None:
     stock = context[Stock]
 
     async def work() -> int:

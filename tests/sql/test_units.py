@@ -289,7 +289,7 @@ def test_a_terminated_command_rolls_back_and_closes_its_components() -> None:
 
 
 @pytest.mark.slow
-def test_mistakes_around_commands_are_explained() -> None:
+def test_errors_around_commands_are_explained() -> None:
     assert "restock" in execute().output
     assert "Add @app.unit" in execute("forgotten").output
     assert "Did you mean: brand" in execute("--shop.brnd=x", "restock", "tea").output

@@ -206,7 +206,7 @@ def ask_failed_cube(address: str, sql: str) -> str:
         return answer.json()["detail"]
 
 
-def test_the_answer_names_the_column_of_a_refused_value_but_not_the_value(address: str, engine: Engine) -> None:
+def test_the_response_names_the_column_of_a_refused_value_but_not_the_value(address: str, engine: Engine) -> None:
     create_orders(engine, *REFUSED_VALUES[engine.name])
     for number, (_, value) in enumerate(REFUSED_VALUES[engine.name]):
         reason = ask_failed_cube(address, f"select id, c{number} from orders")
@@ -214,7 +214,7 @@ def test_the_answer_names_the_column_of_a_refused_value_but_not_the_value(addres
         assert value.strip("'") not in reason
 
 
-def test_the_answer_explains_bad_keys_and_failing_queries(address: str, engine: Engine) -> None:
+def test_the_response_explains_bad_keys_and_failing_queries(address: str, engine: Engine) -> None:
     create_orders(engine, ("bigint", "-9223372036854775808"))
     assert "the key (id) is null or not unique" in ask_failed_cube(address, "select 0 * id as id from orders")
     assert "the key (id) is null or not unique" in ask_failed_cube(address, "select c0 as id from orders")

@@ -185,7 +185,7 @@ def test_rows_without_a_key_of_their_own_are_refused(address: str, engine: Engin
         ({"source": {"csv": "x.csv", "every": "5m"}}, "every and follows describe sql"),
     ],
 )
-def test_mistakes_are_refused_at_the_start(sqlite_address: str, table: object, message: str) -> None:
+def test_errors_are_refused_at_the_start(sqlite_address: str, table: object, message: str) -> None:
     Path(sqlite_address.removeprefix("sqlite:///")).touch()
     urls = {"sql.url": sqlite_address, "sql.databases.crm.url": sqlite_address}
     assert message in str(runner.properties({**urls, "database.tables.orders": table}).fails().analysis)

@@ -111,7 +111,7 @@ def test_no_other_database_is_committed_either(context: ApplicationContext, tmp_
 @pytest.mark.parametrize("scope", SCOPES)
 @pytest.mark.parametrize("catches", [False, True])
 @pytest.mark.parametrize("retries", [0, 3])
-def test_the_victim_of_a_deadlock_fails_or_is_repeated_whole(
+def test_the_victim_of_a_deadlock_fails_or_is_retried_whole(
     context: ApplicationContext, scope: str, catches: bool, retries: int
 ) -> None:
     session, locked = context[AsyncSession], {1: asyncio.Event(), 2: asyncio.Event()}
@@ -195,7 +195,7 @@ def test_exactly_the_statements_with_which_the_server_commits_are_refused(contex
 @on_mariadb
 @pytest.mark.parametrize("body", ["ROLLBACK", "COMMIT; DELETE FROM counters", "SELECT 1; TRUNCATE counters"])
 @pytest.mark.parametrize("goes_on", [False, True])
-def test_the_server_tells_that_a_procedure_has_ended_the_transaction(
+def test_the_server_reports_that_a_procedure_has_ended_the_transaction(
     context: ApplicationContext, body: str, goes_on: bool
 ) -> None:
     run(context[Engine], f"CREATE OR REPLACE PROCEDURE tidy() BEGIN {body}; END")

@@ -261,14 +261,14 @@ def test_a_call_after_an_inner_commit_does_not_wait_for_the_outer_transaction(co
     assert value_of(context) == 1
 
 
-def test_a_request_that_has_committed_something_is_not_repeated(context: ApplicationContext) -> None:
+def test_a_request_that_has_committed_something_is_not_retried(context: ApplicationContext) -> None:
     with Client(context) as client:
         answer = client.get("/shop/twice")
     assert (answer.status_code, value_of(context)) == (503, 1)
 
 
 @pytest.mark.slow
-def test_a_writer_that_waits_too_long_answers_503_and_leaves_the_queue(tmp_path: Path) -> None:
+def test_a_writer_that_waits_too_long_returns_503_and_leaves_the_queue(tmp_path: Path) -> None:
     with running(tmp_path / "counter.db", **{"sql.pool-timeout": "100ms"}) as context, Client(context) as client:
         with transaction():
             context[Counter].increase_blocking()

@@ -74,7 +74,7 @@ def is_migrated(folder):
         ({"orders": ORDERS}, [], {"orders": {}}, "sum"),
     ],
 )
-def test_a_mistake_that_needs_no_migrated_database_is_found_before(
+def test_an_error_that_needs_no_migrated_database_is_found_before(
     tmp_path, configure, tables, sources, summed, mistake
 ):
     description = configure(tables, *sources, **summed).fails().description
