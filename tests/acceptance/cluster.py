@@ -101,7 +101,7 @@ class ClusterNode:
         return httpx.get(self.url + path, timeout=options.pop("timeout", 5.0), **options)
 
     def post(self, path: str, body: object = None, **options: Any) -> httpx.Response:
-        """Tell it something."""
+        """Send it a command."""
         return httpx.post(self.url + path, timeout=options.pop("timeout", 20.0), json=body, **options)
 
     def put(self, path: str, body: object, **options: Any) -> httpx.Response:
@@ -109,7 +109,7 @@ class ClusterNode:
         return httpx.put(self.url + path, timeout=options.pop("timeout", 20.0), json=body, **options)
 
     def view(self) -> dict[str, Any]:
-        """Return `GET /api/cluster`; nothing when it does not answer."""
+        """Return `GET /api/cluster`; nothing when it does not respond."""
         try:
             found: dict[str, Any] = self.get("/api/cluster", timeout=2.0).json()
         except (httpx.HTTPError, ValueError):

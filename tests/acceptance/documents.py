@@ -19,7 +19,7 @@ QUICK = (
 
 
 def create(node: ClusterNode, name: str, **options: Any) -> dict[str, Any]:
-    """Create a database and return what the node answers."""
+    """Create a database and return the response of the node."""
     answer = node.post("/databases", {"name": name, **options})
     assert answer.status_code == 201, answer.text
     found: dict[str, Any] = answer.json()
@@ -33,12 +33,12 @@ def put(node: ClusterNode, path: str, document: object, **headers: str) -> httpx
 
 
 def get(node: ClusterNode, path: str, *, here: bool = True) -> dict[str, Any] | None:
-    """Return a document without its metadata; None if the node has none, or does not answer in time.
+    """Return a document without its metadata; None if the node has none, or does not respond in time.
 
     Args:
         node: the node.
         path: ``Spade/users/1``.
-        here: whether only this node may answer.
+        here: whether only this node may respond.
     """
     database, _, id_ = path.partition("/")
     headers = {"X-No-Forward": "1"} if here else {}

@@ -93,7 +93,7 @@ def status_code_of(node: ClusterNode) -> int:
     ids=["other-cluster-id", "same-name", "other-secret", "no-secret"],
 )
 @acceptance
-def test_a_node_that_does_not_belong_here_is_told_why_and_what_to_correct(
+def test_a_node_that_does_not_belong_here_learns_why_and_what_to_correct(
     name: str, arguments: list[str], description: str, action: str, founder: ClusterNode, tmp_path: Path
 ) -> None:
     """It ends with exit code 1; the members are as they were."""
@@ -331,7 +331,7 @@ def test_external_servers_that_write_too_late_get_a_warning(tmp_path: Path, inte
 
 @acceptance
 def test_two_nodes_decide_nothing_without_the_founder_and_go_on_when_it_is_back(tmp_path: Path) -> None:
-    """NO_QUORUM within seconds of its death and later; `af cluster status` tells healthy, degraded, no quorum."""
+    """NO_QUORUM within seconds of its death and later; `af cluster status` reports healthy, degraded, no quorum."""
     with cluster(tmp_path) as nodes:
         founder = nodes.start("a").ready()
         second = nodes.start("b", "--peer", founder.url, HEALTH).ready()

@@ -129,7 +129,7 @@ def test_a_cluster_whose_majority_had_full_disks_decides_again_by_itself(tmp_pat
 
 
 def test_a_node_starts_on_a_full_disk_again_and_again(tmp_path: Path) -> None:
-    """After kill -9, too. It answers reads, says which disk refuses writes, and goes on when there is room."""
+    """After kill -9, too. It serves reads, says which disk refuses writes, and goes on when there is room."""
     with cluster(tmp_path) as nodes:
         node = nodes.nodes["a"] = ClusterNode(tmp_path, "a", HEALTH)
         with lasting_disk(node, "40m") as disk:
@@ -181,7 +181,7 @@ def free_bytes(disk: SmallDisk) -> int:
     return shutil.disk_usage(disk.path).free
 
 
-def test_the_copy_of_the_decisions_is_written_again_when_there_is_room(tmp_path: Path) -> None:
+def test_the_copy_of_the_cluster_metadata_is_written_again_when_there_is_room(tmp_path: Path) -> None:
     """A lost cluster is rebuilt from it, so it must not stay behind for good."""
     with cluster(tmp_path) as nodes:
         founder = nodes.start("a").ready()

@@ -81,7 +81,7 @@ def test_a_url_that_is_no_node_is_refused_with_what_is_there_instead(node: Clust
 
 @acceptance
 def test_through_a_follower_the_words_are_the_same(tmp_path: Path) -> None:
-    """The leader's answer, also where it takes the leader seconds to know."""
+    """The leader's response, also where it takes the leader seconds to know."""
     with taken(0) as (silent,), cluster(tmp_path) as nodes:
         first = nodes.start("a").ready()
         second = nodes.start("b", "--peer", first.url).ready()
@@ -105,7 +105,7 @@ def test_a_node_registers_itself_as_often_as_it_likes(node: ClusterNode) -> None
 
 @acceptance
 def test_a_node_that_waits_to_be_registered_says_so(tmp_path: Path) -> None:
-    """It cannot register others, and no door tells it to try again."""
+    """It cannot register others, and no endpoint tells it to try again."""
     with cluster(tmp_path) as nodes:
         waiting = nodes.start("waiting", "--cluster.bootstrap=false").ready()
         words = "node 'waiting' is not a member of the cluster"
@@ -118,7 +118,7 @@ def test_a_node_that_waits_to_be_registered_says_so(tmp_path: Path) -> None:
 
 @acceptance
 def test_a_node_without_a_cluster_says_how_it_gets_one(node: ClusterNode, tmp_path: Path) -> None:
-    """At its own doors, and where its URL is registered."""
+    """At its own endpoints, and where its URL is registered."""
     with cluster(tmp_path) as nodes:
         lonely = nodes.start("lonely", "--cluster.enabled=false").ready()
         words = "node 'lonely' runs without a cluster"
@@ -152,7 +152,7 @@ def test_the_last_node_cannot_be_removed_and_the_words_are_about_that(node: Clus
     ids=["cut", "bytes", "deep", "list", "text"],
 )
 @pytest.mark.parametrize("door", DOORS)
-def test_a_body_that_is_no_json_object_is_refused_at_every_door(
+def test_a_body_that_is_no_json_object_is_refused_at_every_endpoint(
     door: str, body: bytes, words: str, node: ClusterNode
 ) -> None:
     """With what is wrong and where in it."""

@@ -32,7 +32,7 @@ EACH = 500
 
 
 def commit_until_killed(url: str, first: int) -> list[tuple[int, int]]:
-    """Send batches, each a number higher, until nobody answers; return those that were acknowledged, with versions."""
+    """Send batches, each a number higher, until nobody responds; return those that were acknowledged, with versions."""
     acknowledged: list[tuple[int, int]] = []
     with httpx.Client(base_url=url, timeout=DEADLINE_S) as client:
         while True:

@@ -54,7 +54,7 @@ def ask(node: ClusterNode, **question: object) -> httpx.Response:
 
 
 def rows(node: ClusterNode, **question: object) -> list[list[Any]]:
-    """Return an answer; a refusal is none, and never a wrong number."""
+    """Return a result; a refusal is none, and never a wrong number."""
     answer = ask(node, **question)
     if answer.status_code == 200:
         assert not answer.json()["partial"]
@@ -66,7 +66,7 @@ def rows(node: ClusterNode, **question: object) -> list[list[Any]]:
 
 def test_any_of_three_nodes_answers_for_all_until_one_is_gone(tmp_path: Path) -> None:
     """A node that is killed is missed by name and members, on every node, also after a restart, until it is back or
-    has left; a partial answer says what is missing. One that starts, or starts again, is part of the answers, and
+    has left; a partial result says what is missing. One that starts, or starts again, is part of the results, and
     `stop_distribution` takes it out at once.
     """
     with cluster(tmp_path) as nodes:
@@ -143,7 +143,7 @@ def test_nodes_that_are_registered_bring_their_rows(tmp_path: Path) -> None:
 
 
 def test_a_node_that_is_registered_again_takes_part_again(tmp_path: Path) -> None:
-    """Its process ran on meanwhile; its data cube is needed, and its query cube is told of masks."""
+    """Its process ran on meanwhile; its data cube is needed, and its query cube is notified of masks."""
     with cluster(tmp_path) as nodes:
         first = start(nodes, "node1")
         for name in ("node2", "node3"):

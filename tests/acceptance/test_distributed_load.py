@@ -18,13 +18,13 @@ QUESTIONS_PER_S = 50
 KILLS = 10
 COMMIT_EVERY_S = 0.3
 SEEN_MIN = 300
-"""So many answers of both kinds at least; there are thousands where the machine is not busy with something else."""
+"""So many results of both kinds at least; there are thousands where the machine is not busy with something else."""
 
 
 @pytest.mark.acceptance
 def test_a_dying_data_node_costs_refusals_and_never_a_number(tmp_path: Path) -> None:
-    """Fifty questions per second, ten deaths by kill -9: every answer is right for its versions, or a 503 that
-    names the node, wherever it comes from: rows, or what data nodes keep of them. Questions that do not need the dead
+    """Fifty queries per second, ten deaths by kill -9: every result is right for its versions, or a 503 that
+    names the node, wherever it comes from: rows, or what data nodes keep of them. Queries that do not need the dead
     one are answered throughout, and in the end all are again.
     """
     write_nodes(tmp_path, "query")
@@ -52,7 +52,7 @@ def test_a_dying_data_node_costs_refusals_and_never_a_number(tmp_path: Path) -> 
 
 
 def _die_and_return(nodes: Cluster, load: WorldLoad) -> None:
-    """Kill the data node after a commit, see refusals, start it, see answers that hold all that it acknowledged."""
+    """Kill the data node after a commit, see refusals, start it, see results that hold all that it acknowledged."""
     load.commit(VICTIM)
     nodes[VICTIM].kill()
     killed = time.monotonic()
@@ -67,6 +67,6 @@ def _has_victim(load: WorldLoad, told: Told) -> bool:
 
 
 def _is_answered(load: WorldLoad) -> bool:
-    """Whether the rows of all three are in an answer; what is answered before is of nodes that are not there yet."""
+    """Whether the rows of all three are in a result; what is answered before is of nodes that are not there yet."""
     with KeepAlive(load.query_node.port) as connection:
         return load.is_right(load.ask(connection, SITES.values()))

@@ -42,7 +42,7 @@ def create(nodes: Cluster, name: str, *members: str, **settings: Any) -> None:
 
 
 def serves(node: ClusterNode, name: str) -> bool:
-    """Whether a node answers for a database itself, and not through another one."""
+    """Whether a node responds for a database itself, and not through another one."""
     answer = node.get(f"/databases/{name}/docs/none/1", headers={"X-No-Forward": "1"})
     return answer.status_code == 404 and "x-database-revision" in answer.headers
 
@@ -118,7 +118,7 @@ def test_a_client_leaves_a_failed_node_within_a_second(nodes: Cluster, tmp_path:
             preferred.start().ready()
         else:
             preferred.resume()
-        # A node that was paused answers with what it has, until it hears of the changes that it missed.
+        # A node that was paused responds with what it has, until it hears of the changes that it missed.
         until(lambda: serves(preferred, "Spade"), "it answers itself", nodes.describe)
         until(lambda: preferred.get("/databases/Spade/docs/users/2").is_success, "it catches up", nodes.describe)
         assert preferred.get("/databases/Spade/docs/users/2").json()["Name"] == "Bo"

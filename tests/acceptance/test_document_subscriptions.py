@@ -71,7 +71,7 @@ def test_nothing_is_skipped_or_acknowledged_twice_while_workers_and_nodes_die(tm
                 nodes[name].kill_machine()
             listing = "/databases/Shop/subscriptions/billing"
             until(lambda: first.get(listing).status_code == 503, "no decision is possible", nodes.describe)
-            # The first answer may be TIMEOUT: the change was sent, and nobody knows what became of it.
+            # The first response may be TIMEOUT: the change was sent, and nobody knows what became of it.
             until(
                 lambda: (
                     first.put("/databases/Shop/settings", {"revisions": {"Orders": 5}}).json().get("code")

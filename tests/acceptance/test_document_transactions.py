@@ -76,7 +76,7 @@ def test_every_number_has_one_winner_while_nodes_die(tmp_path: Path) -> None:
 
 
 def counter(nodes: Cluster) -> tuple[int, int]:
-    """Return the index and the value of the counter, from any node that can tell it."""
+    """Return the index and the value of the counter, from any node that can report it."""
     while True:
         try:
             answer = random.choice(nodes.alive).get("/databases/Spade/compare-exchange/counter")
@@ -88,7 +88,7 @@ def counter(nodes: Cluster) -> tuple[int, int]:
 
 
 def attempt(nodes: Cluster, client: int, index: int, number: int) -> bool:
-    """Try to write the next number. The same operation is repeated until its result is known."""
+    """Try to write the next number. The same operation is retried until its result is known."""
     transaction = {
         "operation": secrets.token_hex(8),
         "compareExchange": [{"key": "counter", "index": index, "value": number}],

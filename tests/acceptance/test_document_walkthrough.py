@@ -84,7 +84,7 @@ def names(node: ClusterNode) -> list[object]:
 
 
 def is_serving(node: ClusterNode) -> bool:
-    """Return whether a node answers for the database, which it does without a majority."""
+    """Return whether a node responds for the database, which it does without a majority."""
     return bool(node.view()) and node.get(USER).is_success
 
 

@@ -31,7 +31,7 @@ OTHER_CART = [{"ProductId": "milk", "Quantity": 1}, {"ProductId": "eggs", "Quant
 
 @acceptance
 def test_a_database_on_two_nodes_goes_on_without_the_founder(tmp_path: Path) -> None:
-    """The one scenario of this file that runs without the mark `acceptance`."""
+    """The one scenario of this file that runs without the marker `acceptance`."""
     with cluster(tmp_path) as nodes:
         a = nodes.start("a", *QUICK).ready()
         assert a.view()["nodes"][0]["tag"] == "?"
@@ -204,7 +204,7 @@ def test_copies_have_attachments_deletions_and_revisions_too(trio: Cluster) -> N
 
 
 @acceptance
-def test_every_copy_follows_each_other_one_and_shows_which_does_not_answer(trio: Cluster) -> None:
+def test_every_copy_follows_each_other_one_and_shows_which_does_not_respond(trio: Cluster) -> None:
     """Directly, and from where it was."""
     a, b, c = trio.nodes.values()
     create(a, "Mesh", replicationFactor=3)

@@ -18,7 +18,7 @@ KEYS = [f"k{number}" for number in range(20)]
 
 
 def entries(node: ClusterNode, table: str = "prices") -> list[object]:
-    """Return the values of all entries as a node answers; statuses in the place of values that it refuses."""
+    """Return the values of all entries as a node returns them; statuses in the place of values that it refuses."""
     answers = [node.get(f"/tables/{table}/entries/{key}", timeout=20) for key in KEYS]
     return [answer.json()["value"] if answer.is_success else answer.status_code for answer in answers]
 
@@ -29,7 +29,7 @@ def is_copied(node: ClusterNode, table: str) -> bool:
 
 
 def fill(node: ClusterNode, table: str, value: str) -> None:
-    """Write all entries. With a key, the node repeats a write whose answer is lost while a partition moves."""
+    """Write all entries. With a key, the node retries a write whose response is lost while a partition moves."""
     for key in KEYS:
         headers = {"Idempotency-Key": f"{value}-{key}"}
         answer = node.put(f"/tables/{table}/entries/{key}", {"value": value}, headers=headers)

@@ -1,4 +1,4 @@
-"""The framework's acceptance scenarios, on real processes through the doors that users have.
+"""The framework's acceptance scenarios, on real processes through the interfaces that users have.
 
 `make test` has the same checks of configurations, models and wiring in one process: in `boot`, `cli` and `web`.
 """
@@ -244,7 +244,7 @@ app = Application(name="slow", sources=[work, router])
 
 @pytest.mark.processes
 def test_sigterm_refuses_readiness_first_and_lets_requests_finish(tmp_path: Path) -> None:
-    """The request in flight is answered."""
+    """The request in flight is completed."""
     tmp_path.joinpath("service.py").write_text(SLOW)
     with running(tmp_path, "service:app", "--app.lifecycle.drain-delay=30s") as node, ThreadPoolExecutor() as pool:
         in_flight = pool.submit(node.get, "/slow")
@@ -288,7 +288,7 @@ def test_a_port_in_use_is_a_description_with_its_owner(folder: Path) -> None:
 
 
 def test_two_nodes_in_one_process_share_nothing(tmp_path: Path) -> None:
-    """Two whole nodes answer side by side, on one loop, with cubes, metrics and configuration of their own."""
+    """Two whole nodes respond side by side, on one loop, with cubes, metrics and configuration of their own."""
 
     async def story() -> None:
         properties = {"server.port": 0, **EXPOSED}
@@ -352,7 +352,7 @@ open(sys.argv[2], "w").write("ready")
 
 
 @pytest.mark.acceptance
-def test_the_sample_node_starts_and_help_answers_within_three_times_their_budgets(tmp_path: Path) -> None:
+def test_the_sample_node_starts_and_help_responds_within_three_times_their_budgets(tmp_path: Path) -> None:
     """The figures themselves are in benchmarks/results.md; here is a deadline, not a measurement."""
     tmp_path.joinpath("bare.py").write_text(BARE)
     data, ready = SAMPLE / "data" / "nycflights13", tmp_path / "ready"

@@ -1,4 +1,4 @@
-"""Generated histories of live data: every acknowledged row is there once, and every answer equals plain SQL.
+"""Generated histories of live data: every acknowledged row is there once, and every result equals plain SQL.
 
 A history mixes concurrent writers and readers, bad rows, deletions, checkpoints, branches, changed columns, a full disk
 and `kill -9`. The reference is a table of DuckDB alone that receives the acknowledged writes in the order of their
@@ -75,7 +75,7 @@ WRITTEN_ROWS = {"levels": ["id"], "measures": ["marks", "lines"], "where": {"mar
 @pytest.mark.acceptance
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux can limit the files of another process")
 @pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.durability), *range(1, 6)])
-def test_every_acknowledged_row_is_there_once_and_every_answer_equals_plain_sql(seed: int, tmp_path: Path) -> None:
+def test_every_acknowledged_row_is_there_once_and_every_result_equals_plain_sql(seed: int, tmp_path: Path) -> None:
     with closing(History(tmp_path, random.Random(seed))) as history:
         history.load()
         steps: list[Callable[[], object]] = [
@@ -98,7 +98,7 @@ class Write:
     table: str = "sales"
     column: str = "id"
     is_bad: bool = False
-    status: int = 0  # 0 while there is no answer
+    status: int = 0  # 0 while there is no response
     version: int = 0
     count: int = 0
 
@@ -120,7 +120,7 @@ class Reference:
         return self.connection.execute(sql, values).fetchall()
 
     def apply(self, write: Write, table: str = "") -> int:
-        """Make a write in its version, and return the number of rows that its answer should name."""
+        """Make a write in its version, and return the number of rows that its response should name."""
         table, among = table or write.table, f"{write.column} IN (SELECT unnest(?))"
         ((removed,),) = self.run(
             f"UPDATE {table} SET until = ? WHERE until IS NULL AND {among}", write.version, write.keys
@@ -131,7 +131,7 @@ class Reference:
         return len(write.rows) or int(removed)
 
     def answer(self, query: dict[str, Any], version: int, base: int, units: str) -> list[Any]:
-        """Answer a query. `base` is the version of the shops, which the branch never changes."""
+        """Run a query. `base` is the version of the shops, which the branch never changes."""
         measures = {**MEASURES, "units": f"sum({units})"}
         select = ", ".join([*query["levels"], *(measures[name] for name in query["measures"])])
         at = "WHERE since <= {0} AND coalesce(until > {0}, true)".format
@@ -229,7 +229,7 @@ class History:
         assert statuses - {200, 400} == {503}
 
     def kill(self) -> None:
-        """A write without an answer is there completely or not at all. Writers share no key, so its keys tell."""
+        """A write without a response is there completely or not at all. Writers share no key, so its keys tell."""
         self._commit(Write([0], [{"mark": 1}], "notes", "mark"))  # from now on, versions are consecutive
         writes = self._run_writers(killed_after=self.chance.randrange(10, 60))
         self._start()
@@ -283,7 +283,7 @@ class History:
         return Write(keys, rows)
 
     def _run_writers(self, killed_after: int | None = None) -> list[Write]:
-        """Write and read at once, check the answers, and return the writes that were sent."""
+        """Write and read at once, check the responses, and return the writes that were sent."""
         plans = [[self._make_write(n if killed_after else n % 2, 0.1) for _ in range(9)] for n in range(WRITERS)]
         sent: list[Write] = []
         answers: list[tuple[dict[str, Any], dict[str, Any]]] = []
@@ -316,7 +316,7 @@ class History:
         ):
             self._record(write)
         for query, answer in answers:
-            # The rows of a version are unknown if the answer to an earlier write was lost.
+            # The rows of a version are unknown if the response to an earlier write was lost.
             if not killed_after or {*range(first, answer["versions"]["live"] + 1)} <= {*self._versions}:
                 self._compare(query, answer)
         return sent

@@ -35,7 +35,7 @@ GROWTH_MAX = 1.15
 
 @pytest.mark.acceptance
 def test_eight_readers_see_whole_versions_only_while_a_hundred_thousand_rows_per_second_come_in(tmp_path: Path) -> None:
-    """Each answer has the sums of its version, wherever it comes from: rows, aggregates, kept answers.
+    """Each result has the sums of its version, wherever it comes from: rows, aggregates, cached results.
 
     Nothing but 429 goes wrong, and what was acknowledged outlives a kill -9.
     """
@@ -58,11 +58,11 @@ def test_eight_readers_see_whole_versions_only_while_a_hundred_thousand_rows_per
 
 
 class Impatience:
-    """Clients who ask and go away, give an answer no time, commit rows, and try things out in branches.
+    """Clients who ask and go away, give a response no time, commit rows, and try things out in branches.
 
     Attributes:
         answers: how often each status came, by what was asked.
-        wrong: the answers that nobody expects, in words.
+        wrong: the responses that nobody expects, in words.
     """
 
     def __init__(self, url: str) -> None:
@@ -92,7 +92,7 @@ class Impatience:
         await self._send(http, "hurry", "/cubes/load/query", {**_question(dice), "timeout": "1ms"})
 
     async def _leave(self, http: httpx.AsyncClient, dice: random.Random, _: int) -> None:
-        """Ask, and hang up before the answer can be there."""
+        """Ask, and hang up before the response can be there."""
         body = json.dumps(_question(dice))
         _reader, writer = await asyncio.open_connection(http.base_url.host, http.base_url.port)
         head = (
@@ -149,7 +149,7 @@ def resident_mb(pid: int) -> float:
 @pytest.mark.acceptance
 @pytest.mark.skipif(sys.platform != "linux", reason="reads memory from /proc")
 def test_two_hundred_impatient_clients_break_nothing(tmp_path: Path, pytestconfig: pytest.Config) -> None:
-    """Who cannot be served is told so, by 429 or 504; and what clients leave behind takes no memory."""
+    """Clients that cannot be served get 429 or 504, and what they leave behind takes no memory."""
     made(tmp_path, BASE_PER_CELL, "auto")
     seconds, memory = pytestconfig.getoption("--impatient-seconds") / ROUNDS, []
     # A large cache fills for minutes, which would look like a leak.

@@ -1,4 +1,4 @@
-"""Real nodes that do not have the decisions of their cluster: new ones, earlier disks of a majority, damaged files."""
+"""Real nodes that lack the cluster metadata: new ones, earlier disks of a majority, damaged files."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def start_trio(nodes: Cluster) -> list[ClusterNode]:
 
 
 def until_copied(node: ClusterNode, text: str) -> None:
-    """Wait until the copy of the decisions on the disk of a node has a text."""
+    """Wait until the copy of the cluster metadata on the disk of a node has a text."""
     path = node.folder / "data/cluster/snapshot.json"
     until(lambda: any(text.encode() in each.value for each in read_snapshot(path).entries), "the copy is written")
 
@@ -87,7 +87,7 @@ def test_a_node_that_has_not_joined_refuses_every_list_until_it_has(tmp_path: Pa
             assert (refused.code != 0, "no member could be reached" in refused.err) == (True, True), refused
         assert not [path for path in (tmp_path / "backups").rglob("*") if path.is_file()]
         first.start()
-        for path, content in lists.items():  # the first answer is complete
+        for path, content in lists.items():  # the first response is complete
             answers = []
             until(lambda: answers.append(new.get(path, timeout=30)) or answers[-1].status_code != 503, path)  # noqa: B023
             assert content in answers[-1].text or '"partial":true' in answers[-1].text, path
@@ -158,7 +158,9 @@ def operate(node: ClusterNode, command: str) -> None:
         ("starts with them", "recover"),
     ],
 )
-def test_decisions_that_two_earlier_disks_lack_are_kept_by_the_third(third: str, command: str, tmp_path: Path) -> None:
+def test_cluster_metadata_that_two_earlier_disks_lack_is_retained_by_the_third(
+    third: str, command: str, tmp_path: Path
+) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)
         create(a, "Elsewhere", members=["node1", "node2"])  # the third node forwards its requests

@@ -1,4 +1,4 @@
-"""The move of the decisions from SQLite to voters: at whatever step the founder dies, nothing acknowledged is lost."""
+"""The move of cluster metadata from SQLite to voters: whenever the founder dies, nothing acknowledged is lost."""
 
 from __future__ import annotations
 

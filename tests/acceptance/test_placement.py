@@ -40,13 +40,13 @@ QUERY = {"levels": ["id", "region"], "measures": ["step", "orders"]}
 
 
 class Shop:
-    """Writes orders step by step, and checks the answers of the nodes against the history of the table."""
+    """Writes orders step by step, and checks the responses of the nodes against the history of the table."""
 
     def __init__(self, connection, nodes):
         self.connection, self.nodes, self.random = connection, nodes, Random(1)
         self.history = [self.read_table()]
         self.looked = 0  # a step that every running copy has seen
-        self.exact = 0  # the number of fresh answers
+        self.exact = 0  # the number of fresh results
         self.is_closed = threading.Event()
 
     def work(self):
@@ -75,7 +75,7 @@ class Shop:
         return {id_: rest for id_, *rest in self.connection.execute("SELECT id, region, step FROM orders")}
 
     def ask(self, node, **options):
-        """Return the orders in an answer; None if it is refused or marked."""
+        """Return the orders in a result; None if it is refused or marked."""
         try:
             response = node.client.post("/cubes/sales/query", json=QUERY | options)
         except httpx.TransportError:

@@ -1,4 +1,4 @@
-"""A backup of the sample, restored on another machine, gives the same answers."""
+"""A backup of the sample, restored on another machine, gives the same results."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ PATHS = [
 
 
 def answers(node: ClusterNode) -> dict[str, object]:
-    """Return the answer of a node to each query."""
+    """Return the result of each query on a node."""
     found: dict[str, object] = {}
     for cube, query in CUBES:
         answer = node.post(f"/cubes/{cube}/query", query, timeout=60.0)

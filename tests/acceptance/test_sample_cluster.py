@@ -16,7 +16,7 @@ ALL = [336_776, 4_043]
 
 
 def ask(node: ClusterNode, cube: str, *measures: str, **more: object) -> dict[str, object]:
-    """Return what a node answers."""
+    """Return the response of a node."""
     answer = node.post(f"/cubes/{cube}/query", {"measures": [*measures], **more}).json()
     assert isinstance(answer, dict)
     return answer

@@ -77,14 +77,14 @@ def browser(node: ClusterNode, of: httpx.Client | None = None) -> httpx.Client:
 
 
 def audit_with(node: ClusterNode, text: str) -> str:
-    """Return the audit log of a node as soon as it has a text. Lines are written after the answer."""
+    """Return the audit log of a node as soon as it has a text. Lines are written after the response."""
     file = node.folder / "data" / "audit" / "audit.log"
     until(lambda: text in file.read_text(), f"{text!r} is in the audit log", file.read_text)
     return file.read_text()
 
 
 def test_both_nodes_show_a_user_the_same(nodes: list[ClusterNode]) -> None:
-    """Members and rows of the other node, too. Each read is in the audit log of the node that answered it."""
+    """Members and rows of the other node, too. Each read is in the audit log of the node that served it."""
     for node in nodes:
         assert query(node, ANA).json()["rows"] == EU
         assert [each for each, _ in query(node, ZOE).json()["rows"]] == [

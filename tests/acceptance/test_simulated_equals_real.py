@@ -50,7 +50,7 @@ def a_held_node_is_waited_for(distribution: DistributionTestHelper) -> None:
     distribution.release(a)
     assert slow.result().value == 8
     distribution.hold(a)
-    lost = world.begin(["count"])  # another question: the answer to the first one may be kept
+    lost = world.begin(["count"])  # another query: the result of the first one may be cached
     distribution.kill(a)
     assert isinstance(lost.error(), ServiceUnavailableError)
 

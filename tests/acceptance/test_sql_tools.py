@@ -87,7 +87,7 @@ def revenue(sales: Sequence[Sale]) -> Decimal:
 
 @pytest.fixture(scope="module")
 def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
-    """The port on which a node answers SQL."""
+    """The port on which a node serves SQL."""
     folder = tmp_path_factory.mktemp("node")
     lines = [f"{sale.number},{sale.city},{sale.customer},{sale.revenue},{sale.day}\n" for sale in SALES]
     (folder / "sales.csv").write_text("number,city,customer,revenue,day\n" + "".join(lines))

@@ -200,7 +200,7 @@ def test_no_kill_loses_an_acknowledged_write(tmp_path: Path) -> None:
     """Writers that create entries and one counter; leaders, followers, two at once and all are killed with -9.
 
     At the end every acknowledged entry is there with its revision, the counter has counted each increment once, and
-    watchers on every server have been told all of it.
+    watchers on every server have been notified of all of it.
     """
 
     async def trial() -> None:
@@ -327,7 +327,7 @@ async def append(
 
 
 async def count(number: int, store: JetStreamConsensusStore, counted: list[int], stop: asyncio.Event) -> int:
-    """Count by compare-and-set; a call of unknown outcome is repeated under its op_id until it is known.
+    """Count by compare-and-set; a call of unknown outcome is retried under its op_id until it is known.
 
     Returns how many increments stayed in doubt.
     """
@@ -348,7 +348,7 @@ async def count(number: int, store: JetStreamConsensusStore, counted: list[int],
 
 
 async def settled(call: Callable[[], Awaitable[int]]) -> bool | None:
-    """Repeat a call until it is known whether it was done; None when that stays open."""
+    """Retry a call until it is known whether it was done; None when that stays open."""
     doubtful = False
     for _ in range(20):
         try:

@@ -190,7 +190,7 @@ def test_an_entry_expires_on_all_nodes_and_does_not_return_with_another_clock(no
 
 
 def test_a_client_goes_on_when_the_owner_that_it_knows_stands_still(nodes: Cluster) -> None:
-    """It waits for this node once, and the former owner answers with new values only."""
+    """It waits for this node once, and the former owner responds with new values only."""
     keys = keys_of(nodes, "n3", 10, "s")
     with connect(nodes["n1"].url) as client:
         entries = client.tables["entries"]

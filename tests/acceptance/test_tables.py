@@ -51,12 +51,12 @@ class TableClient:
                     self.write(http, url, key, seen[0], f"{self.name}-{written}")
 
     def completed(self, kinds: tuple[type, ...] = (Read, Write)) -> int:
-        """Return the number of operations that nodes have answered."""
+        """Return the number of operations that nodes have served."""
         history = (each for operations in self.history.values() for each in tuple(operations))
         return sum(isinstance(each.act, kinds) and each.returned < NEVER for each in history)
 
     def read(self, http: httpx.Client, url: str, key: str) -> tuple[str | None] | None:
-        """Return the value in a tuple; None if the node did not answer."""
+        """Return the value in a tuple; None if the node did not respond."""
         called = time.monotonic()
         try:
             answer = http.get(f"{url}/tables/entries/entries/{key}")
@@ -215,7 +215,7 @@ def test_keys_without_a_copy_are_unavailable_until_their_node_is_back(nodes: Clu
 
 @pytest.mark.durability
 def test_counters_are_exact_although_a_node_is_killed(nodes: Cluster) -> None:
-    """The client repeats what was unclear, and it counts once."""
+    """The client retries what was unclear, and it counts once."""
     counted: list[int] = []
 
     def count(client: Client) -> None:

@@ -22,7 +22,7 @@ BATCH = 50
 
 
 class Writer(threading.Thread):
-    """Writes new documents all the time, each on any node that answers."""
+    """Writes new documents all the time, each on any node that responds."""
 
     def __init__(self, nodes: Cluster) -> None:
         super().__init__()
@@ -56,7 +56,7 @@ def writing(nodes: Cluster) -> Iterator[Writer]:
 
 
 def task(node: ClusterNode, name: str) -> dict[str, Any]:
-    """Return a task as a node shows it; nothing when it does not answer."""
+    """Return a task as a node shows it; nothing when it does not respond."""
     answer = node.get("/databases/Shop/tasks", timeout=20.0)
     return next((each for each in answer.json() if each["name"] == name), {}) if answer.is_success else {}
 
@@ -128,7 +128,7 @@ def test_external_replication_continues_when_its_node_or_its_destination_is_kill
 
 @pytest.mark.durability
 def test_a_webhook_pauses_without_a_majority_and_gets_everything_later(tmp_path: Path) -> None:
-    """A version comes twice only if its node was killed before it had recorded the answer."""
+    """A version comes twice only if its node was killed before it had recorded the response."""
     with cluster(tmp_path) as nodes, receiving() as receiver:
         first = shop(nodes)
         hook = {"collection": "Orders", "webhook": {"url": receiver.url, "size": BATCH}}

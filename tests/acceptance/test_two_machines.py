@@ -55,7 +55,7 @@ def hosts() -> Iterator[dict[str, str]]:
 
 
 def ask(host: str, url: str, *arguments: str) -> str:
-    """Send a request from a host, and return the answer."""
+    """Send a request from a host, and return the response."""
     command = ["ip", "netns", "exec", host, "curl", "-s", "-u", "ana:ana-ana-ana-ana", url, *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 

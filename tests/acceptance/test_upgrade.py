@@ -42,11 +42,11 @@ STEPS = "Upgrade the cluster node by node, one release at a time, or stop all no
 
 
 class Clients:
-    """Clients that repeat what is refused for now at the next node, and check every total.
+    """Clients that retry what is refused for now at the next node, and check every total.
 
     Attributes:
         written: the addresses of everything that was acknowledged.
-        wrong: what nobody answered in time, and totals that are not right.
+        wrong: requests without a response in time, and totals that are not right.
         totals: the number of right totals.
     """
 
@@ -128,7 +128,7 @@ def until_ready(node: ClusterNode) -> None:
 
 
 def start_trio(nodes: Cluster, program: Path, model: str) -> None:
-    """Start three nodes of a release, and wait until they vote and answer."""
+    """Start three nodes of a release, and wait until they vote and respond."""
     for number in range(3):
         name = f"node{number + 1}"
         (nodes.folder / name).mkdir()

@@ -42,12 +42,12 @@ ACCOUNTS = 20_000
 
 
 class Bank:
-    """Transfers money, and reads the total on every node. Only a node that is being replaced may fail to answer."""
+    """Transfers money, and reads the total on every node. Only a node that is being replaced may fail to respond."""
 
     def __init__(self, connection):
         self.connection, self.is_closed = connection, threading.Event()
         self.step = 0
-        self.seen = Counter()  # by node, the last transfer in its answers
+        self.seen = Counter()  # by node, the last transfer in its results
         self.outages = Counter()  # by node; odd while it is being replaced
 
     def transfer(self):

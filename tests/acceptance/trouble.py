@@ -79,7 +79,7 @@ def free_ports(count: int) -> list[int]:
 
 @contextlib.contextmanager
 def taken(*ports: int) -> Iterator[list[int]]:
-    """Listen on ports, and answer nobody; 0 is any."""
+    """Listen on ports, and never respond; 0 is any."""
     with contextlib.ExitStack() as stack:
         listeners = []
         for port in ports:
@@ -127,7 +127,7 @@ def web_server() -> Iterator[str]:
 
 @contextlib.contextmanager
 def dripping() -> Iterator[str]:
-    """Something that begins an answer over HTTP and never ends it."""
+    """Something that begins a response over HTTP and never ends it."""
     with socket.create_server((LOOPBACK, 0)) as listener:
         over = threading.Event()
 
@@ -188,7 +188,7 @@ class NatsServerProcess:
         self.url = f"nats://{LOOPBACK}:{self._port}"
 
     def start(self) -> None:
-        """Start it, and wait until it answers."""
+        """Start it, and wait until it responds."""
         self._process = subprocess.Popen(
             [str(NATS_SERVER), "-a", LOOPBACK, "-p", str(self._port), *self._arguments],
             stdout=subprocess.DEVNULL,

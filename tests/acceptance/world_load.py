@@ -1,7 +1,7 @@
-"""A query node under load while a data node dies: who asks, who commits, and what every answer must have been.
+"""A query node under load while a data node dies: who asks, who commits, and what every response must have been.
 
 Each data node has one site. The quantity of a row is the number of its bucket and one, and each commit brings the same
-number of rows for each bucket and channel: so every question has one right answer for the versions that it names.
+number of rows for each bucket and channel: so every query has one right response for the versions that it names.
 """
 
 from __future__ import annotations
@@ -75,15 +75,15 @@ def rows(site: str, per_cell: int) -> pa.Table:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """One answer.
+    """One response.
 
     Args:
         sites: that were asked for.
         buckets: that were asked for.
-        status: of the answer.
+        status: of the response.
         document: its JSON.
         asked_s: when, on the monotonic clock.
-        seen_s: when the answer was there.
+        seen_s: when the response was there.
     """
 
     sites: Collection[str]
@@ -113,9 +113,9 @@ class WorldLoad:
         data_nodes: by name.
 
     Attributes:
-        told: every answer.
+        told: every response.
         commits: by node, the versions of its commits in their order.
-        broken: requests that were not answered at all.
+        broken: requests that got no response at all.
     """
 
     query_node: ClusterNode
@@ -126,7 +126,7 @@ class WorldLoad:
 
     @contextlib.contextmanager
     def reading(self, rate: float) -> Iterator[None]:
-        """Ask so many questions per second as long as the block lasts, each when it is due, or at once when it was."""
+        """Ask so many queries per second as long as the block lasts, each when it is due, or at once when it was."""
         stop, started = threading.Event(), time.monotonic()
 
         def read(reader: int) -> None:
@@ -180,7 +180,7 @@ class WorldLoad:
         self.commits[name].append(answer.json()["version"])
 
     def ask(self, connection: KeepAlive, sites: Collection[str]) -> Told:
-        """Ask a question of some sites, and of some buckets, and keep the answer."""
+        """Ask a query of some sites, and of some buckets, and keep the response."""
         buckets = sorted(random.sample(range(BUCKETS), BUCKETS - 6))
         where: dict[str, object] = {"bucket": buckets}
         if len(sites) < len(SITES):
@@ -193,11 +193,11 @@ class WorldLoad:
         return self.told[-1]
 
     def since(self, moment_s: float) -> list[Told]:
-        """Return the answers to what was asked after a moment."""
+        """Return the responses to what was asked after a moment."""
         return [each for each in tuple(self.told) if each.asked_s >= moment_s]
 
     def wrong(self) -> list[str]:
-        """Return the answers that are neither right nor a refusal that names a node which was asked for, in words."""
+        """Return the responses that are neither right nor a refusal that names a node which was asked for, in words."""
         return [
             f"{each.status} for {', '.join(each.sites)}, buckets {each.buckets}: {json.dumps(each.document)[:500]}"
             for each in self.told
@@ -205,7 +205,7 @@ class WorldLoad:
         ]
 
     def is_right(self, told: Told) -> bool:
-        """Whether an answer has all rows of the versions that it names, of exactly the nodes that had to be asked."""
+        """Whether a response has all rows of the versions that it names, of exactly the nodes that had to be asked."""
         versions = told.document.get("versions")
         if told.status != 200 or told.document.get("partial") or not isinstance(versions, dict):
             return False

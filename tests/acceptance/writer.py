@@ -26,7 +26,7 @@ PAUSE_S = 0.02
 
 
 class CounterWriter:
-    """Counts up by compare-and-set on a thread of its own, through whichever node's messenger answers.
+    """Counts up by compare-and-set on a thread of its own, through whichever node's messenger responds.
 
     Args:
         data_dirs: of the nodes.

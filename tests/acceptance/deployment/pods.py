@@ -190,7 +190,7 @@ class _Probe:
             return False
 
     def failures(self, url: str) -> int:
-        """Return how often it has failed in a row. It is repeated when its period is over."""
+        """Return how often it has failed in a row. It is retried when its period is over."""
         if time.monotonic() >= self._next_s:
             self._next_s = time.monotonic() + self._period_s
             self._failures = 0 if self.succeeds(url) else self._failures + 1

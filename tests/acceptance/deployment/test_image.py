@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.acceptance, NEEDS_NAMESPACES]
 USERS = "APP_SECURITY_USERS={ana: {password: change-me, roles: [admin]}}"
 START_S = 180.0
 CLIENT = "import httpx, sys; print(httpx.get('http://127.0.0.2:8080' + sys.argv[1], auth=('ana', 'change-me')).text)"
-"""Only a node that listens on all addresses answers at this one."""
+"""Only a node that listens on all addresses responds at this one."""
 COMPANY_LOGIN = """
 security:
   oidc: {issuer: "https://127.0.0.1:9", client-id: shop, client-secret: secret-of-this-test}

@@ -45,7 +45,7 @@ TROUBLES: dict[str, dict[str, str]] = {
 OWN_LABELS = {"http_server_requests_seconds_count": ',outcome="SERVER_ERROR"', "health_status": ',status="DOWN"'}
 
 
-def test_each_alert_fires_for_its_trouble_with_the_labels_of_the_pod_monitor(tmp_path: Path) -> None:
+def test_each_alert_fires_for_its_failure_with_the_labels_of_the_pod_monitor(tmp_path: Path) -> None:
     rules = [rule["alert"] for group in yaml.safe_load(ALERTS.read_text())["groups"] for rule in group["rules"]]
     assert rules == list(TROUBLES)
     tests = [expect_alerts({}, []), *(expect_alerts(series, [alert]) for alert, series in TROUBLES.items())]

@@ -46,7 +46,7 @@ STEP_S = 150.0
 WAITING_S = 5.0
 """The time for which a node waits for the owner of a key, as the page about keyed tables says."""
 REPEATED_S = 30.0
-"""The time for which a client repeats a request."""
+"""The time for which a client retries a request."""
 SPREAD_S = 3.0
 """Documents reach the other nodes within milliseconds, or later if the machine is busy."""
 CUBE = "/cubes/shipped/query"
@@ -69,10 +69,10 @@ def pods(builder: Builder, new_project: Path, tmp_path_factory: pytest.TempPathF
 
 
 def call(pod: Pod, method: str, path: str, body: object = None) -> tuple[int, bytes]:
-    """Send a request over a new connection, and return the status and the content of the answer."""
+    """Send a request over a new connection, and return the status and the content of the response."""
     connection = HTTPConnection(pod.address, 8080, timeout=20)
     try:
-        # A node repeats a write with this header if the owner of its key changes meanwhile.
+        # A node retries a write with this header if the owner of its key changes meanwhile.
         headers = {"Authorization": LOGIN, "Idempotency-Key": path, "Content-Type": "application/json"}
         connection.request(method, path, None if body is None else json.dumps(body), headers)
         answer = connection.getresponse()
@@ -86,8 +86,8 @@ class Clients:
 
     Attributes:
         step: the present step of the test.
-        lost: the requests without a right answer.
-        repeated: the attempts that had to be repeated, with the step, the pod, the time, and the answer.
+        lost: the requests without a right response.
+        repeated: the attempts that had to be retried, with the step, the pod, the time, and the response.
         written: the acknowledged documents and entries, with their values.
         outdated: the pod that may lack new documents, because its volume is full.
     """
@@ -120,7 +120,7 @@ class Clients:
             time.sleep(0.2)
 
     def _succeeds(self, number: int, method: str, path: str, body: object = None) -> bool:
-        """Send a request, and repeat it as the page about upgrades says. Return whether the answer is right."""
+        """Send a request, and retry it as the page about upgrades says. Return whether the response is right."""
         until_s = time.monotonic() + REPEATED_S
         while True:
             ready = [pod for pod in self.pods if pod.is_ready] or self.pods
@@ -180,7 +180,7 @@ def clients(pods: Pods) -> Iterator[Clients]:
 
 
 def get(pod: Pod, path: str) -> Any:
-    """Return the content of an answer."""
+    """Return the content of a response."""
     return json.loads(call(pod, "GET", path)[1])
 
 
