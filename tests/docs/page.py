@@ -17,7 +17,7 @@ the next of them or a node with their port, and ``af node start`` and ``af witne
 heading of level two. Then they are ended with Ctrl+C, and exit code 0 is demanded (after a ``kill -9`` in the section,
 that of the kill is as good).
 Where the page shows no address, the node must end by itself. While nodes of a cluster run, commands that only read are
-repeated until they fit. ``make TARGET`` is looked up in the Makefile and not run: a suite cannot run itself.
+retried until they fit. ``make TARGET`` is looked up in the Makefile and not run: a suite cannot run itself.
 """
 
 from __future__ import annotations

@@ -63,8 +63,8 @@ class Terminal:
     def check(self, command: str, expected: str) -> str | None:
         """Run a command; return how what it prints differs from what is expected, None when it does not.
 
-        While nodes of a cluster run, a command that only reads is repeated until it fits: people look again, too. So is
-        one that reads the log or a cube of a running node, because lines and followed rows arrive after an answer.
+        While nodes of a cluster run, a command that only reads is retried until it fits: people look again, too. So is
+        one that reads the log or a cube of a running node, because lines and followed rows arrive after a response.
         """
         if node := _NODE.match(command):
             return self._check_node(command, expected, is_run=node["kind"] in ("run", "open"))

@@ -105,7 +105,7 @@ def test_the_tests_of_a_page_are_run(open_page: PageFactory, tmp_path: Path) -> 
         ("socket --> node\n", False),
     ],
 )
-def test_code_is_told_from_text(text: str, code: bool) -> None:
+def test_code_is_distinguished_from_text(text: str, code: bool) -> None:
     assert is_idle_code(Block("text", "", text, 1, "")) is code
 
 

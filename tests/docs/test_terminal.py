@@ -51,13 +51,13 @@ def test_the_nodes_of_a_cluster_run_side_by_side_until_their_section_ends(termin
     assert terminal.stop_cluster() is None
 
 
-def test_a_node_that_tells_of_the_end_of_another_one_is_ended_too(terminal: Terminal) -> None:
+def test_a_node_that_reports_the_end_of_another_one_is_ended_too(terminal: Terminal) -> None:
     assert terminal.check("af node start 'node2: it is stopping'", "http://... node2: it is stopping") is None
     assert terminal.stop_cluster() is None
 
 
 @pytest.mark.slow
-def test_a_command_that_reads_is_repeated_while_nodes_of_a_cluster_run(terminal: Terminal) -> None:
+def test_a_command_that_reads_is_retried_while_nodes_of_a_cluster_run(terminal: Terminal) -> None:
     assert "looked 1 times" in str(terminal.check("af cluster status", "looked 3 times"))
     terminal.check("af node start", "http://...")
     assert terminal.check("af cluster status", "looked 3 times") is None
@@ -71,7 +71,7 @@ def test_the_log_of_a_running_node_is_read_again(terminal: Terminal) -> None:
     assert terminal.stop_nodes() is None
 
 
-def test_a_node_that_ends_badly_is_told(terminal: Terminal) -> None:
+def test_a_node_that_ends_badly_is_reported(terminal: Terminal) -> None:
     terminal.check("export CODE=3", "")
     terminal.check("af node start", "http://...")
     assert "ended with exit code 3" in str(terminal.stop_cluster())
