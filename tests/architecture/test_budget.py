@@ -1,4 +1,4 @@
-"""The proposal for the default suite keeps the lines, and its marks move exactly the proposed tests."""
+"""The proposal for the default suite keeps the lines, and its markers move exactly the proposed tests."""
 
 from __future__ import annotations
 

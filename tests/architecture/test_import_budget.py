@@ -183,7 +183,7 @@ COMPONENTS_MAX = 140
 """Each component adds to the time of a start. Before raising this, run the benchmark `start`."""
 
 
-def test_a_small_node_gives_its_first_answer_within_its_budget(tmp_path: Path) -> None:
+def test_a_small_node_gives_its_first_response_within_its_budget(tmp_path: Path) -> None:
     (tmp_path / "sales.csv").write_text(SMALL_FILE)
     (tmp_path / "application.yml").write_text(SMALL_APPLICATION)
     printed = run(FIRST_ANSWER, str(tmp_path), python=install_starter("server", tmp_path / "environment"))

@@ -63,7 +63,7 @@ def test_no_install_line_looks_for_our_packages_on_an_index() -> None:
         ('pip install "app-framework[client] @ git+https://HOST/app-framework.git@1.0"', False),
     ],
 )
-def test_the_check_tells_names_from_places(line: str, looks: bool) -> None:
+def test_the_check_distinguishes_names_from_places(line: str, looks: bool) -> None:
     assert looks_on_an_index(INSTALL.findall(line)[0]) is looks
 
 
