@@ -144,7 +144,7 @@ def test_a_missing_component_is_named(project: Project) -> None:
 
 
 @installations("web")
-def test_every_get_route_answers_after_a_login(project: Project) -> None:
+def test_every_get_route_responds_after_a_login(project: Project) -> None:
     user = [f"--security.users.ana.password={PASSWORD}", "--security.users.ana.roles=admin"]
     exposed = "--management.endpoints.web.exposure.include=*"
     with (
@@ -155,7 +155,7 @@ def test_every_get_route_answers_after_a_login(project: Project) -> None:
         browser.post("/login", data={"name": "ana", "password": PASSWORD})
         statuses = {}
         for path in list_get_paths(browser):
-            with browser.stream("GET", path) as answer:  # some answers never end
+            with browser.stream("GET", path) as answer:  # some responses never end
                 statuses[path] = answer.status_code
         assert {path: status for path, status in statuses.items() if status >= 500 or status == 401} == {}
         assert (statuses["/studio"], statuses["/login/sessions"], statuses["/login/company"]) == (200, 200, 404)
