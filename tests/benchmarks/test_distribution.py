@@ -1,4 +1,4 @@
-"""The part of distributed cubes measures what it says: right answers; no time is judged."""
+"""The part of distributed cubes measures what it says: right results; no time is judged."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
 
 @pytest.mark.acceptance
 def test_two_data_nodes_answer_as_one_before_anything_is_timed(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every question, over NATS to two processes; a line for each, and one for what the asking itself costs."""
+    """Every query, over NATS to two processes; a line for each, and one for what the asking itself costs."""
     monkeypatch.setattr(distribution, "ASKED_BEFORE", 1)
     lines = measure([partial(distribution.two_nodes, ground)], rounds=1, time_limit_s=60, tell=QUIET)
     names = [line.case.name for line in lines]

@@ -1,4 +1,4 @@
-"""The engine's part measures what it says: the same facts, the same answers, all of it checked; no time is judged."""
+"""The engine's part measures what it says: the same facts, the same results, all of it checked; no time is judged."""
 
 from __future__ import annotations
 
@@ -57,14 +57,14 @@ def test_facts_are_made_once(ground: Ground) -> None:
 
 
 @pytest.mark.slow
-def test_polars_answers_every_question_as_our_cube_does(ground: Ground) -> None:
+def test_polars_answers_every_query_as_our_cube_does(ground: Ground) -> None:
     """The opening compares rows and sums of all peers that are here before anything is timed."""
     (line, *_) = measure([partial(engine_suite, ground)], rounds=1, time_limit_s=60, tell=QUIET)
     assert (line.reference, line.absent) == ("Polars", "")
 
 
 @pytest.mark.slow
-def test_a_peer_that_answers_something_else_is_not_compared(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_peer_that_returns_another_result_is_not_compared(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
     polars = open_peer("Polars", ground.files)
 
     class Wrong:
@@ -154,7 +154,7 @@ def test_the_sums_that_readers_expect_are_those_of_the_rows(tmp_path: Path) -> N
     assert [list(row) for row in found] == Load(0, 3, 2).expected(buckets, commits=2)
 
 
-def test_a_torn_answer_is_found() -> None:
+def test_a_torn_result_is_found() -> None:
     """One that has a commit by half, one of a version that nobody committed; not one that is right."""
     load = Load(0, base_per_cell=3, batch_per_cell=2, versions=[7, 8])
     right = load.expected([1, 2], commits=1)
@@ -188,5 +188,5 @@ def test_a_small_run_of_the_engine_ends_with_a_page(tmp_path: Path) -> None:
     assert "because it failed" not in text
 
 
-def test_every_question_of_the_suite_has_its_own_name() -> None:
+def test_every_query_of_the_suite_has_its_own_name() -> None:
     assert len({question.name for question in SUITE}) == len(SUITE)

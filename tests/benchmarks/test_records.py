@@ -1,4 +1,4 @@
-"""A run fails on wrong answers and on regressions, and on nothing else. The times here are made up."""
+"""A run fails on wrong results and on regressions, and on nothing else. The times here are made up."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def test_only_a_clear_improvement_lowers_the_record(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("options", ["", "--accept", "--quick"])
-def test_a_wrong_answer_or_a_lost_write_gets_no_second_chance(bench: Bench, options: str) -> None:
+def test_a_wrong_result_or_a_lost_write_gets_no_second_chance(bench: Bench, options: str) -> None:
     assert bench.run(RuntimeError("41 and not 42"), options=options) == 1
     assert bench.read("record") == ["2.00"]
     bench.lost = 1

@@ -1,4 +1,4 @@
-"""The cubes and the SQL of the query shapes give the same answers; no time is judged."""
+"""The cubes and the SQL of the query shapes give the same results; no time is judged."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ROWS = 50_000
 
 
 @pytest.mark.slow
-def test_every_shape_has_the_answer_of_its_sql_and_no_other() -> None:
+def test_every_shape_has_the_result_of_its_sql_and_no_other() -> None:
     shapes = {**list_clickbench_shapes(ROWS, 1, 1), **list_h2oai_shapes()}
     assert len(shapes) == 52
     with open_sides(ROWS) as sides:

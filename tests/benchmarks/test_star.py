@@ -1,4 +1,4 @@
-"""The star schema has the shape of the benchmark, and both sides give the same answers; no time is judged."""
+"""The star schema has the shape of the benchmark, and both sides give the same results; no time is judged."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ def test_the_dimensions_have_the_cardinalities_of_the_benchmark_and_every_order_
     assert counts == [5, 25, 250, 5, 25, 1_000]
 
 
-def test_answers_differ_in_any_value_except_the_rounding_of_floats() -> None:
+def test_results_differ_in_any_value_except_the_rounding_of_floats() -> None:
     assert is_same_answer([("a", 1, 0.1 + 0.2)], [["a", 1, 0.3]])
     for other in ([["a", 1, 0.31]], [["a", 2, 0.3]], [["b", 1, 0.3]], [["a", 1, None]], [["a", 1]], []):
         assert not is_same_answer([("a", 1, 0.3)], other)
 
 
 @pytest.mark.acceptance
-def test_a_query_is_not_timed_against_sql_with_another_answer() -> None:
+def test_a_query_is_not_timed_against_sql_with_another_result() -> None:
     first, second, *_ = queries = list_queries("orders")
     assert len(queries) == 13
     with open_warehouse(60_000, {"orders": CUBE}, is_sorted=False) as warehouse:

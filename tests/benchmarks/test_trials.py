@@ -51,15 +51,15 @@ def test_a_figure_without_a_bound_is_only_known() -> None:
     assert Figure("A figure", [1.0]).verdict == ""
 
 
-def test_the_table_tells_the_worst_trial_beside_the_median() -> None:
+def test_the_table_shows_the_worst_trial_beside_the_median() -> None:
     figures = [Figure("A stop", [0.1, 0.2, 0.9], "s", Bound(0.5)), Figure("… known", [3], "%")]
     text = render_table(FIGURE_HEADS, format_rows(figures))
     assert "| A stop | 0.200 s | 0.900 s | 3 | ≤ 0.5 s | unclear |" in squeeze(text)
     assert "| … known | 3.00 % | 3.00 % | 1 | | |" in squeeze(text)
 
 
-def test_a_pause_is_the_time_between_two_answers() -> None:
-    """A look that failed leaves no answer, so what it cost is in the pause."""
+def test_a_pause_is_the_time_between_two_responses() -> None:
+    """A poll that failed leaves no response, so what it cost is in the pause."""
     assert watcher(1.0, 1.1, 3.6, 3.7).longest_pause_s == pytest.approx(2.5)
 
 

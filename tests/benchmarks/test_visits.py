@@ -1,4 +1,4 @@
-"""The visits ask what they say, every answer is compared with SQL, and a baseline is really run. No time is judged."""
+"""The visits ask what they say, every result is compared with SQL, and a baseline is really run. No time is judged."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_each_seed_has_another_first_visit_and_a_measure_can_be_always_shown() -
     "rows",
     [[["a", 1.0]], [["a", 1.1], [None, 2.0]], [["b", 1.0], [None, 2.0]], [["a", 2.0], [None, 1.0]], []],
 )
-def test_an_answer_differs_from_sql_in_anything_but_order_and_rounding(rows: list[list[object]]) -> None:
+def test_a_result_differs_from_sql_in_anything_but_order_and_rounding(rows: list[list[object]]) -> None:
     pivot, expected = Pivot(("revenue",), ("channel",)), [("a", 1.0), (None, 2.0)]
     check_answer("Polars", pivot, [[None, 2.0 + 1e-14], ["a", 1.0]], expected)
     with pytest.raises(RuntimeError, match="Polars answers"):
@@ -55,7 +55,7 @@ def test_an_answer_differs_from_sql_in_anything_but_order_and_rounding(rows: lis
 
 @pytest.mark.slow
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_polars_answers_as_sql_does(ground: Ground, layout: Layout) -> None:
+def test_polars_returns_the_same_results_as_sql(ground: Ground, layout: Layout) -> None:
     shop = Shop.generate(ground, layout)
     polars = PolarsShop(shop)
     with open_sql(shop) as sql:
