@@ -278,7 +278,7 @@ def run_af(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
 
 
 def wrong_answers(folder: Path, urls: Mapping[str, str]) -> list[Any]:
-    """Send the requests in `requests.txt`, whose right answers are known, and return those with other answers."""
+    """Send the requests in `requests.txt`, whose right responses are known, and return those with other responses."""
     wrong = []
     for case in read_cases(folder):
         if case.get("log"):
@@ -296,12 +296,12 @@ def read_cases(folder: Path) -> list[dict[str, Any]]:
 
 
 def wait_for_response(case: Mapping[str, Any], url: str) -> None:
-    """Repeat a request until its response is right. A node may respond before it has caught up with a log."""
+    """Retry a request until its response is right. A node may respond before it has caught up with a log."""
     until(lambda: is_answered(case, url), f"{url} has caught up", lambda: str(case))
 
 
 def is_answered(case: Mapping[str, Any], url: str) -> bool:
-    """Send a request, and return whether the answer has the expected content. Wait for nodes that are not back yet."""
+    """Send a request, and return whether the response has the expected content. Wait for restarting nodes."""
     found: dict[str, httpx.Response] = {}
 
     headers = case.get("headers", {})
@@ -330,7 +330,7 @@ def is_answered(case: Mapping[str, Any], url: str) -> bool:
 
 
 def contains(answer: Any, known: Any) -> bool:
-    """Return whether an answer has the known content. Its objects may have further fields."""
+    """Return whether a response has the known content. Its objects may have further fields."""
     if isinstance(known, dict):
         return isinstance(answer, dict) and all(key in answer and contains(answer[key], known[key]) for key in known)
     if isinstance(known, list):

@@ -51,7 +51,7 @@ def test_each_waiting_event_arrives_once_in_the_order_of_its_key(dump: Path, tmp
 
 @pytest.mark.slow
 @pytest.mark.parametrize("dump", WITH_RETIRED_TYPE, ids=lambda path: path.parent.name)
-def test_events_that_were_set_aside_arrive_when_their_type_returns(dump: Path, tmp_path: Path) -> None:
+def test_events_that_were_quarantined_arrive_when_their_type_returns(dump: Path, tmp_path: Path) -> None:
     address = load(dump, tmp_path)
     with make_runner(address, Invoices).run():
         wait_until(lambda: len(query(address, "SELECT number FROM invoices")) == 20)
