@@ -46,7 +46,7 @@ def window(browser: Browser, errors: list[str] | None = None, answer: str = "", 
     Args:
         browser: the browser.
         errors: receives all errors on the console, also those of requests that the node refused.
-        answer: what is typed when the page asks; every question is accepted.
+        answer: what is typed when the page asks; every dialog is accepted.
         settings: those of a browser context.
     """
     foreign: list[str] = []

@@ -174,7 +174,7 @@ def _reused_engines(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def web() -> ContextRunner:
-    """An application with only the web starter, which answers in the process."""
+    """An application with only the web starter, which responds in the process."""
     return ContextRunner(auto=[WebAutoConfiguration]).properties({"server.enabled": False})
 
 
