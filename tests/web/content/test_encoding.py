@@ -74,7 +74,7 @@ ROWS = st.lists(
 
 @pytest.mark.slow
 @given(ROWS, st.integers(1, 4))
-def test_a_streamed_response_has_the_bytes_of_a_whole_one(rows: list[tuple[object, ...]], rows_each: int) -> None:
+def test_a_streamed_answer_has_the_bytes_of_a_whole_one(rows: list[tuple[object, ...]], rows_each: int) -> None:
     """However the rows are cut, also when a member says ``"rows":[]``."""
     answer = {"cube": '"rows":[]', "rows": rows, "grouping": [0] * len(rows), "partial": False}
 
