@@ -21,14 +21,14 @@ from typing import TYPE_CHECKING, cast
 
 from app_framework.olap.model.definition import PeriodTraits
 from app_framework.verify.aggregations import NotVerifiedError
-from app_framework.verify.columns import NaiveColumns
+from app_framework.verify.columns import Columns, NaiveColumns
 from app_framework.verify.conditions import written
-from app_framework.verify.naive_model import TIMES, NaiveLevel
+from app_framework.verify.naive_model import TIMES, NaiveLevel, NaiveModel
 from app_framework.verify.names import ROWS, is_mentioned, named, with_replaced
 
 if TYPE_CHECKING:
+    from app_framework.database.model.rows import Row
     from app_framework.verify.periods import NaivePeriod
-    from app_framework.verify.raw_rows import RawRows
 
 DAY, START = "calendar_day", "calendar_start"
 """The columns with the day, and with the beginning of the member of the measure's level to which the day belongs."""
@@ -85,24 +85,37 @@ class NaiveCalendars:
     """Builds the calendars of some rows when they are first needed.
 
     Args:
-        raw: the rows.
+        model: the names of the cube as columns of `rows`.
+        columns: the columns that levels can read.
         periods: what was decided about levels of time when the model was built. It counts as part of the model.
+        run: returns the rows of a statement.
+        create: makes a table with a name from a statement.
 
     Attributes:
         fetch_days: called with the columns that `rows` needs next, if it is not loaded completely.
         fetch_table: makes a table from a statement over the tables of the cube; None if only drillthroughs give rows.
     """
 
-    def __init__(self, raw: RawRows, periods: Mapping[str, PeriodTraits]) -> None:
+    def __init__(
+        self,
+        model: NaiveModel,
+        columns: Columns,
+        periods: Mapping[str, PeriodTraits],
+        *,
+        run: Callable[[str], list[Row]],
+        create: Callable[[str, str], None],
+    ) -> None:
         self._periods = periods
-        self._raw = raw
-        self._model = raw.model
+        self._model = model
+        self._columns = columns
+        self._run = run
+        self._create = create
         self.fetch_days: Callable[[Collection[str]], None] = lambda _: None
         self.fetch_table: Callable[[str, str], None] | None = None
         self._joined: list[list[str]] = []
-        if isinstance(raw.columns, NaiveColumns):
-            self.fetch_table = raw.create
-            self._joined = [raw.model.read(*pair) for pair in raw.columns.joined_dates()]
+        if isinstance(columns, NaiveColumns):
+            self.fetch_table = create
+            self._joined = [model.read(*pair) for pair in columns.joined_dates()]
         self._dates: dict[str, _Date] = {}
         self._days: dict[str, tuple[str, list[NaiveLevel]]] = {}
         self._built: dict[tuple[object, ...], NaiveCalendar | None] = {}
@@ -146,7 +159,7 @@ class NaiveCalendars:
         if (table, members) not in self._stretches:
             known = f"NOT list_contains([{members.replace(', ', ' IS NULL, ')} IS NULL], true)"
             numbered = f"SELECT *, row_number() OVER (ORDER BY {DAY}) AS calendar_row FROM {named(table)}"
-            self._stretches[table, members] = not self._raw.run(
+            self._stretches[table, members] = not self._run(
                 f"SELECT 1 FROM ({numbered} WHERE isfinite({DAY}) AND {known}) GROUP BY {members}"
                 " HAVING max(calendar_row) - min(calendar_row) >= count(*) LIMIT 1"
             )
@@ -157,13 +170,13 @@ class NaiveCalendars:
         table = named(calendar.table)
         starts = f"SELECT {by.before(START)} FROM {table} WHERE {DAY} BETWEEN {calendar.first} AND {calendar.last}"
         inside = f"SELECT 1 FROM {table} WHERE {DAY} <> {START} AND {DAY} IN ({starts}) LIMIT 1"
-        return not self._raw.run(inside)
+        return not self._run(inside)
 
     def is_sorted(self, table: str, levels: Sequence[NaiveLevel]) -> bool:
         """Return whether the members of some levels sort in the order of time, unlike the months of a fiscal year."""
         members = f"ROW({', '.join(level.column for level in levels)})"
         known = " AND ".join(f"{level.column} IS NOT NULL" for level in levels)
-        return not self._raw.run(
+        return not self._run(
             f"SELECT 1 FROM {named(table)} WHERE isfinite({DAY}) AND {known}"
             f" QUALIFY {members} < lag({members}) OVER (ORDER BY {DAY}) LIMIT 1"
         )
@@ -219,7 +232,7 @@ class NaiveCalendars:
             return False
         times = "range(TIMESTAMP '2024-01-01', TIMESTAMP '2024-01-09', INTERVAL 421 SECOND)"
         return bool(
-            self._raw.run(
+            self._run(
                 f"SELECT 1 FROM {times} AS times({DAY}) GROUP BY CAST({DAY} AS DATE)"
                 f" HAVING count(DISTINCT ROW({over_day})) > 1"
             )
@@ -229,7 +242,6 @@ class NaiveCalendars:
 
     def _build(self, level: NaiveLevel, date: _Date, periods: Sequence[NaivePeriod] | None) -> NaiveCalendar | None:
         """Build the table of a level: of days, or of times if there are `periods` by which they may be moved."""
-        raw = self._raw
         if date.sql not in self._days:
             self._days[date.sql] = self._build_days(date)
         source, levels = self._days[date.sql]
@@ -245,18 +257,18 @@ class NaiveCalendars:
         name = f"{PREFIX}{level.name}"
         while name in [calendar.table for calendar in self._built.values() if calendar is not None]:
             name += "+"
-        raw.create(name, f"SELECT {_start_of(level, date, path)} AS {START}, * FROM {named(source)} ORDER BY {DAY}")
+        self._create(name, f"SELECT {_start_of(level, date, path)} AS {START}, * FROM {named(source)} ORDER BY {DAY}")
         self._stretches = {key: known for key, known in self._stretches.items() if key[0] != name}
         dated = f"FROM {named(name)} WHERE isfinite({DAY})"
         decided = self._find_decided(level, date, levels, dated)
-        (ends,) = raw.run(f"SELECT min({DAY}), max({DAY}) {dated} AND {DAY} IN (SELECT {day} FROM {ROWS})")
+        (ends,) = self._run(f"SELECT min({DAY}), max({DAY}) {dated} AND {DAY} IN (SELECT {day} FROM {ROWS})")
         in_table = (
             " OR ".join(f"{listed_level.column} IS NOT NULL" for listed_level in date.listed if listed_level in levels)
             or "false"
         )
-        first, last, last_listed = map(written, (*ends, *raw.run(f"SELECT max({DAY}) {dated} AND ({in_table})")[0]))
+        first, last, last_listed = map(written, (*ends, *self._run(f"SELECT max({DAY}) {dated} AND ({in_table})")[0]))
         other = f"SELECT 1 FROM {named(name)} WHERE {START} <> coalesce({level.column}, {UNDATED}) LIMIT 1"
-        is_start = level.family in TIMES and not raw.run(other)
+        is_start = level.family in TIMES and not self._run(other)
         within_days = [
             timed_level for timed_level in date.timed if timed_level.family not in TIMES and level not in date.timed
         ]
@@ -273,7 +285,7 @@ class NaiveCalendars:
             first=first,
             last=last,
             last_listed=last_listed,
-            is_daily=not raw.run(f"SELECT 1 {dated} AND {START} <> {DAY} LIMIT 1"),
+            is_daily=not self._run(f"SELECT 1 {dated} AND {START} <> {DAY} LIMIT 1"),
             is_start=is_start,
             date=date.sql,
         )
@@ -288,13 +300,13 @@ class NaiveCalendars:
         """
 
         def is_decided(sql: str) -> bool:
-            return not self._raw.run(f"SELECT 1 {dated} GROUP BY {START} HAVING count(DISTINCT {sql}) > 1 LIMIT 1")
+            return not self._run(f"SELECT 1 {dated} GROUP BY {START} HAVING count(DISTINCT {sql}) > 1 LIMIT 1")
 
         def is_part(candidate: NaiveLevel) -> bool:
             parts = (
                 f"bool_and(CAST({candidate.column} AS VARCHAR) = CAST({part}({DAY}) AS VARCHAR))" for part in PARTS
             )
-            return candidate in date.computed and bool(self._raw.run(f"SELECT 1 {dated} HAVING {' OR '.join(parts)}"))
+            return candidate in date.computed and bool(self._run(f"SELECT 1 {dated} HAVING {' OR '.join(parts)}"))
 
         if is_decided(f"CAST({DAY} AS DATE)"):
             return frozenset(other for other in levels if other not in date.timed or is_decided(other.column))
@@ -305,13 +317,12 @@ class NaiveCalendars:
 
     def _build_days(self, date: _Date) -> tuple[str, list[NaiveLevel]]:
         """Build the table with all days of a date, and return its name and its levels."""
-        raw = self._raw
         name = f"{PREFIX}days {len(self._days) + 1}"
         read = {column for level in (*date.computed, *date.listed, *date.above) for column in level.reads}
         self.fetch_days(read | {column for column in self._model.columns if is_mentioned(date.sql, column)})
         day = _day_of(date, is_timed=False)
         dated = f"FROM {ROWS} WHERE isfinite({day})"
-        ((first, last, span, count),) = raw.run(
+        ((first, last, span, count),) = self._run(
             f"SELECT min(d), max(d), max(d) - min(d), count(DISTINCT d) FROM (SELECT {day} AS d {dated})"
         )
         if cast("int", span or 0) > DAYS_MAX:
@@ -325,13 +336,13 @@ class NaiveCalendars:
         members |= self._read_listed(date, name)
         for level in dict.fromkeys([*date.above, *(() if self.fetch_table else date.listed)]):
             several = f"SELECT 1 {dated} GROUP BY {day} HAVING count(DISTINCT ROW({level.column})) > 1 LIMIT 1"
-            if level in members or raw.run(several):
+            if level in members or self._run(several):
                 continue
             if level in date.listed and not self.fetch_table and cast("int", count) <= cast("int", span or -1):
                 raise NotVerifiedError("its calendar table cannot be read, and has days without rows")
             members[level] = _observed(level, day)
         columns = {level.column: sql for level, sql in members.items()}  # two levels may be the same column
-        raw.create(
+        self._create(
             name,
             f"SELECT {', '.join([DAY, *(f'{sql} AS {column}' for column, sql in columns.items())])} FROM {days} AS days"
             f" UNION ALL SELECT DISTINCT {', '.join([day, *columns])} FROM {ROWS} WHERE NOT isfinite({day})",
@@ -340,7 +351,7 @@ class NaiveCalendars:
 
     def _read_listed(self, date: _Date, name: str) -> dict[NaiveLevel, str]:
         """Return the SQL for the members that a calendar table has on a day; nothing if the date is not unique."""
-        columns = self._raw.columns
+        columns = self._columns
         known = self._model.columns
         found: dict[NaiveLevel, str] = {}
         if not isinstance(columns, NaiveColumns) or self.fetch_table is None:
@@ -362,7 +373,7 @@ class NaiveCalendars:
             numbered = is_expected or f"bool_and(CAST({named(key.name)} AS VARCHAR) = strftime({day}, '%Y%m%d'))"
             real = f"{named(table)} WHERE year({day}) BETWEEN 1901 AND 2200"  # several rows may stand for "unknown"
             unique = f"SELECT 1 FROM {real} HAVING count({day}) = count(DISTINCT {day}) AND {numbered}"
-            if self._raw.run(unique) or any(self.read_traits(level).is_public for level in levels):
+            if self._run(unique) or any(self.read_traits(level).is_public for level in levels):
                 found |= {
                     level: f"(SELECT min({level.sql}) FROM {named(table)} WHERE {day} = days.{DAY})" for level in levels
                 }
@@ -379,7 +390,7 @@ class NaiveCalendars:
             level.column: f"CASE WHEN isfinite({DAY}) THEN {date.computed[level]} END AS {level.column}"
             for level in date.timed
         }
-        self._raw.create(
+        self._create(
             name,
             f"SELECT *, {', '.join(timed.values())} FROM (SELECT times.{DAY}, days.* EXCLUDE ({DAY}),"
             f" times.{DAY} IN ({times}) AS {OCCURS}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -17,8 +17,10 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.rows import ArrowBatch, ArrowStream
     from app_framework.database.versions.history import DataView
+    from app_framework.distribution import QueryCube
     from app_framework.olap.interfaces import Queryable
     from app_framework.verify.columns import NaiveColumn
+    from app_framework.verify.laws.counterparts import Variant
     from app_framework.verify.naive_model import NaiveModel
     from app_framework.verify.raw_rows import RawRows
 
@@ -119,3 +121,45 @@ def list_members(cube: Queryable, level: str, versions: Mapping[str, int], query
 
 def _readable(cube: Queryable, versions: Mapping[str, int]) -> Mapping[str, int] | None:
     return None if isinstance(cube, Cube) and cube.outside is not None else versions  # engines keep no versions
+
+
+class GatheredCube:
+    """A query cube with the rows of all its data cubes, in one version. Nothing is changed.
+
+    Args:
+        cube: the query cube.
+
+    Attributes:
+        cube: the query cube.
+        changes: nothing.
+        versions: the data version of each node, once the rows are loaded.
+    """
+
+    def __init__(self, cube: QueryCube) -> None:
+        self.cube = cube
+        self.changes: list[Callable[[], None]] = []
+        self.versions: Mapping[str, int] | None = None
+
+    def load(self, raw: RawRows) -> None:
+        """Read the rows of all data cubes."""
+        columns = [*raw.model.columns.values()]
+        self.versions = self.cube.versions()
+        query = CubeQuery(measures=[*raw.model.measures][:1])
+        rows = gather(self.cube, raw.model, columns, self.versions, query, where={}, coordinates={})
+        raw.load_trees(self.cube, self.versions)
+        raw.fill(rows, columns, raw.model.computed)
+        raw.choose_defaults()
+
+    def prepare(self, levels: Sequence[str]) -> None:
+        """Do nothing: the nodes choose their aggregates."""
+
+    def find_variant(self, variant: Variant, raw: RawRows) -> QueryCube | None:
+        """Return the query cube itself. It has no variants, because its model is that of its nodes."""
+        return self.cube if variant == "same" else None
+
+    def explain(self, query: CubeQuery) -> str:
+        """Return the statement that merges the results of the nodes."""
+        return str(self.cube.explain_sync(query)["sql"])
+
+    def close(self) -> None:
+        """Do nothing."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -12,16 +12,12 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.errors import QueryError
 from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.model.definition import CubeDefinition, DimensionDefinition, MeasureDefinition
-from app_framework.olap.query import CubeQuery
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.columns import NaiveColumn
-from app_framework.verify.gathered_rows import gather
 
 if TYPE_CHECKING:
     from app_framework.distribution import QueryCube
     from app_framework.olap.interfaces import Queryable
-    from app_framework.verify.laws.counterparts import Variant
-    from app_framework.verify.raw_rows import RawRows
 
 
 def definition_of(cube: QueryCube) -> CubeDefinition:
@@ -67,48 +63,6 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
         dimensions=tuple(map(dimension, definition.dimensions)),
         measures=tuple(map(measure, definition.measures)),
     )
-
-
-class GatheredCube:
-    """A query cube with the rows of all its data cubes, in one version. Nothing is changed.
-
-    Args:
-        cube: the query cube.
-
-    Attributes:
-        cube: the query cube.
-        changes: nothing.
-        versions: the data version of each node, once the rows are loaded.
-    """
-
-    def __init__(self, cube: QueryCube) -> None:
-        self.cube = cube
-        self.changes: list[Callable[[], None]] = []
-        self.versions: Mapping[str, int] | None = None
-
-    def load(self, raw: RawRows) -> None:
-        """Read the rows of all data cubes."""
-        columns = [*raw.model.columns.values()]
-        self.versions = self.cube.versions()
-        query = CubeQuery(measures=[*raw.model.measures][:1])
-        rows = gather(self.cube, raw.model, columns, self.versions, query, where={}, coordinates={})
-        raw.load_trees(self.cube, self.versions)
-        raw.fill(rows, columns, raw.model.computed)
-        raw.choose_defaults()
-
-    def prepare(self, levels: Sequence[str]) -> None:
-        """Do nothing: the nodes choose their aggregates."""
-
-    def find_variant(self, variant: Variant, raw: RawRows) -> QueryCube | None:
-        """Return the query cube itself. It has no variants, because its model is that of its nodes."""
-        return self.cube if variant == "same" else None
-
-    def explain(self, query: CubeQuery) -> str:
-        """Return the statement that merges the results of the nodes."""
-        return str(self.cube.explain_sync(query)["sql"])
-
-    def close(self) -> None:
-        """Do nothing."""
 
 
 class DrilledColumns:

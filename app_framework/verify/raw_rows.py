@@ -73,7 +73,7 @@ class RawRows:
         parser = ExpressionParser(self._cursor.parse, self._cursor.render)
         self.columns = columns
         self.model = NaiveTreeModel(definition, columns, parser, self._describe, is_part=is_part, trees=trees)
-        self.calendars = NaiveCalendars(self, periods or {})
+        self.calendars = NaiveCalendars(self.model, columns, periods or {}, run=self.run, create=self.create)
 
     @classmethod
     def of(cls, cube: Queryable) -> RawRows:

@@ -19,11 +19,11 @@ from app_framework.verify.advice import advise
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import ARRANGEMENT, Difference, compare, compare_arranged
 from app_framework.verify.conditions import in_json
+from app_framework.verify.gathered_rows import GatheredCube
 from app_framework.verify.laws.counterparts import Counterpart, check_laws
 from app_framework.verify.laws.pairs import PairLaws
 from app_framework.verify.naive_model import TIMES, NaiveLevel
 from app_framework.verify.private_copy import PrivateCopy
-from app_framework.verify.query_cubes import GatheredCube
 from app_framework.verify.random_queries import QueryGenerator, Topics
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.report import Report
