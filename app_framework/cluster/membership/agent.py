@@ -38,7 +38,7 @@ from app_framework.cluster.identity import NodeFolder, NodeIdentity
 from app_framework.cluster.membership.discovery import Discovery, Greeting, bootstrap, cluster_names
 from app_framework.cluster.membership.leader_duties import LeaderDuties
 from app_framework.cluster.membership.node_info import NodeInfo, founded, is_fresh
-from app_framework.cluster.membership.older_nodes import OlderNodeWatch, check_release, listen_for_older_nodes
+from app_framework.cluster.membership.older_nodes import check_release, listen_for_older_nodes
 from app_framework.cluster.membership.operations import ClusterOperations
 from app_framework.cluster.membership.peer_service import PeerService
 from app_framework.cluster.membership.peers import PeerClient, check_signature, is_final, signed, url_of
@@ -287,7 +287,7 @@ class ClusterAgent:
             self._clock,
             self._rules,
             releases=MemberReleases(self._features, self._changed),
-            older_nodes=OlderNodeWatch(self._give_way),
+            give_way=self._give_way,
             changed=self._changed,
             execute_operation=self._execute_operation,
             execute_command=self._execute_command,

@@ -25,8 +25,11 @@ from app_framework.cluster.membership.releases import OLDEST_PEER, is_too_old, o
 from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
+    from app_framework._internal.clock import Clock
     from app_framework.cluster.identity import NodeIdentity
-    from app_framework.cluster.membership.session import ClusterSession
+    from app_framework.cluster.membership.calls import NodeCalls
+    from app_framework.cluster.membership.heartbeat import HeartbeatMonitor
+    from app_framework.cluster.membership.status import ClusterStatus
     from app_framework.cluster.state.timings import ClusterRules
     from app_framework.messaging.bus import Message
     from app_framework.messaging.messenger import Messenger
@@ -99,10 +102,32 @@ class OlderNodeWatch:
     """Separates a running node from an older one that has appeared in its cluster.
 
     Args:
+        name: the name of this node.
+        status: the state of the cluster.
+        heartbeats: the heartbeats that this node accepts.
+        calls: sends orders to other nodes.
+        clock: the source of times.
+        rules: the times of the cluster.
         give_way: stops this node with an error.
     """
 
-    def __init__(self, give_way: Callable[[OlderNodeError], None]) -> None:
+    def __init__(
+        self,
+        name: str,
+        status: ClusterStatus,
+        heartbeats: HeartbeatMonitor,
+        calls: NodeCalls,
+        *,
+        clock: Clock,
+        rules: ClusterRules,
+        give_way: Callable[[OlderNodeError], None],
+    ) -> None:
+        self._name = name
+        self._status = status
+        self._heartbeats = heartbeats
+        self._calls = calls
+        self._clock = clock
+        self._rules = rules
         self._give_way = give_way
         self._logged: dict[str, str] = {}
         """The last process of each older node that the log has named."""
@@ -112,34 +137,32 @@ class OlderNodeWatch:
         """Note that this leader has admitted a node. That is taken back if its first heartbeat shows an older one."""
         self._admitted.add(node)
 
-    async def refuse(self, session: ClusterSession, heartbeat: Heartbeat, version: str) -> None:
+    async def refuse(self, heartbeat: Heartbeat, version: str) -> None:
         """Stop the sender of a heartbeat if the cluster goes on without older nodes, and otherwise this node."""
-        me = session.me.identity.name
-        registry = session.status.registry
+        registry = self._status.registry
         if registry is None or registry.member(heartbeat.id) is None or heartbeat.stopping:
             return
-        if session.clock.monotonic_s() < session.heartbeats.listening_since_s + PULSES_HEARD * session.rules.pulse_s:
+        if self._clock.monotonic_s() < self._heartbeats.listening_since_s + PULSES_HEARD * self._rules.pulse_s:
             return  # this node does not know yet who else is there
-        if not _has_cluster(session):
-            self._give_way(_explain(me, f"node {heartbeat.id!r}", version))
+        if not self._has_cluster():
+            self._give_way(_explain(self._name, f"node {heartbeat.id!r}", version))
             return
         if self._logged.get(heartbeat.id) != heartbeat.nonce:
             self._logged[heartbeat.id] = heartbeat.nonce
             _logger.error("%s. That node is being stopped", _explain(heartbeat.id, "it", version))
-        order = {"what": "stop", "term": max(heartbeat.term, session.election.state.term)}
+        order = {"what": "stop", "term": max(heartbeat.term, self._status.election.state.term)}
         with suppress(FrameworkError, UserError):  # its next heartbeat brings another order
-            await session.calls.call(heartbeat.uid, "order", order, timeout_s=session.rules.command_timeout_s)
-            if heartbeat.id in self._admitted and heartbeat.id not in session.heartbeats.last:
+            await self._calls.call(heartbeat.uid, "order", order, timeout_s=self._rules.command_timeout_s)
+            if heartbeat.id in self._admitted and heartbeat.id not in self._heartbeats.last:
                 self._admitted.remove(heartbeat.id)
-                await session.calls.ask_leader("deregister", {"node": heartbeat.id, "op_id": secrets.token_hex(8)})
+                await self._calls.ask_leader("deregister", {"node": heartbeat.id, "op_id": secrets.token_hex(8)})
 
-
-def _has_cluster(session: ClusterSession) -> bool:
-    """Return whether this node and those whose heartbeats it accepts have the leader, or most votes."""
-    accepted = {session.me.identity.name, *session.heartbeats.heard()}
-    votes = session.status.quorum().votes
-    own_votes = sum(count for node, count in votes.items() if node in accepted)
-    return session.status.leader_id() in accepted or 2 * own_votes > sum(votes.values())
+    def _has_cluster(self) -> bool:
+        """Return whether this node and those whose heartbeats it accepts have the leader, or most votes."""
+        accepted = {self._name, *self._heartbeats.heard()}
+        votes = self._status.quorum().votes
+        own_votes = sum(count for node, count in votes.items() if node in accepted)
+        return self._status.leader_id() in accepted or 2 * own_votes > sum(votes.values())
 
 
 def _explain(joining: str, older: str, version: str) -> OlderNodeError:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, get_args
+from typing import TYPE_CHECKING, Any, Protocol, get_args
 from urllib.parse import urlsplit
 
 from app_framework.cluster.errors import EncryptionDiffersError, NotLeaderError, UnknownOperationError
@@ -16,16 +16,43 @@ from app_framework.messaging.subject import NODE_NAME
 from app_framework.security.secret import ClusterSecret
 
 if TYPE_CHECKING:
-    from app_framework.cluster.membership.agent import ClusterAgent
+    from app_framework.cluster.identity import NodeIdentity
+    from app_framework.cluster.membership.session import ClusterSession
 
 JOIN_ARGS = ("node", "uid", "url", "route", "wants", "cluster")
+
+
+class LocalNode(Protocol):
+    """The node on whose behalf the service responds."""
+
+    expects: int
+    """The number of new nodes that found a cluster together; 0 if the seeds already have one."""
+
+    @property
+    def identity(self) -> NodeIdentity:
+        """The identity of the node."""
+
+    @property
+    def process(self) -> str:
+        """The id of its process."""
+
+    @property
+    def is_encrypted(self) -> bool:
+        """Whether it encrypts what it sends to others."""
+
+    @property
+    def session(self) -> ClusterSession | None:
+        """Its session; None while it has no cluster."""
+
+    async def invited_by(self, leader: str, cluster_id: str, cluster_uid: str) -> None:
+        """Join the cluster that invites the node."""
 
 
 class PeerService:
     """The operations of `POST /api/cluster/peer/{operation}`. Each checks that the caller knows the secret."""
 
-    def __init__(self, agent: ClusterAgent, secret: ClusterSecret | None) -> None:
-        self._agent = agent
+    def __init__(self, node: LocalNode, secret: ClusterSecret | None) -> None:
+        self._node = node
         self._secret = secret
 
     async def handle(self, operation: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -48,11 +75,11 @@ class PeerService:
         node = _text(body, "node")
         nonce = _text(body, "nonce")
         check_signature(body, self._secret, "join", node)
-        if bool(body.get("encrypted")) != self._agent.is_encrypted:
-            raise EncryptionDiffersError(node, cluster_encrypts=self._agent.is_encrypted)
-        if body.get("uid") == self._agent.identity.uid:
-            return signed({"self": True, "process": self._agent.process}, self._secret, f"join/{nonce}")
-        session = self._agent.session
+        if bool(body.get("encrypted")) != self._node.is_encrypted:
+            raise EncryptionDiffersError(node, cluster_encrypts=self._node.is_encrypted)
+        if body.get("uid") == self._node.identity.uid:
+            return signed({"self": True, "process": self._node.process}, self._secret, f"join/{nonce}")
+        session = self._node.session
         if session is None:
             raise NotLeaderError(None)
         args = {key: body.get(key) for key in JOIN_ARGS}
@@ -65,18 +92,18 @@ class PeerService:
         node = _text(body, "node")
         nonce = _text(body, "nonce")
         check_signature(body, self._secret, "hello", node)
-        identity = self._agent.identity
-        session = self._agent.session
+        identity = self._node.identity
+        session = self._node.session
         caller = session.registry.member(node) if session is not None and session.registry is not None else None
         greeting = {
             "node": identity.name,
             "uid": identity.uid,
-            "process": self._agent.process,
+            "process": self._node.process,
             "cluster_id": identity.cluster_id,
             "cluster_uid": identity.cluster_uid,
             "caller_url": caller.url if caller is not None and caller.uid == body.get("uid") else "",
-            "expects": self._agent.expects,
-            "encrypted": self._agent.is_encrypted,
+            "expects": self._node.expects,
+            "encrypted": self._node.is_encrypted,
             "version": own_version(),
         }
         return signed(greeting, self._secret, f"hello/{nonce}")
@@ -85,10 +112,10 @@ class PeerService:
         """Respond to the invitation of a cluster, and join it."""
         leader = _text(body, "leader")
         nonce = _text(body, "nonce")
-        identity = self._agent.identity
+        identity = self._node.identity
         check_signature(body, self._secret, "invite", identity.name, invited=True)
         response = signed({"node": identity.name, "uid": identity.uid}, self._secret, f"invite/{nonce}")
-        await self._agent.invited_by(leader, _text(body, "cluster_id"), _text(body, "cluster_uid"))
+        await self._node.invited_by(leader, _text(body, "cluster_id"), _text(body, "cluster_uid"))
         return response
 
 

@@ -20,7 +20,7 @@ from typing import Any
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again, wait_briefly
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
-from app_framework.cluster.errors import ClusterDataError, NoQuorumError, brief
+from app_framework.cluster.errors import ClusterDataError, NoQuorumError, OlderNodeError, brief
 from app_framework.cluster.identity import KnownPeer, StoreKind
 from app_framework.cluster.membership.calls import Handler, NodeCalls
 from app_framework.cluster.membership.command_log import CommandLog
@@ -66,7 +66,7 @@ class ClusterSession:
         clock: the source of times.
         rules: the times and limits.
         releases: the releases of the other members.
-        older_nodes: refuses members whose release is too old.
+        give_way: stops this node with an error, if members whose release is too old have the cluster.
         changed: called when the view may have changed.
         execute_operation: executes operations if this node leads: ``register``, ``deregister``, ``stop``, ``join``.
         execute_command: executes commands of the leader on this node.
@@ -80,7 +80,7 @@ class ClusterSession:
         rules: ClusterRules,
         *,
         releases: MemberReleases,
-        older_nodes: OlderNodeWatch,
+        give_way: Callable[[OlderNodeError], None],
         changed: Callable[[], None],
         execute_operation: Handler,
         execute_command: Handler,
@@ -91,7 +91,6 @@ class ClusterSession:
         self.rules = rules
         self.heartbeats = HeartbeatMonitor(backend.messenger, clock, rules)
         self.releases = releases
-        self.older_nodes = older_nodes
         self.changed = changed
         self.leader_event = asyncio.Event()
         """Set when the leader may have something to do."""
@@ -114,6 +113,9 @@ class ClusterSession:
             backend.messenger,
             execute_operation=execute_operation,
             execute_command=execute_command,
+        )
+        self.older_nodes = OlderNodeWatch(
+            me.identity.name, self.status, self.heartbeats, self.calls, clock=clock, rules=rules, give_way=give_way
         )
         self._tasks = BackgroundTasks("the cluster")
         self._subscriptions: list[Subscription] = []
@@ -414,7 +416,7 @@ class ClusterSession:
         if member is not None:
             self.releases.record(member.id, message.headers, self._is_other)
         if is_too_old(version := read_version(message.headers)):
-            self.run(self.older_nodes.refuse(self, heartbeat, version), "refusal")
+            self.run(self.older_nodes.refuse(heartbeat, version), "refusal")
             return
         is_new = heartbeat.id not in self.heartbeats.last or heartbeat.stopping
         if member is not None and (storage_error := heartbeat.error) != self._logged_errors.get(member.id, ""):
