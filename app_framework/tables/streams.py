@@ -6,8 +6,8 @@ A request on the subject ``tables.entries.ReadStream`` with ``{"name": "ibm"}`` 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Literal
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, Protocol
 
 from app_framework._internal.text.json_text import parse, write
 from app_framework.messaging.messenger import Messenger
@@ -15,16 +15,25 @@ from app_framework.messaging.service import Call, Service
 from app_framework.tables.errors import InvalidTupleError
 from app_framework.tables.operations import explain_invalid_key
 
-if TYPE_CHECKING:
-    from app_framework.tables.keyed_tables import KeyedTables
-
 SUBJECTS = "tables"
 Stream = Literal["UpdateStream", "ReadStream", "DeleteStream"]
 STREAMS: Mapping[str, str] = {"UpdateStream": "put", "ReadStream": "get", "DeleteStream": "remove"}
 """The operation of each stream."""
 
 
-async def send(tables: KeyedTables, table: str, stream: str, given: object, request_id: str = "") -> dict[str, Any]:
+class TableExecutor(Protocol):
+    """Runs operations on the tables of a cluster."""
+
+    node: str
+    """The name of this node."""
+
+    async def execute(
+        self, table: str, operations: Sequence[Mapping[str, Any]], *, request_id: str = ""
+    ) -> list[dict[str, Any]] | dict[str, Any]:
+        """Run operations in one transaction, and return their results or a refusal."""
+
+
+async def send(tables: TableExecutor, table: str, stream: str, given: object, request_id: str = "") -> dict[str, Any]:
     """Run the operation of a stream for a tuple, and return the tuple of the entry with the node that got the request.
 
     An entry that does not exist is a tuple of nulls, and no error.
@@ -49,7 +58,7 @@ async def send(tables: KeyedTables, table: str, stream: str, given: object, requ
     return {"sourcenode": tables.node, **content}
 
 
-async def serve(tables: KeyedTables, messenger: Messenger) -> Service:
+async def serve(tables: TableExecutor, messenger: Messenger) -> Service:
     """Serve requests on the subjects of the streams. Only one node gets each, the nearest one if possible."""
 
     async def handle(call: Call) -> bytes:
