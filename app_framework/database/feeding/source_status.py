@@ -13,7 +13,7 @@ from app_framework.database.versions.branches import MASTER
 
 if TYPE_CHECKING:
     from app_framework._internal.clock import Clock
-    from app_framework.database.feeding.refresh import RefreshQueue
+    from app_framework.database.feeding.refresh_queue import RefreshQueue
     from app_framework.database.versions.snapshot import Snapshots
 
 

@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import DatabaseError
-from app_framework.database.feeding.refresh import RefreshQueue
+from app_framework.database.feeding.refresh_queue import RefreshQueue
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Commit
 from app_framework.database.model.schema import is_elsewhere, placement_of
