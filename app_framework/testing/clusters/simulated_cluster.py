@@ -20,10 +20,11 @@ from typing_extensions import override
 
 from app_framework._internal.current_user import as_application
 from app_framework._internal.files.disk import DiskReserve
-from app_framework.boot import ApplicationContext
+from app_framework.boot import ApplicationContext, RunOptions
 from app_framework.client.background_loop import BackgroundLoop
 from app_framework.cluster.backends.memory import MemoryHub
 from app_framework.cluster.membership.recovery import replace_store
+from app_framework.cluster.state.view import ClusterView
 from app_framework.messaging.bus import Message
 from app_framework.messaging.memory import MemoryNetwork, router_of
 from app_framework.messaging.memory_router import Faults
@@ -32,7 +33,7 @@ from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, Applicatio
 from app_framework.testing.clusters.node import ApplicationNode
 from app_framework.testing.clusters.settings import ClusterSettings
 from app_framework.testing.clusters.simulated_http import SimulatedHttp
-from app_framework.testing.clusters.simulated_process import SimulatedProcess
+from app_framework.testing.clusters.simulated_process import PORT, SimulatedProcess
 from app_framework.testing.clusters.status import NodeStatus, read_status
 from app_framework.testing.clusters.timeline import ClusterTimeline, node_of_caller
 from app_framework.testing.nodes.simulated_node import NodeIsDownError
@@ -140,6 +141,20 @@ class SimulatedCluster(ApplicationCluster):
     @override
     def wipe(self, name: str) -> None:
         self.processes[name].disk = None
+
+    def build_options(self, name: str, folder: Path) -> RunOptions:
+        """Return the options of the next run of a node with a data folder."""
+        properties = self.settings.properties_of(name, folder, self.urls, self.files)
+        properties |= {"messaging.type": "in-memory", "management.watchdog.enabled": False, "server.port": PORT}
+        if self.settings.has(name, "messaging.direct"):
+            properties["messaging.direct.enabled"] = False
+        return self.settings.options_of(name, properties)
+
+    def note_view(self, name: str, view: ClusterView) -> None:
+        """Record that a node leads, if its view shows a new term."""
+        if view.state == "LEADER" and view.term > self.term:
+            self.term = view.term
+            self.timeline.note("leads", name)
 
     def skip(self, seconds: float) -> None:
         """Set the date forward, and advance the clock until the schedulers have noticed it."""

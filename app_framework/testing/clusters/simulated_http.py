@@ -7,7 +7,7 @@ import logging
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, MutableMapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from unittest import mock
 
 import httpx
@@ -15,9 +15,6 @@ import httpx
 from app_framework.messaging.memory import MemoryNetwork, router_of
 from app_framework.testing.clusters.timeline import ClusterTimeline, node_of_caller
 from app_framework.testing.simulation.machine import SimulatedMachine
-
-if TYPE_CHECKING:
-    from app_framework.testing.clusters.simulated_process import SimulatedProcess
 
 _logger = logging.getLogger(__name__)
 
@@ -27,6 +24,15 @@ RESEND_S = 0.2
 """The time after which TCP sends a lost packet again."""
 PARTS_MAX = 16
 """The number of unread parts of a response at which the application has to wait."""
+
+
+class HttpHost(Protocol):
+    """A node that requests can be sent to."""
+
+    name: str
+
+    def accept(self, request: httpx.Request, body: bytes) -> SimulatedConnection:
+        """Begin to handle a request, or raise `httpx.ConnectError`."""
 
 
 class SimulatedHttp:
@@ -41,7 +47,7 @@ class SimulatedHttp:
         machine: SimulatedMachine,
         network: MemoryNetwork,
         timeline: ClusterTimeline,
-        hosts: Mapping[str, SimulatedProcess],
+        hosts: Mapping[str, HttpHost],
     ) -> None:
         self._machine = machine
         self._router = router_of(network)

@@ -8,8 +8,9 @@ import shutil
 from collections.abc import Callable, Coroutine
 from contextvars import Context
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import httpx
 from typing_extensions import override
@@ -30,7 +31,11 @@ from app_framework.web.properties import ManagementServerProperties, ServerPrope
 from app_framework.web.serving.server import WebServer
 
 if TYPE_CHECKING:
-    from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
+    from app_framework.boot import RunOptions
+    from app_framework.cluster.backends.memory import MemoryHub
+    from app_framework.testing.clusters.settings import ClusterSettings
+    from app_framework.testing.clusters.timeline import ClusterTimeline
+    from app_framework.testing.simulation.machine import SimulatedMachine
 
 T = TypeVar("T")
 PORT = 8080
@@ -55,6 +60,23 @@ class Life:
         return variables_of(self.owner)
 
 
+class ProcessHost(Protocol):
+    """What the processes of a simulated cluster share."""
+
+    settings: ClusterSettings
+    machine: SimulatedMachine
+    network: MemoryNetwork
+    hub: MemoryHub
+    timeline: ClusterTimeline
+    folder: Path
+
+    def build_options(self, name: str, folder: Path) -> RunOptions:
+        """Return the options of the next run of a node with a data folder."""
+
+    def note_view(self, name: str, view: ClusterView) -> None:
+        """Record that a node leads, if its view shows a new term."""
+
+
 class SimulatedProcess:
     """Starts and kills the application of one node.
 
@@ -63,7 +85,7 @@ class SimulatedProcess:
         disk: the folder with the present files of the node; None before its first start.
     """
 
-    def __init__(self, cluster: SimulatedCluster, name: str) -> None:
+    def __init__(self, cluster: ProcessHost, name: str) -> None:
         self.name = name
         self.host = f"{name.lower()}.localhost"
         self.url = f"http://{self.host}:{PORT}"
@@ -172,13 +194,8 @@ class SimulatedProcess:
             return _SocketlessServer(life, self.host, app, events, second and (second[1] or PORT + 1))
 
         cluster = self._cluster
-        settings = self._cluster.settings
-        properties = settings.properties_of(self.name, life.folder, cluster.urls, cluster.files)
-        properties |= {"messaging.type": "in-memory", "management.watchdog.enabled": False, "server.port": PORT}
-        if settings.has(self.name, "messaging.direct"):
-            properties["messaging.direct.enabled"] = False
-        options = settings.options_of(self.name, properties)
-        overrides = {MemoryNetwork: cluster.network, "cluster_backend": life.backend, **settings.overrides}
+        options = cluster.build_options(self.name, life.folder)
+        overrides = {MemoryNetwork: cluster.network, "cluster_backend": life.backend, **cluster.settings.overrides}
         sources = (*options.sources, bean(web_server))
         return ApplicationContext(replace(options, sources=sources, overrides=overrides, manage_logging=False))
 
@@ -196,19 +213,15 @@ class SimulatedProcess:
             life.is_ready = True
             if not life.started.done():
                 life.started.set_result(None)
-            context[ClusterNode].listen(self._note_leader)
-            self._note_leader(context[ClusterNode].view())
+            note_view = partial(self._cluster.note_view, self.name)
+            context[ClusterNode].listen(note_view)
+            note_view(context[ClusterNode].view())
             await context.stop_requested()
             life.is_ready = False
             await context.stop()
         if self.alive and self.life is life:
             self._cluster.timeline.note("has stopped", self.name)
             self.kill()
-
-    def _note_leader(self, view: ClusterView) -> None:
-        if view.state == "LEADER" and view.term > self._cluster.term:
-            self._cluster.term = view.term
-            self._cluster.timeline.note("leads", self.name)
 
 
 class _SocketlessServer(WebServer):
