@@ -111,7 +111,7 @@ class DistributionTestHelper(NetworkFaults):
         self._loop = ProcessLoop()
         self.clock = LoopClock(self._loop)
         super().__init__(MemoryNetwork(seed=seed))
-        self._cubes = CubeNodes(self, self._loop, self._engines)
+        self._cubes = CubeNodes(self, self.network, self.store, self._loop, self._engines)
         self._oracles = Oracles(self._engines)
 
     # -- nodes -------------------------------------------------------------------------------------------------------

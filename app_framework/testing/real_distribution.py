@@ -32,7 +32,7 @@ class RealDistribution(DistributionTestHelper):
         super().__init__()
         self._folder = folder
         self._begun_s = time.monotonic()
-        self._cubes = RealCubeNodes(self, self._loop, self._engines, folder)
+        self._cubes = RealCubeNodes(self, self.network, self.store, self._loop, self._engines, folder)
 
     # -- faults ------------------------------------------------------------------------------------------------------
 

@@ -14,15 +14,16 @@ from app_framework.testing.nodes.errors import JoinRefusedError
 from app_framework.testing.nodes.simulated_node import NodeProcess, SimulatedNode
 
 if TYPE_CHECKING:  # methods import what cubes need, because that takes longer than the start of a cluster
+    from app_framework.cluster.store.sqlite import LocalConsensusStore
     from app_framework.database.database import Database
     from app_framework.database.engine.engine_pool import EnginePool
     from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
     from app_framework.distribution.discovery.description import DataNode as KnownDataCube
     from app_framework.distribution.limits import DistributionLimits
+    from app_framework.messaging.memory import MemoryNetwork
     from app_framework.olap.model.definition import CubeDefinition
     from app_framework.testing.cubes.rows import Rows
-    from app_framework.testing.distribution_helper import DistributionTestHelper
-    from app_framework.testing.nodes.distribution_nodes import Asked, DataNode, DataNodeSetting, QueryNode
+    from app_framework.testing.nodes.distribution_nodes import Asked, DataNode, DataNodeSetting, NodeHelper, QueryNode
     from app_framework.testing.nodes.distribution_oracle import CubeRows
     from app_framework.testing.nodes.node_files import NodeFile
     from app_framework.testing.virtual_time import SimulationLoop
@@ -42,11 +43,20 @@ class CubeNodes:
         processes: the processes by name.
     """
 
-    def __init__(self, helper: DistributionTestHelper, loop: SimulationLoop, engines: EnginePool) -> None:
+    def __init__(
+        self,
+        helper: NodeHelper,
+        network: MemoryNetwork,
+        store: LocalConsensusStore,
+        loop: SimulationLoop,
+        engines: EnginePool,
+    ) -> None:
         self.data: dict[str, DataNode] = {}
         self.queries: dict[str, QueryNode] = {}
         self.processes: dict[str, NodeProcess] = {}
         self._helper = helper
+        self._network = network
+        self._store = store
         self._loop = loop
         self._engines = engines
         self._databases = ExitStack()
@@ -172,7 +182,7 @@ class CubeNodes:
 
     def note_query(self, node: QueryNode) -> None:
         """Record the start of a query."""
-        self._last_before_query[node.name] = next(reversed(router_of(self._helper.network).transcript), None)
+        self._last_before_query[node.name] = next(reversed(router_of(self._network).transcript), None)
 
     def count_traffic(self, node: QueryNode) -> Asked:
         """Return the network traffic of the last query to a query node."""
@@ -184,7 +194,7 @@ class CubeNodes:
             for data in self.data.values()
             for endpoint in ("partial", "rows")
         }
-        return Asked.of(since(self._helper.network, self._last_before_query.get(node.name)), node.name, subjects)
+        return Asked.of(since(self._network, self._last_before_query.get(node.name)), node.name, subjects)
 
     def write_transcript(self) -> str:
         """Return the recorded messages as text, with readable names in their subjects."""
@@ -192,7 +202,7 @@ class CubeNodes:
 
         names = {token(data.name, data.cube_name): f"{data.name}/{data.cube_name}" for data in self.data.values()}
         names |= {token(cluster): cluster for cluster in sorted({node.setting.cluster for node in self})}
-        return transcript_text(self._helper.network.transcript, names)
+        return transcript_text(self._network.transcript, names)
 
     def close(self) -> None:
         """End all nodes, and close their databases."""
@@ -244,14 +254,13 @@ class CubeNodes:
 
     def _provide_process(self, name: str) -> SimulatedNode:
         process = self.processes.get(name)
-        helper = self._helper
         if not isinstance(process, SimulatedNode):
-            process = SimulatedNode(name, self._loop, helper.network, helper.store, self._engines)
+            process = SimulatedNode(name, self._loop, self._network, self._store, self._engines)
             self.processes[name] = process
         return process
 
     def _are_connected(self, a: str, b: str) -> bool:
-        return self._helper.network.reaches(a, b) and self._helper.network.reaches(b, a)
+        return self._network.reaches(a, b) and self._network.reaches(b, a)
 
 
 def _belongs_to(query: QueryNode, node: DataNode) -> bool:

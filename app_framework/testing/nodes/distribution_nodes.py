@@ -7,7 +7,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
 from app_framework.client.query_document import Names
 from app_framework.database.database import Database
@@ -32,10 +32,46 @@ from app_framework.testing.cubes.rows import Rows, row_list
 from app_framework.testing.nodes.simulated_node import NodeIsDownError, SimulatedNode
 
 if TYPE_CHECKING:
-    from app_framework.testing.distribution_helper import DistributionTestHelper
+    from app_framework.testing.virtual_time import LoopClock
 
 T = TypeVar("T")
 D = TypeVar("D", DataCube, QueryCube)
+
+
+class NodeHelper(Protocol):
+    """What nodes need from the test that runs them. `DistributionTestHelper` describes the methods."""
+
+    limits: DistributionLimits
+    clock: LoopClock
+
+    def run_ready(self) -> None:
+        """Run everything that can run now."""
+
+    def settle(self) -> None:
+        """Wait until the query nodes know the state of the data nodes."""
+
+    def wait(self, task: asyncio.Task[T]) -> T:
+        """Wait for a task and return its result."""
+
+    def build_cube(self, definition: CubeDefinition, database: Database, node: str) -> Cube:
+        """Return the cube of a data node."""
+
+    def commit(self, node: DataNode, table: str, rows: Rows, *, branch: str, wait: bool) -> Commit:
+        """Insert rows into a table of a data node."""
+
+    def delete(
+        self, node: DataNode, table: str, where: Mapping[str, object] | None, *, branch: str, wait: bool
+    ) -> Commit:
+        """Delete rows from a table of a data node."""
+
+    def refusal(self, node: DataNode) -> str | None:
+        """Return why a query node refused a data node, or None."""
+
+    def note_question(self, node: QueryNode) -> None:
+        """Record the start of a query."""
+
+    def asked(self, node: QueryNode) -> Asked:
+        """Return the network traffic of the last query to a query node."""
 
 
 class DistributedNode(Asking, Generic[D]):
@@ -45,7 +81,7 @@ class DistributedNode(Asking, Generic[D]):
         name: the name of the node.
     """
 
-    def __init__(self, helper: DistributionTestHelper, node: SimulatedNode) -> None:
+    def __init__(self, helper: NodeHelper, node: SimulatedNode) -> None:
         self.name: str = node.name
         self._helper = helper
         self._node = node
@@ -125,9 +161,7 @@ class DataNodeSetting:
 class DataNode(DistributedNode[DataCube]):
     """A node with rows and a data cube."""
 
-    def __init__(
-        self, helper: DistributionTestHelper, node: SimulatedNode, database: Database, setting: DataNodeSetting
-    ) -> None:
+    def __init__(self, helper: NodeHelper, node: SimulatedNode, database: Database, setting: DataNodeSetting) -> None:
         super().__init__(helper, node)
         self.database = node.database = database
         self.setting = setting
@@ -249,7 +283,7 @@ class QueryNode(DistributedNode[QueryCube]):
 
     def __init__(
         self,
-        helper: DistributionTestHelper,
+        helper: NodeHelper,
         node: SimulatedNode,
         setting: QueryCubeDefinition,
         limits: DistributionLimits | None = None,
@@ -373,7 +407,7 @@ class QueryNode(DistributedNode[QueryCube]):
 class RunningQuestion:
     """A query that may still be running."""
 
-    def __init__(self, helper: DistributionTestHelper, task: asyncio.Task[Any]) -> None:
+    def __init__(self, helper: NodeHelper, task: asyncio.Task[Any]) -> None:
         self._helper = helper
         self._task = task
         # Avoid a warning when nobody reads the result.

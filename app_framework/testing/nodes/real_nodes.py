@@ -24,6 +24,7 @@ from app_framework.testing.nodes.cube_nodes import CLUSTER, CubeNodes
 from app_framework.testing.nodes.distribution_nodes import (
     DataNode,
     DataNodeSetting,
+    NodeHelper,
     QueryNode,
     RunningQuestion,
 )
@@ -33,10 +34,11 @@ from app_framework.testing.nodes.http_queries import cell_set
 from app_framework.testing.nodes.real_process import RealProcess
 
 if TYPE_CHECKING:
+    from app_framework.cluster.store.sqlite import LocalConsensusStore
     from app_framework.database.engine.engine_pool import EnginePool
     from app_framework.distribution.definition import QueryCubeDefinition
     from app_framework.distribution.limits import DistributionLimits
-    from app_framework.testing.distribution_helper import DistributionTestHelper
+    from app_framework.messaging.memory import MemoryNetwork
     from app_framework.testing.virtual_time import SimulationLoop
 
 FOUNDER = "founder"
@@ -49,8 +51,16 @@ class RealCubeNodes(CubeNodes):
     The rows of a data node are also in a database of the test, from which `oracle` reads them.
     """
 
-    def __init__(self, helper: DistributionTestHelper, loop: SimulationLoop, engines: EnginePool, folder: Path) -> None:
-        super().__init__(helper, loop, engines)
+    def __init__(
+        self,
+        helper: NodeHelper,
+        network: MemoryNetwork,
+        store: LocalConsensusStore,
+        loop: SimulationLoop,
+        engines: EnginePool,
+        folder: Path,
+    ) -> None:
+        super().__init__(helper, network, store, loop, engines)
         self._folder = folder
         self._founder = RealProcess(folder / FOUNDER, _document(FOUNDER, "voter", ()))
 
@@ -145,7 +155,7 @@ def _document(name: str, kind: str, peers: Sequence[str]) -> dict[str, dict[str,
 class RealNode:
     """Base class of nodes in real processes. It must precede the simulated node, whose methods it replaces."""
 
-    def __init__(self, helper: DistributionTestHelper, name: str, process: RealProcess, cube_name: str) -> None:
+    def __init__(self, helper: NodeHelper, name: str, process: RealProcess, cube_name: str) -> None:
         self.name = name
         self.process = process
         self._helper = helper
@@ -228,7 +238,7 @@ class RealDataNode(RealNode, DataNode):
 
     def __init__(
         self,
-        helper: DistributionTestHelper,
+        helper: NodeHelper,
         name: str,
         process: RealProcess,
         database: Database,
@@ -303,9 +313,7 @@ class RealDataNode(RealNode, DataNode):
 class RealQueryNode(RealNode, QueryNode):
     """A real process with a query cube."""
 
-    def __init__(
-        self, helper: DistributionTestHelper, name: str, process: RealProcess, setting: QueryCubeDefinition
-    ) -> None:
+    def __init__(self, helper: NodeHelper, name: str, process: RealProcess, setting: QueryCubeDefinition) -> None:
         RealNode.__init__(self, helper, name, process, setting.name)
         self.setting = setting
 
