@@ -5,6 +5,7 @@ from __future__ import annotations
 import compileall
 import logging
 import re
+import sys
 import zipfile
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from fastapi.testclient import TestClient
 
 from app_framework.errors import FrameworkError
 from app_framework.testing import Client
+from app_framework.web.application.inclusions import work
 from tests.boot.projects import Project
 
 COMMON = """
@@ -198,6 +200,13 @@ WAYS = {
     "added routes": "api.router.routes += debug.router.routes",
     "given routes": "FastAPI(routes=[*debug.router.routes], dependencies=GUARD)",
     "copied routes": "for one in debug.router.routes: api.add_api_route(one.path, one.endpoint, dependencies=GUARD)",
+    "attempt": "try:\n    from shop.debug import router as one\nexcept ImportError:\n    one = None\n"
+    "if one: api.include_router(one)",
+    "settings": "for part in [{'router': debug.router, 'prefix': '/in'}]: api.include_router(**part)",
+    "named tuple": "import typing\nclass Part(typing.NamedTuple):\n    router: APIRouter\n"
+    "for part in [Part(router=debug.router)]: api.include_router(part.router)",
+    "static method": "class Parts:\n    @staticmethod\n    def find(): return [debug.router]\n"
+    "for one in Parts.find(): api.include_router(one)",
     "bean": "@bean\ndef debug_routes() -> APIRouter: return debug.router",
     "other application": "Application(sources=[debug.router])",
 }
@@ -277,6 +286,34 @@ def test_the_check_of_the_configuration_makes_the_same_decision(project: Project
         project.web_runner().prepare().check()
 
 
+def test_code_beyond_the_limit_stops_the_start_until_the_routers_are_listed(
+    project: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(work, "STEPS_MAX", 10)
+    write_switched_off(project, WAYS["keyword"])
+    failure = project.web_runner().fails().to_text()
+    for text in ("more than 10 steps", "shop.debug.router", "shop.web.api", "sources=[", "scan_exclude=["):
+        assert text in failure
+    main = "from shop.web import api\napp = Application('a', [api], scan='shop', scan_exclude='shop.debug')"
+    project.write({"main.py": main})
+    del sys.modules["main"]
+    assert serve(project, "/debug", "/ping") == [404, 200]
+
+
+def test_a_router_that_a_large_table_of_functions_receives_is_not_served(project: Project) -> None:
+    functions = "".join(f"def step{number}(whole, part): ...\n" for number in range(40))
+    table = f"for step in [{', '.join(f'step{number}' for number in range(40))}, add]: step(api, debug.router)"
+    write_switched_off(project, f"{functions}def add(whole, part): whole.include_router(part)\n{table}")
+    assert "shop.debug.router: shop/web.py:" in project.web_runner().fails().to_text()
+
+
+def test_star_imports_of_each_other_stay_within_the_limit(project: Project) -> None:
+    imports = "".join(f"from shop.part{number} import *\n" for number in range(12))
+    part = f"{imports}def add(api): api.include_router(router)"
+    project.write(PROJECT | {f"shop/part{number}.py": f"from shop.debug import *\n{part}" for number in range(12)})
+    assert serve(project, "/debug") == [404]
+
+
 HARMLESS = """
 import logging, uvicorn
 from fastapi.openapi.utils import get_openapi
@@ -344,6 +381,13 @@ LAYOUTS = {
         {
             "main.py": f"def debug():\n    import extras\n{MAIN}",
             "extras.py": "def add(api):\n    from shop import debug\n    api.include_router(debug.router)",
+        }
+    ),
+    "through a module that is never imported": Layout(
+        {
+            "main.py": f"def debug():\n    import extras\n{MAIN}",
+            "extras.py": "from parts import ALL\ndef add(api): api.include_router(ALL[0].router)",
+            "parts.py": "from shop import debug\nFIRST = debug\nALL = [FIRST]",
         }
     ),
     "named like a test": Layout({"shop/load_test.py": UNCALLED, "shop/web.py": "from . import load_test"}),

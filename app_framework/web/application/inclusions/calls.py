@@ -24,6 +24,7 @@ from app_framework.web.application.inclusions.values import (
     NotImported,
     RoutesOf,
     Scope,
+    Unfollowed,
     Value,
     Values,
     name_module,
@@ -46,6 +47,7 @@ _INSPECTORS = re.compile(
 """Functions that neither serve what they receive, nor return it in a wrapper."""
 _SERVERS = ("uvicorn", "hypercorn", "granian", "daphne")
 _READERS = ("get", "pop", "popitem", "values", "items", "keys", "copy", "setdefault", "union")
+_CALLABLES = (type, FunctionType, BuiltinFunctionType, MethodType)
 _FACTORY = re.compile(r"\w*Router|FastAPI|Starlette")
 
 
@@ -122,10 +124,12 @@ class Calls:
     def __init__(self, variables: Variables) -> None:
         self.uses: dict[Existing, list[Use]] = {}
         self._variables = variables
+        self._by_name: dict[str, frozenset[Existing]] = {}
 
     def apply(self, call: Call) -> Values:
         """Return the values of a call's result."""
-        names = {call.name, *(_name_callee(callee)[1] for callee in call.callees)}
+        origins = set(map(_name_callee, call.callees))
+        names = {call.name, *(name for _, name in origins)}
         if call.may_be_included or self._receives_known(call):
             self._variables.called.update(names)
         result = self._apply_inclusion(call, names)
@@ -142,13 +146,18 @@ class Calls:
             result |= {Created(call.node)}
         if any(isinstance(callee, Computed) for callee in call.callees) and call.name not in _READERS:
             result |= {Computed()}
-        modules = {_name_callee(callee)[0] for callee in call.callees} - {""}
-        if call.arguments and (modules - self._variables.files.keys() or not self._find_definitions(call)):
+        if Unfollowed() in call.callees and self._receives_known(call):
+            result |= self._pass_to_unknown(call) | {Computed()}
+        modules = {module for module, _ in origins} - {""}
+        if call.arguments and (not self._variables.files.keys() >= modules or not self._find_definitions(call)):
             result |= self._apply_library(call, names)
         return result | self.apply_definitions(call)
 
     def apply_definitions(self, call: Call) -> Values:
         """Return the result of the application's own classes and functions that a call may reach."""
+        definitions = self._find_definitions(call)
+        if not definitions:
+            return NOTHING
         select = self._variables.select_followed
         followed = replace(
             call,
@@ -156,7 +165,7 @@ class Calls:
             keywords={name: select(values) for name, values in call.keywords.items()},
             unpacked=select(call.unpacked),
         )
-        return NOTHING.union(*(self._apply_definition(followed, scope) for scope in self._find_definitions(call)))
+        return NOTHING.union(*(self._apply_definition(followed, scope) for scope in definitions))
 
     def record(self, effect: Effect, values: Iterable[Value], place: Place, receivers: Values = NOTHING) -> None:
         """Record a use of the tracked objects among some values. An object does not include itself."""
@@ -164,6 +173,7 @@ class Calls:
         # A function can receive an object as the whole in one call, and as the part in another.
         may_be_other = effect is Effect.INCLUDES and Argument() in receivers
         for value in values:
+            self._variables.work.count_steps(1)
             is_reordering = isinstance(value, RoutesOf) and not _is_router(value.whole)
             for target in self._list_tracked([value]):
                 if including != {target} or (may_be_other and not is_reordering):
@@ -194,7 +204,7 @@ class Calls:
     def is_on_collection(self, call: Call) -> bool:
         """Return whether a call such as `add` may be that of a collection, and not of a known class or module."""
         modules = {_name_callee(callee)[0].partition(".")[0] for callee in call.callees}
-        return modules <= {"", *sys.stdlib_module_names} and not any(map(name_module, call.receivers))
+        return modules - {""} <= sys.stdlib_module_names and not any(map(name_module, call.receivers))
 
     def _receives_known(self, call: Call) -> bool:
         """Return whether a call receives a tracked object or a module, so that the code behind it must be read."""
@@ -203,8 +213,8 @@ class Calls:
     def _apply_inclusion(self, call: Call, names: set[str]) -> Values | None:
         """Return the result of a call that includes or mounts something; None for other calls."""
         names = names | {callee.name for callee in call.callees if isinstance(callee, IncludeMethod)}
-        if not any(map(_INSPECTORS.fullmatch, names)) and not self._find_definitions(call):
-            parts = call.keywords.get("routes", NOTHING) | call.keywords.get("middleware", NOTHING)
+        parts = call.keywords.get("routes", NOTHING) | call.keywords.get("middleware", NOTHING)
+        if parts and not (any(map(_INSPECTORS.fullmatch, names)) or self._find_definitions(call)):
             self.record_inclusion(parts, call.place, call.receivers)
         if "include_router" in names:
             given = call.read_argument(0, "router").union(*call.positional)
@@ -244,12 +254,12 @@ class Calls:
     def _find_definitions(self, call: Call) -> list[Scope]:
         """Return the application's own classes and functions that may be called. Methods are found by their name."""
         found = [callee for callee in call.callees if isinstance(callee, Scope)]
-        origins = [_name_callee(callee) for callee in call.callees]
-        for module, name in origins:
-            if module in self._variables.files and not any(scope.file.name == module for scope in found):
-                found += [scope for scope in self._variables.definitions.get(name, ()) if scope.file.name == module]
+        traced = {scope.file.name for scope in found}
+        for module, name in map(_name_callee, call.callees):
+            if module in self._variables.files and module not in traced:
+                found += self._variables.list_definitions(name, module)
         if any(isinstance(receiver, Computed) for receiver in call.receivers):
-            found += self._variables.definitions.get(call.name, ())
+            found += self._variables.list_definitions(call.name)
         return list(dict.fromkeys(found))
 
     def _apply_definition(self, call: Call, definition: Scope) -> Values:
@@ -257,18 +267,23 @@ class Calls:
             if not call.arguments <= {Argument()} or not self._variables.tracked.isdisjoint(call.receivers):
                 self._bind(call, definition)
             if call.may_be_included:
-                self._variables.wanted.add(definition)
+                self._variables.want(definition)
             result = self._variables.read_result(definition)
             if definition.has_decorator("cache", "lru_cache", "cached"):
                 return result | {replace(value, is_returned=True) for value in result if isinstance(value, Created)}
             return frozenset(replace(v, is_returned=True) if isinstance(v, Created) else v for v in result)
+        if not call.arguments:
+            return NOTHING
         ancestors = self._variables.list_ancestors(definition)
-        existing = [value.target for value in ancestors | call.callees if isinstance(value, Existing)]
-        calls = [method for method in self._variables.definitions.get("__call__", ()) if method.parent in ancestors]
-        if any(map(is_asgi_class, existing)) or any(len(_list_parameters(method)) == 4 for method in calls):
+        existing = [
+            value for value in self._variables.select_followed(ancestors | call.callees) if isinstance(value, Existing)
+        ]
+        calls = self._variables.list_methods(ancestors, "__call__")
+        if any(is_asgi_class(value.target) for value in existing) or any(
+            len(_list_parameters(method)) == 4 for method in calls
+        ):
             return self._wrap(call)
-        constructors = self._variables.definitions.get("__init__", ())
-        if constructors := [method for method in constructors if method.parent in ancestors]:
+        if constructors := self._variables.list_methods(ancestors, "__init__"):
             for constructor in constructors:
                 self._bind(call, constructor)
             return NOTHING
@@ -284,11 +299,12 @@ class Calls:
         assert isinstance(function.node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
         signature = function.node.args
         if self._receives_known(call) or not self._variables.tracked.isdisjoint(call.receivers):
-            self._variables.wanted.add(function)
+            self._variables.want(function)
         parameters = _list_parameters(function)
         if function.parent and isinstance(function.parent.node, ast.ClassDef) and parameters[:1] in (["self"], ["cls"]):
             self._variables.assign(function, parameters.pop(0), call.receivers & self._variables.tracked)
         named = [*parameters, *(parameter.arg for parameter in signature.kwonlyargs)]
+        self._variables.work.count_steps(len(named))
         for name in named:
             position = parameters.index(name) if name in parameters else len(call.positional)
             self._variables.assign(function, name, call.read_argument(position, name))
@@ -374,6 +390,9 @@ class Calls:
         texts = [node.value for node in ast.walk(call.node) if isinstance(node, ast.Constant)]
         named = {text.partition(":")[0] for text in texts if isinstance(text, str) and "." in text}
         named.update(filter(None, map(name_module, call.arguments)))
+        if not named:
+            return
+        self._variables.work.count_steps(len(self._variables.files))
         for module in self._variables.files:
             if any(
                 f"{module}.".startswith(f"{name}.") or name.rpartition(".")[0] == module != name.partition(".")[0]
@@ -395,8 +414,10 @@ class Calls:
         """Return the tracked objects that some module has under a name, or all if the name is not known."""
         if not name:
             return self._variables.tracked
-        values = NOTHING.union(*(self._variables.read_existing(module, name) for module in self._variables.files))
-        return self._variables.tracked & values
+        if name not in self._by_name:
+            values = NOTHING.union(*(self._variables.read_existing(module, name) for module in self._variables.files))
+            self._by_name[name] = self._variables.tracked & values
+        return self._by_name[name]
 
 
 def _is_router(value: Existing) -> bool:
@@ -412,7 +433,7 @@ def _name_callee(callee: Value) -> tuple[str, str]:
         target = callee.target
         if type(target) in (staticmethod, classmethod):
             target = getattr(target, "__func__", None)
-        if issubclass(type(target), type | FunctionType | BuiltinFunctionType | MethodType):
+        if issubclass(type(target), _CALLABLES):
             return getattr(target, "__module__", None) or "builtins", getattr(target, "__name__", "")
     return "", ""
 

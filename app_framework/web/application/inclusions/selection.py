@@ -17,6 +17,7 @@ from app_framework.boot.inspection.source_text import list_imported_files, parse
 from app_framework.boot.origin import locate_line
 from app_framework.web.application.inclusions.calls import Effect, Use
 from app_framework.web.application.inclusions.tracing import find_uses
+from app_framework.web.application.inclusions.work import TooManyStepsError
 from app_framework.web.application.parts import find_nested, is_application, is_served, list_parts, list_wrapped
 from app_framework.web.errors import UndecidedRoutesError
 
@@ -36,7 +37,8 @@ class Selection:
         not_served: the found objects that are not served by themselves.
 
     Raises:
-        UndecidedRoutesError: if the source code does not decide about one, or there are several root applications.
+        UndecidedRoutesError: if the source code does not decide about one or is too large to be followed, or there are
+            several root applications.
     """
 
     def __init__(
@@ -46,7 +48,7 @@ class Selection:
         self._home = home
         nested = find_nested([*found, *chosen])
         roots = [target for target in found if id(target) not in nested and not self._is_excluded(target)]
-        self._uses = find_uses(self._files, found) if roots else {}
+        self._uses = self._find_uses(found, roots) if roots else {}
         self._left_out = [target for target in roots if self._find_certain_use(target)]
         roots = [target for target in roots if not self._find_certain_use(target)]
         if any(map(is_application, (*chosen, *list_parts(chosen)))):  # the author has said which one is served
@@ -76,6 +78,20 @@ class Selection:
                 )
             level = logging.INFO if use is not None and use.place.is_conditional else logging.WARNING
             yield level, f"{name} is not served, because {reason}. {offer_to_ignore(name)}"
+
+    def _find_uses(self, found: Sequence[object], roots: Sequence[object]) -> dict[int, list[Use]]:
+        try:
+            return find_uses(self._files, found)
+        except TooManyStepsError as error:
+            description = (
+                f"Following routers through the source code takes {error}, which is the limit. So it cannot be "
+                "decided whether these are meant to be served by themselves:"
+            )
+            raise UndecidedRoutesError(
+                "\n".join([description, *(f"  {self._name(target)}" for target in roots)]),
+                "List those that this node serves in Application(sources=[…]), and leave out the modules of the "
+                "others with scan_exclude=[…].",
+            ) from None
 
     def _check_decided(self, roots: Sequence[object]) -> None:
         applications = [self._name(target) for target in roots if is_application(target)]

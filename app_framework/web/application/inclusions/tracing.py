@@ -1,7 +1,7 @@
 """Follows routers and applications through the source code, to the lines that include, mount or wrap them.
 
 No code runs, and every line counts, whatever condition it stands under. So the order of the lines does not matter:
-passes through the files are repeated until no variable gains a value.
+a file is traced again when something that it has read gains a value, until nothing does.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import ast
 import builtins
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from importlib.machinery import SourcelessFileLoader
@@ -37,13 +37,19 @@ _DECLARATION = re.compile(
     r"^[ \t]*@\w+\.(?:get|post|put|patch|delete|websocket)\(|^\w+(?:: *APIRouter)? *= *APIRouter\(", re.MULTILINE
 )
 """The only ways in which most modules mention their router. Such a module is not parsed."""
+_CHARACTERS_PER_STEP = 10
+"""Parsing this much text takes about as long as a step of the tracing."""
 _WRITERS = ("append", "appendleft", "extend", "insert", "add", "update", "setdefault")
 _ROUTE_LISTS = ("routes", "user_middleware")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 
 def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> dict[int, list[Use]]:
-    """Return the lines that keep each of some objects from being served by itself, by the `id` of the object."""
+    """Return the lines that keep each of some objects from being served by itself, by the `id` of the object.
+
+    Raises:
+        TooManyStepsError: if the code is too large or too entangled to be followed to the end.
+    """
     variables = Variables({file.name: file for file in files}, frozenset(map(Existing.of, objects)))
     identities = {target.identity for target in variables.tracked}
     variables.words.update(_INCLUDING_WORDS, LOOKUPS, ["routes"])
@@ -55,34 +61,88 @@ def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> dict[int, 
             ):
                 variables.words.add(name)
     calls = Calls(variables)
-    trees: dict[OwnFile, ast.Module | None] = {}
-    mentioned = {file: read_words(_DECLARATION.sub("", file.text)) for file in files}
-    progress = None
-    while progress != variables.progress:
-        progress = variables.progress
-        calls.uses.clear()
-        for file in files:
-            if file not in trees and _is_worth_reading(file, mentioned[file], variables):
-                trees[file] = parse_text(file.text) if file.path.suffix == ".py" else None
-        for file, tree in trees.items():
-            if not (tree and _trace_file(file, tree, variables, calls)) and _may_include(file):
-                calls.record(Effect.UNREADABLE, variables.tracked, Place(file, 1))
+    _Passes(variables, calls).run()
     return {target.identity: uses for target, uses in calls.uses.items()}
 
 
-def _is_worth_reading(file: OwnFile, mentioned: frozenset[str], variables: Variables) -> bool:
-    if file.path.suffix != ".py" or file.name in variables.needed:
+class _Passes:
+    """Chooses the files that are traced, and their order."""
+
+    def __init__(self, variables: Variables, calls: Calls) -> None:
+        self._variables = variables
+        self._calls = calls
+        self._work = variables.work
+        self._trees: dict[str, ast.Module | None] = {}
+        self._mentioning: dict[str, list[str]] = defaultdict(list)  # the modules with each word
+        self._defining: dict[str, list[str]] = defaultdict(list)  # those with a class or function of each name
+        self._whole: set[str] = set()  # those of which all statements are traced
+        self._searched_words: set[str] = set()
+        self._searched_calls: set[str] = set()
+        for module, file in variables.files.items():
+            for word in read_words(_DECLARATION.sub("", file.text)):
+                self._mentioning[word].append(module)
+            for name in file.defined_names:
+                self._defining[name].append(module)
+            if file.path.suffix != ".py":
+                self._work.outdated.add(module)
+
+    def run(self) -> None:
+        """Trace until a pass through all chosen files learns nothing. The uses are those of that pass."""
+        progress = None
+        while progress != self._variables.progress:
+            while modules := self._choose_modules():
+                for module in modules:
+                    self._trace_module(module)
+            progress = self._variables.progress
+            self._calls.uses.clear()
+            for module in sorted(self._trees):
+                self._trace_module(module)
+
+    def _choose_modules(self) -> list[str]:
+        """Return the modules to trace next. New ones come first, because each may outdate the others again."""
+        outdated = self._work.outdated
+        for word in self._variables.words - self._searched_words:
+            self._searched_words.add(word)
+            outdated.update(self._mentioning.get(word, ()))
+            self._whole.update(self._mentioning.get(word, ()))
+        for name in self._variables.called - self._searched_calls:
+            self._searched_calls.add(name)
+            outdated.update(module for module in self._defining.get(name, ()) if module not in self._whole)
+            self._whole.update(self._defining.get(name, ()))
+        unread = self._variables.needed.keys() | outdated
+        return sorted([module for module in unread if module not in self._trees] or outdated)
+
+    def _trace_module(self, module: str) -> None:
+        file = self._variables.files[module]
+        if module not in self._trees:
+            self._work.count_steps(len(file.text) // _CHARACTERS_PER_STEP)
+            self._trees[module] = parse_text(file.text) if file.path.suffix == ".py" else None
+        self._work.module = module
+        self._work.outdated.discard(module)
+        tree = self._trees[module]
+        if not (tree and self._trace_tree(file, tree)) and _may_include(file):
+            self._calls.record(Effect.UNREADABLE, self._variables.tracked, Place(file, 1))
+
+    def _trace_tree(self, file: OwnFile, tree: ast.Module) -> bool:
+        """Make one pass through a file. Return False if it is nested too deeply for that."""
+        statements = tree.body
+        if file.name not in self._whole:  # the rest would need variables of further modules, and so on through all
+            needed = self._variables.list_needed(file.name)
+            statements = [statement for statement in statements if _may_assign(statement, needed, file)]
+        try:
+            _Tracer(self._variables.enter(tree, file, None), self._variables, self._calls).run(statements)
+        except RecursionError:
+            return False
         return True
-    return not (mentioned.isdisjoint(variables.words) and file.defined_names.isdisjoint(variables.called))
 
 
-def _trace_file(file: OwnFile, tree: ast.Module, variables: Variables, calls: Calls) -> bool:
-    """Make one pass through a file. Return False if it is nested too deeply for that."""
-    try:
-        _Tracer(variables.enter(tree, file, None), variables, calls).run(tree.body)
-    except RecursionError:
-        return False
-    return True
+def _may_assign(statement: ast.stmt, names: set[str], file: OwnFile) -> bool:
+    """Return whether a statement at the top level of a module may give a value to one of some variables."""
+    if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+        return statement.name in names
+    if isinstance(statement, ast.Import | ast.ImportFrom):
+        return True
+    return not names.isdisjoint(file.list_words(statement.lineno, statement.end_lineno or statement.lineno))
 
 
 def _may_include(file: OwnFile) -> bool:
@@ -116,6 +176,7 @@ class _Tracer:
     def _trace(self, node: ast.AST) -> Values:
         if isinstance(node, ast.expr):
             return self._evaluate(node)
+        self._variables.work.count_steps(1)
         match node:
             case ast.Import() | ast.ImportFrom():
                 self._import(node)
@@ -146,6 +207,11 @@ class _Tracer:
         return NOTHING
 
     def _evaluate(self, node: ast.expr) -> Values:
+        values = self._compute_values(node)
+        self._variables.work.count_steps(1 + len(values))
+        return self._variables.summarize_unrelated(values)
+
+    def _compute_values(self, node: ast.expr) -> Values:
         match node:
             case ast.Constant():
                 return NOTHING
@@ -240,7 +306,9 @@ class _Tracer:
                 if name := getattr(pattern, "name", None):
                     self._variables.assign(self._scope, name, subject)
         # The code of a script is not a choice. It is what the author runs.
-        is_script = isinstance(node, ast.If) and "__main__" in ast.unparse(node.test)
+        is_script = (
+            isinstance(node, ast.If) and "__main__" in self._scope.words and "__main__" in ast.unparse(node.test)
+        )
         inner = _Tracer(self._scope, self._variables, self._calls, is_conditional=self._is_conditional or not is_script)
         inner.run(ast.iter_child_nodes(node))
 
@@ -258,7 +326,7 @@ class _Tracer:
                     self._assign(target, self._evaluate(item))
                 return
         module = self._scope.node
-        has_run = isinstance(module, ast.Module) and isinstance(value, ast.Call) and statement in module.body
+        has_run = statement in self._scope.statements
         existing = self._variables.list_existing(self._scope.file.name)
         if has_run and isinstance(value, ast.Call) and isinstance(first, ast.Name) and first.id in existing:
             values = self._call(value, assigned=[existing[first.id]])

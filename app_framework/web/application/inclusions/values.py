@@ -65,6 +65,11 @@ class Argument:
 
 
 @dataclass(frozen=True, slots=True)
+class Unfollowed:
+    """Any of the classes, functions and enum members of a large table. Its call is one of code that is not read."""
+
+
+@dataclass(frozen=True, slots=True)
 class IncludeMethod:
     """`include_router`, `mount` or `host` of some object."""
 
@@ -91,6 +96,16 @@ class Scope:
             return self.file.list_words(self.node.lineno, self.node.end_lineno or self.node.lineno)
         return self.file.words
 
+    @cached_property
+    def statements(self) -> frozenset[ast.stmt]:
+        """The statements at the top level of the module; none for a class or a function."""
+        return frozenset(self.node.body if isinstance(self.node, ast.Module) else ())
+
+    @cached_property
+    def is_enum(self) -> bool:
+        """Whether it is an enumeration."""
+        return any(ast.unparse(base).endswith("Enum") for base in getattr(self.node, "bases", ()))
+
     @property
     def name(self) -> str:
         """The name of the class or function."""
@@ -105,7 +120,9 @@ class Scope:
         return False
 
 
-Value: TypeAlias = Existing | RoutesOf | NotImported | Computed | Created | Argument | IncludeMethod | Scope
+Value: TypeAlias = (
+    Existing | RoutesOf | NotImported | Computed | Created | Argument | Unfollowed | IncludeMethod | Scope
+)
 Values: TypeAlias = frozenset[Value]
 NOTHING: Values = frozenset()
 

@@ -7,7 +7,9 @@ import inspect
 import sys
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping
+from enum import Enum
 from itertools import accumulate
+from types import FunctionType, MethodType
 
 from app_framework.boot.inspection.own_code import OwnFile
 from app_framework.web.application.inclusions.values import (
@@ -20,12 +22,14 @@ from app_framework.web.application.inclusions.values import (
     NotImported,
     RoutesOf,
     Scope,
+    Unfollowed,
     Value,
     Values,
     name_module,
     read_module,
     read_object,
 )
+from app_framework.web.application.inclusions.work import Work
 from app_framework.web.application.parts import is_asgi_class
 
 INCLUDE_METHODS = ("include_router", "mount", "host")
@@ -33,6 +37,13 @@ RESULT = "return"
 """The variable that holds what a function returns or yields."""
 BASES = "class"
 """The variable that holds the base classes of a class."""
+SUBCLASSES = "from"
+"""The variable that holds the classes that are derived from a class."""
+NEEDED = "import"
+"""The variable that changes when another variable of a module is needed."""
+_UNRELATED_MAX = 32
+"""The most definitions in one expression that are followed although they lead to no tracked object."""
+_DEFINITIONS = (type, FunctionType, MethodType, classmethod, staticmethod, Enum)
 _NAME_PARTS_MAX = 8  # `node = node.parent` would make names longer for ever
 
 
@@ -47,19 +58,19 @@ class Variables:
         words: the names through which a tracked object can be reached. Code without any of them is not read.
         called: the names of the classes and functions whose files are read for their calls.
         wanted: the functions that are read for their calls.
-        needed: the modules that are not imported, and whose variables were read.
-        definitions: the classes and functions, by name.
+        needed: the variables that were read, by the name of their module, if that has not been imported.
+        work: the steps so far, and the files that must be traced again.
     """
 
     def __init__(self, files: Mapping[str, OwnFile], tracked: frozenset[Existing]) -> None:
         self.files = files
         self.tracked = tracked
-        self._changes = 0
+        self.work = Work()
         self.words: set[str] = set()
         self.called: set[str] = set()
         self.wanted: set[Scope] = set()
-        self.needed: set[str] = set()
-        self.definitions: dict[str, list[Scope]] = defaultdict(list)
+        self.needed: dict[str, set[str]] = {}
+        self._definitions: dict[tuple[Scope | str | None, str], list[Scope]] = defaultdict(list)
         self._values: dict[Hashable, Values] = {}
         self._imports: dict[tuple[Hashable, str], set[tuple[str, str]]] = defaultdict(set)
         self._existing: dict[tuple[str, str], Values] = {}
@@ -67,6 +78,7 @@ class Variables:
         self._aliases: dict[tuple[Hashable, str], set[tuple[Scope, ast.expr]]] = defaultdict(set)
         self._packages = {above for name in files for above in accumulate(name.split(".")[:-1], "{}.{}".format)}
         self._holders: dict[Existing, bool] = {}
+        self._followed: dict[Existing, bool] = {}
         self._members: dict[tuple[Existing, str], Values] = {}
         self._created: dict[ast.Call, set[tuple[str, str]]] = defaultdict(set)  # the variables with each result
         self._scopes: dict[ast.AST, Scope] = {}
@@ -74,7 +86,7 @@ class Variables:
     @property
     def progress(self) -> int:
         """A number that grows with everything that is learned."""
-        return self._changes + len(self.words) + len(self.called) + len(self.wanted) + len(self.needed)
+        return self.work.changes + len(self.words) + len(self.called) + len(self.wanted)
 
     def enter(self, node: ast.AST, file: OwnFile, parent: Scope | None) -> Scope:
         """Return the scope of a module, a class or a function."""
@@ -82,9 +94,25 @@ class Variables:
             scope = Scope(file, node, parent)
             self._scopes[node] = scope
             if scope.name:
-                self.definitions[scope.name].append(scope)
-            self._changes += 1
+                for place in (None, file.name, parent):
+                    self._definitions[place, scope.name].append(scope)
+                    self.work.record_change((place, "def", scope.name))
         return self._scopes[node]
+
+    def list_definitions(self, name: str, place: Scope | str | None = None) -> list[Scope]:
+        """Return the classes and functions with a name: those of a class, those in a module at any depth, or all."""
+        self.work.record_read((place, "def", name))
+        return self._definitions.get((place, name), [])
+
+    def list_methods(self, classes: Values, name: str) -> list[Scope]:
+        """Return the methods with a name that some classes define."""
+        return [method for cls in classes if isinstance(cls, Scope) for method in self.list_definitions(name, cls)]
+
+    def want(self, function: Scope) -> None:
+        """Have a function read for its calls."""
+        if function not in self.wanted:
+            self.wanted.add(function)
+            self.work.outdated.add(function.file.name)
 
     def is_relevant(self, value: Value) -> bool:
         """Return whether a value is a tracked object, or may lead to one."""
@@ -95,6 +123,21 @@ class Variables:
     def select_followed(self, values: Values) -> Values:
         """Return the values that are followed into parameters, results and attributes. All would take minutes."""
         return frozenset(filter(self._is_followed, values))
+
+    def summarize_unrelated(self, values: Values) -> Values:
+        """Replace the many definitions in a large table by one value, so that a call need not enter them all."""
+        if len(values) <= _UNRELATED_MAX:
+            return values
+        unrelated = list(filter(self._is_unrelated, values))
+        if len(unrelated) <= _UNRELATED_MAX:
+            return values
+        return values.difference(unrelated) | {Unfollowed()}
+
+    def _is_unrelated(self, value: Value) -> bool:
+        if isinstance(value, Scope):
+            return self.read_result(value) <= {Argument()}
+        is_definition = isinstance(value, Existing) and issubclass(type(value.target), _DEFINITIONS)
+        return is_definition and not self._is_followed(value)
 
     def may_hold(self, value: Value) -> bool:
         """Return whether a value may have a tracked object as an attribute."""
@@ -108,38 +151,58 @@ class Variables:
 
     def _is_followed(self, value: Value) -> bool:
         if isinstance(value, Existing):
-            return value in self.tracked or self.may_hold(value) or is_asgi_class(value.target)
+            if value not in self._followed:
+                self._followed[value] = value in self.tracked or self.may_hold(value) or is_asgi_class(value.target)
+            return self._followed[value]
         if isinstance(value, Scope | NotImported):
             return self.is_relevant(value)
-        return True
+        return not isinstance(value, Unfollowed)
 
     def read(self, scope: Scope, name: str) -> Values:
         """Return the values of a name, as the code of a scope sees it."""
         owner = _find_owner(scope, name)
         if isinstance(owner, str):
             return self.read_global(owner, name)
-        values = self._values.get((owner, name), NOTHING)
+        values = self._get((owner, name))
         for module, imported in self._imports.get((owner, name), ()):
             values |= self._read_member(module, imported)
         return values
 
-    def read_global(self, module: str, name: str, seen: tuple[tuple[str, str], ...] = ()) -> Values:
-        """Return the values of a variable of a module: the present one, and all that its code assigns or imports."""
+    def read_global(self, module: str, name: str, seen: dict[tuple[str, str], Values] | None = None) -> Values:
+        """Return the values of a variable of a module: the present one, and all that its code assigns or imports.
+
+        `seen` has the variables that this search has reached, because many chains of imports can lead to each.
+        """
+        seen = {} if seen is None else seen
         if (module, name) in seen:
-            return NOTHING
-        values = self._values.get((module, name), NOTHING)
+            return seen[module, name]
+        seen[module, name] = NOTHING
+        values = self._get((module, name))
         existing = self.read_existing(module, name)
         if not existing.isdisjoint(self.tracked):  # it is known which of the objects of a factory this one is
             values = frozenset(value for value in values if not isinstance(value, Created))
-        seen = (*seen, (module, name))
         for origin, imported in self._imports.get((module, name), ()):
             values |= self._read_member(origin, imported, seen)
+        self.work.record_read((module, "*"))
         for origin, _ in self._imports.get((module, "*"), ()):
             values |= self.read_global(origin, name, seen)
         file = self.files.get(module)
-        if file is not None and file.module is None and name in file.words and name not in file.defined_names:
-            self.needed.add(module)
-        return values | existing
+        if file is not None and file.module is None and name in file.words:
+            self._need(file, name)
+        seen[module, name] = values | existing
+        return seen[module, name]
+
+    def _need(self, file: OwnFile, name: str) -> None:
+        """Have the statements read that give a variable its value. Calls of other modules find definitions by name."""
+        is_found_by_name = name in file.defined_names and file.name != self.work.module
+        if not is_found_by_name and name not in self.needed.setdefault(file.name, set()):
+            self.needed[file.name].add(name)
+            self.work.record_change((file.name, NEEDED))
+
+    def list_needed(self, module: str) -> set[str]:
+        """Return the variables that were read of a module that has not been imported."""
+        self.work.record_read((module, NEEDED))
+        return self.needed.get(module, set())
 
     def read_existing(self, module: str, name: str) -> Values:
         """Return the present value of a variable of a module."""
@@ -154,6 +217,7 @@ class Variables:
 
     def find_created(self, created: Created) -> Iterator[Existing]:
         """Yield the tracked objects in the variables of modules that a call may have created."""
+        self.work.record_read(created.call)
         for module, name in self._created.get(created.call, ()):
             yield from self.tracked & self.read_existing(module, name)
 
@@ -163,25 +227,36 @@ class Variables:
         self._add((owner, name), values, name if isinstance(owner, str) else "")
         for value in values:
             if isinstance(owner, str) and isinstance(value, Created) and value.is_returned:
-                self._created[value.call].add((owner, name))
+                self._add_created(value.call, owner, name)
         if isinstance(owner, Scope) and isinstance(owner.node, ast.ClassDef):
             self.assign_attribute(NOTHING, name, values, owner)
-            if any(ast.unparse(base).endswith("Enum") for base in owner.node.bases):
+            if owner.is_enum:
                 self.assign_attribute(NOTHING, "value", values, owner)
+
+    def _add_created(self, call: ast.Call, module: str, name: str) -> None:
+        if (module, name) not in self._created[call]:
+            self._created[call].add((module, name))
+            self.work.record_change(call)
 
     def assign_bases(self, cls: Scope, values: Values) -> None:
         """Add base classes to a class."""
         self._add((cls, BASES), values, "")
+        for base in values:
+            if isinstance(base, Scope):
+                self._add((base, SUBCLASSES), frozenset([cls]), "")
 
     def list_ancestors(self, cls: Scope) -> Values:
         """Return a class with its base classes, at any depth."""
-        ancestors: set[Value] = {cls}
+        return self._list_related(cls, BASES)
+
+    def _list_related(self, cls: Scope, relation: str) -> Values:
+        related: set[Value] = {cls}
         waiting = [cls]
         while waiting:
-            further = self._values.get((waiting.pop(), BASES), NOTHING) - ancestors
-            ancestors |= further
-            waiting += [base for base in further if isinstance(base, Scope)]
-        return frozenset(ancestors)
+            further = self._get((waiting.pop(), relation)) - related
+            related |= further
+            waiting += [other for other in further if isinstance(other, Scope)]
+        return frozenset(related)
 
     def assign_result(self, function: Scope, values: Values) -> None:
         """Add values to what a function returns."""
@@ -196,26 +271,29 @@ class Variables:
 
     def read_result(self, function: Scope) -> Values:
         """Return what a function may return."""
-        return self._values.get((function, RESULT), NOTHING)
+        return self._get((function, RESULT))
 
     def add_items(self, scope: Scope, name: str, values: Values) -> None:
         """Add values to a collection, which may have been imported from another module."""
         self.assign(scope, name, values)
-        waiting = list(self._imports.get((_find_owner(scope, name), name), ()))
+        variable = (_find_owner(scope, name), name)
+        self.work.record_read(variable)
+        waiting = list(self._imports.get(variable, ()))
         seen = set(waiting)
         while waiting:
             origin = waiting.pop()
             self._add(origin, values, origin[1])
+            self.work.record_read(origin)
             further = self._imports.get(origin, set()) - seen
             seen |= further
             waiting += further
 
     def add_alias(self, scope: Scope, name: str, original: ast.expr) -> None:
         """Note that a variable is another name for a collection."""
-        aliases = self._aliases[_find_owner(scope, name), name]
-        if (scope, original) not in aliases:
-            aliases.add((scope, original))
-            self._changes += 1
+        variable = (_find_owner(scope, name), name)
+        if (scope, original) not in self._aliases[variable]:
+            self._aliases[variable].add((scope, original))
+            self.work.record_change(variable)
 
     def list_aliases(self, scope: Scope, name: str) -> list[tuple[Scope, ast.expr]]:
         """Return the expressions for which a variable is another name, each with its scope."""
@@ -223,10 +301,10 @@ class Variables:
 
     def add_import(self, scope: Scope, name: str, module: str, imported: str) -> None:
         """Note that a variable is what another module has under some name."""
-        origins = self._imports[_find_owner(scope, name), name]
-        if (module, imported) not in origins:
-            origins.add((module, imported))
-            self._changes += 1
+        variable = (_find_owner(scope, name), name)
+        if (module, imported) not in self._imports[variable]:
+            self._imports[variable].add((module, imported))
+            self.work.record_change(variable)
         if imported in self.words and name != "*":
             self.words.add(name)
 
@@ -249,11 +327,10 @@ class Variables:
         if owners and all(map(name_module, owners)):
             return frozenset(values)
         if cls is not None and cls in self._classes[name]:
-            for other in self._classes[name]:
-                if other is None or other in self.list_ancestors(cls) or cls in self.list_ancestors(other):
-                    values.update(self._values.get((other, "self", name), NOTHING))
+            for other in (None, *self.list_ancestors(cls), *self._list_related(cls, SUBCLASSES)):
+                values.update(self._get((other, "self", name)))
             return frozenset(values)
-        return self._values.get(name, NOTHING).union(values)
+        return self._get(name).union(values)
 
     def _read_attribute_of(self, owner: Value, name: str) -> Values:
         if module := name_module(owner):
@@ -262,7 +339,7 @@ class Variables:
             return self._read_member(module, name)
         if isinstance(owner, Computed):
             return frozenset([owner if name == "routes" else Computed(name)]) if name in self.words else NOTHING
-        if isinstance(owner, Argument):
+        if isinstance(owner, Argument | Unfollowed):
             return frozenset([owner])
         if isinstance(owner, RoutesOf):
             return frozenset([owner]) if name in ("endpoint", "app") else NOTHING
@@ -281,7 +358,7 @@ class Variables:
         # An attribute that it lacks belongs to an object that holds it.
         return frozenset([owner]) if member is owner or name in ("router", "app") else NOTHING
 
-    def _read_member(self, module: str, name: str, seen: tuple[tuple[str, str], ...] = ()) -> Values:
+    def _read_member(self, module: str, name: str, seen: dict[tuple[str, str], Values] | None = None) -> Values:
         """Return a variable of a module, or the module below it."""
         values = self.read_global(module, name, seen)
         full_name = f"{module}.{name}"
@@ -292,11 +369,17 @@ class Variables:
             return frozenset([NotImported(full_name)])  # a folder without `__init__.py`
         return values
 
+    def _get(self, key: Hashable) -> Values:
+        values = self._values.get(key, NOTHING)
+        self.work.record_read(key)
+        self.work.count_steps(1 + len(values))
+        return values
+
     def _add(self, key: Hashable, values: Values, word: str) -> None:
         known = self._values.get(key, NOTHING)
         if not values <= known:
             self._values[key] = known | values
-            self._changes += 1
+            self.work.record_change(key)
             if word and any(value in self.tracked or isinstance(value, RoutesOf | Computed) for value in values):
                 self.words.add(word)
 
