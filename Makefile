@@ -78,7 +78,7 @@ test-durability: $(READY) ## kill real nodes and restore their disks, and look f
 	@$(BIN)/python -m pytest -m durability -n 3 --maxschedchunk 1 $(DEADLINE) $(ARGS)
 
 test-all: $(READY) ## run the tests of test, test-slow, test-processes and test-durability together
-	@$(BIN)/python -m pytest -m "($(USUAL)) or durability" -n 3 --dist loadfile --slowest-files 25 $(RESUMED) $(DEADLINE) $(ARGS)
+	@$(BIN)/python -m pytest -m "($(USUAL)) or durability" -n 3 --dist loadfile --slowest-files 25 $(BRIEF) $(RESUMED) $(DEADLINE) $(ARGS)
 
 test-installed: $(READY) $(UV) ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(DEADLINE) $(ARGS)
