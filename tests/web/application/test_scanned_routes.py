@@ -302,7 +302,10 @@ def test_code_beyond_the_limit_stops_the_start_until_the_routers_are_listed(
 
 def test_a_router_that_a_large_table_of_functions_receives_is_not_served(project: Project) -> None:
     functions = "".join(f"def step{number}(whole, part): ...\n" for number in range(40))
-    table = f"for step in [{', '.join(f'step{number}' for number in range(40))}, add]: step(api, debug.router)"
+    functions += "def followed(whole, part): return debug.router\n"
+    table = (
+        f"for step in [{', '.join(f'step{number}' for number in range(40))}, followed, add]: step(api, debug.router)"
+    )
     write_switched_off(project, f"{functions}def add(whole, part): whole.include_router(part)\n{table}")
     assert "shop.debug.router: shop/web.py:" in project.web_runner().fails().to_text()
 
