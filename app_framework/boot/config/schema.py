@@ -33,13 +33,13 @@ def json_schema(models: Iterable[type[ConfigProperties]], known_sections: Mappin
     definitions = shared.get("$defs", {})
     root: Schema = {"type": "object", "properties": {}, "additionalProperties": False}
     for model in all_models:
-        own = _unfolded(by_model[model, "validation"], definitions)
+        own = _resolve_reference(by_model[model, "validation"], definitions)
         path = prefix_of(model).split(".") if prefix_of(model) else []
         _place(root, path, own, definitions)
     for section, distribution in known_sections.items():
-        root["properties"].setdefault(section, _not_installed(distribution))
-    whole = {name: _relaxed(schema) for name, schema in definitions.items()}
-    properties = {name: _relaxed(schema) for name, schema in sorted(root["properties"].items())}
+        root["properties"].setdefault(section, _describe_missing_starter(distribution))
+    whole = {name: _allow_placeholders(schema) for name, schema in definitions.items()}
+    properties = {name: _allow_placeholders(schema) for name, schema in sorted(root["properties"].items())}
     schema = {
         "$schema": _DRAFT,
         "title": "application.yml",
@@ -51,7 +51,7 @@ def json_schema(models: Iterable[type[ConfigProperties]], known_sections: Mappin
     return schema
 
 
-def _unfolded(schema: Schema, definitions: Mapping[str, Schema]) -> Schema:
+def _resolve_reference(schema: Schema, definitions: Mapping[str, Schema]) -> Schema:
     """Return the schema that a reference stands for, so that keys of other models can be added."""
     while "$ref" in schema:
         schema = definitions[schema["$ref"].rpartition("/")[2]]
@@ -63,7 +63,7 @@ def _place(node: Schema, path: list[str], own: Schema, definitions: Mapping[str,
     for part in path:
         properties = node.setdefault("properties", {})
         fresh: Schema = {"type": "object", "additionalProperties": False}
-        inner = _unfolded(properties.get(part, fresh), definitions)
+        inner = _resolve_reference(properties.get(part, fresh), definitions)
         inner["properties"] = dict(inner.get("properties", {}))
         properties[part] = inner
         node = inner
@@ -73,15 +73,15 @@ def _place(node: Schema, path: list[str], own: Schema, definitions: Mapping[str,
             node.setdefault(key, value)
 
 
-def _not_installed(distribution: str) -> Schema:
+def _describe_missing_starter(distribution: str) -> Schema:
     text = f"Needs {distribution}, which is not installed: {install_command(distribution)}"
     return {"description": text, "not": {}}
 
 
-def _relaxed(schema: Any) -> Any:
+def _allow_placeholders(schema: Any) -> Any:
     """Return a draft-07 schema in which every scalar may be a placeholder."""
     if isinstance(schema, list):
-        return [_relaxed(item) for item in schema]
+        return [_allow_placeholders(item) for item in schema]
     if not isinstance(schema, dict):
         return schema
     about = {key: schema[key] for key in _ABOUT if key in schema}
@@ -95,15 +95,15 @@ def _relaxed(schema: Any) -> Any:
             return {**about, "anyOf": _members(rest[union])}
     if rest.get("type") == "object" and not rest.keys() & {"required", "minProperties"}:
         rest["type"] = ["object", "null"]  # a section with all its keys commented out
-    return {**about, **{key: _inner(key, value) for key, value in rest.items()}}
+    return {**about, **{key: _convert_keyword(key, value) for key, value in rest.items()}}
 
 
-def _inner(key: str, value: Any) -> Any:
+def _convert_keyword(key: str, value: Any) -> Any:
     """Return the converted value of one schema keyword."""
     if key in ("properties", "patternProperties"):
-        return {name: _relaxed(subschema) for name, subschema in value.items()}
+        return {name: _allow_placeholders(subschema) for name, subschema in value.items()}
     if key in ("items", "additionalProperties", "prefixItems", "allOf"):
-        return _relaxed(value)
+        return _allow_placeholders(value)
     return value
 
 
@@ -114,7 +114,7 @@ def _members(union: Iterable[Schema]) -> list[Schema]:
         if _is_scalar(member):
             flat.append({key: value for key, value in member.items() if key != "title"})
         else:
-            relaxed = _relaxed(member)
+            relaxed = _allow_placeholders(member)
             flat.extend(relaxed["anyOf"] if set(relaxed) == {"anyOf"} else [relaxed])
     if any(map(_is_scalar, flat)) and _PLACEHOLDER not in flat:
         flat.append(_PLACEHOLDER)

@@ -86,20 +86,22 @@ def _reader(shell: Shell) -> Callable[[], str]:
         from prompt_toolkit.completion import NestedCompleter
         from prompt_toolkit.history import FileHistory, History, InMemoryHistory
     except ModuleNotFoundError:
-        return lambda: input(_prompt(shell))
+        return lambda: input(_format_prompt(shell))
     try:
-        history: History = FileHistory(str(_history_file()))
+        history: History = FileHistory(str(_create_history_file()))
     except OSError:  # the user may have no home folder, as in a container
         history = InMemoryHistory()
-    session: PromptSession[str] = PromptSession(completer=NestedCompleter.from_nested_dict(_words()), history=history)
-    return lambda: session.prompt(_prompt(shell))
+    session: PromptSession[str] = PromptSession(
+        completer=NestedCompleter.from_nested_dict(_list_command_words()), history=history
+    )
+    return lambda: session.prompt(_format_prompt(shell))
 
 
-def _prompt(shell: Shell) -> str:
+def _format_prompt(shell: Shell) -> str:
     return f"{shell.place or 'af'}> "
 
 
-def _words() -> dict[str, dict[str, None] | None]:
+def _list_command_words() -> dict[str, dict[str, None] | None]:
     """Return the first words of all commands, each with its possible second words."""
     found: dict[str, dict[str, None] | None] = {}
     for shell_command in COMMANDS:
@@ -110,7 +112,7 @@ def _words() -> dict[str, dict[str, None] | None]:
     return found
 
 
-def _history_file() -> Path:
+def _create_history_file() -> Path:
     """Return a history file that only this user can read, because it may contain data."""
     from app_framework._internal.files.disk import find_state_folder
 
