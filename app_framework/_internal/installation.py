@@ -43,7 +43,7 @@ def install_command(requirement: str, *options: str) -> str:
     found = _NAME.match(requirement)
     name = found[0] if found else requirement
     is_ours = name == FRAMEWORK or name.startswith(STARTER)
-    places = _place_of_ours(name) if is_ours else _place(source_of(name)) or [requirement]
+    places = _locate_own_packages(name) if is_ours else _place(source_of(name)) or [requirement]
     if name == FRAMEWORK and (extras := _EXTRAS.search(requirement)):
         place = places.pop()
         places.append(f"{name}{extras[0]} @ {place}" if "://" in place else place + extras[0])
@@ -63,7 +63,7 @@ def source_of(installed: str | Distribution) -> dict[str, Any]:
     return source
 
 
-def _place_of_ours(name: str) -> list[str]:
+def _locate_own_packages(name: str) -> list[str]:
     """Return the arguments for the framework, and for one of its starters, from where the framework came."""
     from app_framework import __version__
 

@@ -72,13 +72,15 @@ def read_error_entry(part: object, code: str) -> ErrorEntry:
         part = SimpleNamespace(**part)
     return ErrorEntry(
         code=getattr(part, "code", code),
-        detail=_clipped(getattr(part, "detail", None) or str(part), DETAIL_CHARS_MAX),
-        field=_clipped(getattr(part, "field", None) or _PATH_FIELDS.get(getattr(part, "code", code)), FIELD_CHARS_MAX),
+        detail=_clip_text(getattr(part, "detail", None) or str(part), DETAIL_CHARS_MAX),
+        field=_clip_text(
+            getattr(part, "field", None) or _PATH_FIELDS.get(getattr(part, "code", code)), FIELD_CHARS_MAX
+        ),
         near=tuple(getattr(part, "near", None) or ()),
     )
 
 
-def _clipped(text: Text, most: int) -> Text:
+def _clip_text(text: Text, most: int) -> Text:
     return f"{text[:most]}…" if text is not None and len(text) > most else text
 
 

@@ -48,7 +48,7 @@ def refuse_attribute(owner: object, name: str) -> NoReturn:
 
         for cls in type(owner).__mro__:
             if advice := find_advice(ATTRIBUTES.get(cls.__name__, {}), name):
-                raise AttributeError(f"{missing}. {_instead(advice)}")
+                raise AttributeError(f"{missing}. {_format_advice(advice)}")
     raise AttributeError(missing, name=name, obj=owner)
 
 
@@ -75,7 +75,7 @@ def _advise_on_name(module: str, name: str) -> str:
 
     homes = [package for package in _PACKAGES if name in vars(import_module(package)).get("__all__", ())]
     ways = [*filter(None, [find_advice(NAMES, name)]), *(f"`from {home} import {name}`" for home in homes[:1])]
-    return _instead(", or ".join(ways)) if ways else did_you_mean(near_matches(name, sys.modules[module].__all__))
+    return _format_advice(", or ".join(ways)) if ways else did_you_mean(near_matches(name, sys.modules[module].__all__))
 
 
 def _advise_on_arguments(function: Callable[..., Any], given: list[str]) -> str:
@@ -92,10 +92,10 @@ def _advise_on_arguments(function: Callable[..., Any], given: list[str]) -> str:
     table = KEYWORDS.get(function.__qualname__.removesuffix(".__init__").rpartition(".")[2], {})
     for name in given:
         if name not in known and (advice := find_advice(table, name)):
-            return _instead(advice)
+            return _format_advice(advice)
     keywords = ", ".join(f"{name}=" for name in known if name != "self")
     return f"Its keywords are {keywords}" if keywords else "It has no keywords"
 
 
-def _instead(advice: str) -> str:
+def _format_advice(advice: str) -> str:
     return f"Instead, use {advice}"

@@ -270,7 +270,7 @@ async def _serve(
     data_folder = context.environment.bind(AppProperties).data_dir
     with signals.stopping_in_order(), temporary_files(data_folder):
         async with context:
-            for line in _summary(context).splitlines():
+            for line in _summarize_startup(context).splitlines():
                 _logger.info(line)
             with _announced(context, ready_file):
                 await context.stop_requested()
@@ -300,7 +300,7 @@ def _announced(context: ApplicationContext, ready_file: Path | None) -> Iterator
         ready_file.unlink(missing_ok=True)
 
 
-def _summary(context: ApplicationContext) -> str:
+def _summarize_startup(context: ApplicationContext) -> str:
     from app_framework import __version__
 
     environment = context.environment
@@ -312,7 +312,7 @@ def _summary(context: ApplicationContext) -> str:
         pid=os.getpid(),
         profiles=environment.active_profiles,
         sources=context.source_names(),
-        starters=_starters(context),
+        starters=_list_starters(context),
         components=len(context.definitions),
         elapsed_s=context.startup.elapsed_s,
         slowest=context.startup.slowest("create", "component"),
@@ -326,7 +326,7 @@ def _summary(context: ApplicationContext) -> str:
     )
 
 
-def _starters(context: ApplicationContext) -> Iterator[StarterLine]:
+def _list_starters(context: ApplicationContext) -> Iterator[StarterLine]:
     """Yield the installed starters. Those of several parts also list which are on. `af conditions` has the reasons."""
     for starter, line in zip(context.installed.starters, context.starter_lines(), strict=True):
         if len(starter.ids) == 1:

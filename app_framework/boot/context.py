@@ -383,7 +383,7 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when no component, or more than one, matches.
         """
-        value: T = self.store.argument(self._core.bind(_parameter_of(wanted, name), in_request=False), self.store.get)
+        value: T = self.store.argument(self._core.bind(_make_parameter(wanted, name), in_request=False), self.store.get)
         return value
 
     def all(self, wanted: type[T]) -> list[T]:
@@ -415,7 +415,7 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when no component, or more than one, matches.
         """
-        parameter = _parameter_of(wanted, name)
+        parameter = _make_parameter(wanted, name)
         return self.definitions[self.bind(replace(parameter.whole or parameter, is_optional=False)).names[0]]
 
     def binding_of(self, wanted: Any, name: str | None = None) -> Binding:
@@ -424,7 +424,7 @@ class ApplicationContext:
         Raises:
             NoSuchComponentError: when a constructor with this hint would be refused.
         """
-        return self.bind(_parameter_of(wanted, name))
+        return self.bind(_make_parameter(wanted, name))
 
     def bind(self, parameter: Parameter) -> Binding:
         """Return the components for the parameter of a function, as if it were one of a constructor.
@@ -649,7 +649,7 @@ def core_of(context: ApplicationContext) -> ContextCore:
     return context._core
 
 
-def _parameter_of(wanted: Any, name: str | None) -> Parameter:
+def _make_parameter(wanted: Any, name: str | None) -> Parameter:
     """Return the parameter that a look-up stands for."""
     parameter = read_parameter("", wanted)
     if not name:

@@ -323,7 +323,7 @@ def auto_configuration(
     def decorate(cls: C) -> C:
         record = AutoConfigurationMarker(
             conditions=conditions,
-            id=_auto_configuration_id(cls.__name__),
+            id=_derive_auto_configuration_id(cls.__name__),
             properties=tuple(properties),
             before=tuple(before),
             after=tuple(after),
@@ -551,5 +551,5 @@ def _decorate(kind: type[Any], arguments: tuple[Any, ...], **fields: Any) -> Any
     return decorate(arguments[0]) if bare else decorate
 
 
-def _auto_configuration_id(class_name: str) -> str:
+def _derive_auto_configuration_id(class_name: str) -> str:
     return snake_case(class_name.removesuffix("AutoConfiguration")).replace("_", "-")

@@ -93,7 +93,7 @@ def analyze_failure(
                 dict.fromkeys(member.action for member in explained),
             )
             return FailureReport(error, FailureAnalysis(*map("\n".join, texts)))
-    for link in reversed(list(_chain(error))):
+    for link in reversed(list(_walk_causes(error))):
         for analyzer in analyzers:
             analysis = _analyze(analyzer, link, environment)
             if analysis is not None:
@@ -132,7 +132,7 @@ def _read_notes(error: BaseException) -> list[str]:
     return [note for note in getattr(error, "__notes__", ()) if not note.startswith(ANALYSIS_NOTE)]
 
 
-def _chain(error: BaseException) -> Iterator[BaseException]:
+def _walk_causes(error: BaseException) -> Iterator[BaseException]:
     """Yield the error and its causes. For an exception group, yield those of each member.
 
     Only causes given by ``raise … from`` count, not exceptions that were being handled when the error was raised.
@@ -154,13 +154,13 @@ def _analyze(analyzer: Analyzer, error: BaseException, environment: Environment 
     try:
         if not isinstance(error, error_types(analyzer)):
             return None
-        return analyzer(error, *_extras(analyzer, environment))
+        return analyzer(error, *_choose_extra_arguments(analyzer, environment))
     except Exception:
         _logger.warning("the failure analyzer %s failed", getattr(analyzer, "__qualname__", analyzer), exc_info=True)
         return None
 
 
-def _extras(analyzer: Analyzer, environment: Environment | None) -> Iterable[Any]:
+def _choose_extra_arguments(analyzer: Analyzer, environment: Environment | None) -> Iterable[Any]:
     """Return the environment if the analyzer has a second parameter for it."""
     return (environment,) if len(read_signature(analyzer).parameters) > 1 else ()
 

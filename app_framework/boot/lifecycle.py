@@ -248,7 +248,7 @@ class LifecycleRunner:
             until_s: the monotonic time at which all should have stopped. Later ones have `LATE_STOP_S` each.
         """
         failures = []
-        cancellations = _cancellations()
+        cancellations = _count_cancellations()
         self._finalizers.sort(key=lambda entry: entry.phase)
         while self._finalizers:
             finalizer = self._finalizers.pop()
@@ -256,7 +256,7 @@ class LifecycleRunner:
             failure = await self._finalize(finalizer, min(finalizer.timeout_s, left_s), cancellations)
             if failure is not None:
                 failures.append(failure)
-                _logger.error("%s did not stop cleanly: %s", finalizer.name, _reason(failure.error))
+                _logger.error("%s did not stop cleanly: %s", finalizer.name, _describe_error(failure.error))
         return failures
 
     def adopt(self, late: LifecycleRunner) -> None:
@@ -388,7 +388,7 @@ class LifecycleRunner:
                 error = TimeoutError(f"it took longer than {timeout_s:.3g} s")
             return StopFailure(finalizer.name, error)
         except asyncio.CancelledError as error:
-            if _cancellations() > cancellations:
+            if _count_cancellations() > cancellations:
                 raise  # the stop itself was cancelled
             return StopFailure(finalizer.name, error)
         except Exception as error:  # every other finalizer must still run
@@ -411,7 +411,7 @@ async def _end(tasks: Iterable[asyncio.Task[None]]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _cancellations() -> int:
+def _count_cancellations() -> int:
     """Return how often this task was cancelled. A stop that follows a cancelled start must still run."""
     task = asyncio.current_task()
     return task.cancelling() if task is not None else 0
@@ -450,5 +450,5 @@ async def _leave_async(generator: AsyncGenerator[Any, None]) -> None:
         raise RuntimeError("a factory must yield once")
 
 
-def _reason(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     return str(error) if isinstance(error, TimeoutError) and str(error) else error_text(error)

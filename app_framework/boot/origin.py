@@ -60,7 +60,7 @@ def locate(target: object) -> Origin:
     subject = target if isinstance(target, type | types.ModuleType) else type(target)
     try:
         source = inspect.getsourcefile(subject)
-        line = _line_of_class(subject, source) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
+        line = _find_class_line(subject, source) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
     except (OSError, TypeError):
         return Origin(f"{subject.__module__}.{subject.__qualname__}" if isinstance(subject, type) else str(subject))
     return locate_line(source or "?", max(line, 1))
@@ -86,7 +86,7 @@ def type_name(provided: Any) -> str:
     return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
 
 
-def _line_of_class(cls: type, filename: str | None) -> int:
+def _find_class_line(cls: type, filename: str | None) -> int:
     """Return the first line of a class. Before Python 3.13, `inspect` parses the whole file again for each one."""
     if cls not in _LINES:
         linecache.checkcache(filename or "")

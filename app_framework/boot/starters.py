@@ -111,10 +111,10 @@ def discover_starters(distributions: Iterable[importlib.metadata.Distribution] |
     Raises:
         StarterError: with every broken, incompatible or conflicting starter.
     """
-    announced = _announcements(importlib.metadata.distributions() if distributions is None else distributions)
+    announced = _collect_announcements(importlib.metadata.distributions() if distributions is None else distributions)
     starters = [starter for starter, _ in announced]
-    problems = _incompatible(starters)
-    loaded = {entry.name: _load(entry, owners, problems) for entry, owners in _by_id(announced, problems)}
+    problems = _find_incompatible(starters)
+    loaded = {entry.name: _load(entry, owners, problems) for entry, owners in _group_by_id(announced, problems)}
     if problems:
         raise StarterError(problems)
     found = {name: configurations[0] for name, configurations in loaded.items()}
@@ -123,9 +123,9 @@ def discover_starters(distributions: Iterable[importlib.metadata.Distribution] |
         configuration for group in loaded.values() for configuration in group if configuration.target not in targets
     ):
         if (other := found.setdefault(feature.id, feature)).target is not feature.target:
-            raise StarterError([_taken_id(other, feature, starters)])
+            raise StarterError([_describe_taken_id(other, feature, starters)])
     return Installed(
-        tuple(_with_features(starter, loaded) for starter in starters), tuple(found[id_] for id_ in sorted(found))
+        tuple(_add_features(starter, loaded) for starter in starters), tuple(found[id_] for id_ in sorted(found))
     )
 
 
@@ -164,24 +164,24 @@ _READ = RecentValues[tuple[object, ...], tuple[_Announcement, ...]](1_024)
 _SETTLED_NS = 2_000_000_000
 
 
-def _announcements(distributions: Iterable[importlib.metadata.Distribution]) -> list[_Announcement]:
+def _collect_announcements(distributions: Iterable[importlib.metadata.Distribution]) -> list[_Announcement]:
     """Return the starters with their entry points. If two distributions have the same name, Python uses the first."""
     found: dict[str, _Announcement] = {}
     for distribution in distributions:
-        for starter, points in _announcement_of(distribution):
+        for starter, points in _find_announcement(distribution):
             found.setdefault(starter.distribution.lower().replace("_", "-"), (starter, points))
     return [found[name] for name in sorted(found)]
 
 
-def _announcement_of(distribution: importlib.metadata.Distribution) -> tuple[_Announcement, ...]:
+def _find_announcement(distribution: importlib.metadata.Distribution) -> tuple[_Announcement, ...]:
     """Return the announcement of a distribution, if it has one. Its files are read again only if they have changed."""
     folder = getattr(distribution, "_path", None)
     if type(distribution) is not importlib.metadata.PathDistribution or not isinstance(folder, Path):
         return _read_announcement(distribution)
-    points = _state_of(f"{folder}/entry_points.txt")
+    points = _read_file_state(f"{folder}/entry_points.txt")
     if points is None:
         return ()
-    metadata = _state_of(f"{folder}/METADATA")
+    metadata = _read_file_state(f"{folder}/METADATA")
     # An egg has other files. A file that was just written may change again within the same tick of its timestamp.
     if metadata is None or time.time_ns() - max(points[-1], metadata[-1]) < _SETTLED_NS:
         return _read_announcement(distribution)
@@ -190,7 +190,7 @@ def _announcement_of(distribution: importlib.metadata.Distribution) -> tuple[_An
     return _READ.keep(key, _read_announcement(distribution)) if known is None else known
 
 
-def _state_of(file: str) -> tuple[int, ...] | None:
+def _read_file_state(file: str) -> tuple[int, ...] | None:
     try:
         found = os.stat(file)  # noqa: PTH116 - a `Path` for each distribution takes longer than the call
     except OSError:
@@ -208,12 +208,12 @@ def _read_announcement(distribution: importlib.metadata.Distribution) -> tuple[_
         version=metadata["Version"],
         ids=tuple(sorted(point.name for point in points)),
         summary=str(metadata.json.get("summary", "")),
-        requires=_framework_requirement(distribution.requires or ()),
+        requires=_find_framework_requirement(distribution.requires or ()),
     )
     return ((starter, points),) if points else ()
 
 
-def _framework_requirement(requirements: Iterable[str]) -> str:
+def _find_framework_requirement(requirements: Iterable[str]) -> str:
     """Return the range of framework versions that a starter requires, without extras."""
     for name, range_ in map(read_requirement, requirements):
         if range_ and _SEPARATOR.sub("-", name).lower() == FRAMEWORK:
@@ -221,7 +221,7 @@ def _framework_requirement(requirements: Iterable[str]) -> str:
     return ""
 
 
-def _incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
+def _find_incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
     from app_framework import __version__ as installed
 
     return [
@@ -237,7 +237,7 @@ def _incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
     ]
 
 
-def _by_id(
+def _group_by_id(
     announced: Iterable[_Announcement], problems: list[StarterProblem]
 ) -> list[tuple[_EntryPoint, list[Starter]]]:
     """Group the entry points by id. One class may be announced twice, but two classes must not have the same id."""
@@ -246,7 +246,7 @@ def _by_id(
         for point in points:
             first, owners = grouped.setdefault(point.name, (point, []))
             if first.value != point.value and not _name_same_class(first, point):
-                problems.append(_clash(point, starter, first, owners[0]))
+                problems.append(_describe_clash(point, starter, first, owners[0]))
             owners.append(starter)
     return [grouped[name] for name in sorted(grouped)]
 
@@ -259,7 +259,7 @@ def _name_same_class(one: _EntryPoint, other: _EntryPoint) -> bool:
         return False
 
 
-def _clash(point: _EntryPoint, starter: Starter, first: _EntryPoint, owner: Starter) -> StarterProblem:
+def _describe_clash(point: _EntryPoint, starter: Starter, first: _EntryPoint, owner: Starter) -> StarterProblem:
     return StarterProblem(
         starter.distribution,
         starter.version,
@@ -270,7 +270,9 @@ def _clash(point: _EntryPoint, starter: Starter, first: _EntryPoint, owner: Star
     )
 
 
-def _taken_id(auto: AutoConfiguration, feature: AutoConfiguration, starters: Iterable[Starter]) -> StarterProblem:
+def _describe_taken_id(
+    auto: AutoConfiguration, feature: AutoConfiguration, starters: Iterable[Starter]
+) -> StarterProblem:
     starter = next(candidate for candidate in starters if candidate.distribution in auto.distributions)
     return StarterProblem(
         starter.distribution,
@@ -301,7 +303,7 @@ def _load(point: _EntryPoint, owners: Sequence[Starter], problems: list[StarterP
     return []
 
 
-def _with_features(starter: Starter, loaded: dict[str, list[AutoConfiguration]]) -> Starter:
+def _add_features(starter: Starter, loaded: dict[str, list[AutoConfiguration]]) -> Starter:
     ids = tuple(sorted({configuration.id for name in starter.ids for configuration in loaded[name]}))
     return starter if ids == starter.ids else replace(starter, ids=ids)
 

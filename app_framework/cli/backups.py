@@ -82,7 +82,7 @@ def _receive(
         if new.base is not None:
             request["position"] = new.base.position
         with client.stream("POST", _path(kind, name), json.dumps(request).encode()) as parts:
-            found, rest = _result(client, parts)
+            found, rest = _read_result(client, parts)
             read = len(rest)
             with new.file.open("wb") as file:
                 file.write(rest)
@@ -145,7 +145,7 @@ def restore(client: Client, repository: BackupRepository, backup: Backup, name: 
 
     try:
         with client.stream("PUT", _path(backup.kind, name), body()) as parts:
-            found, _ = _result(client, parts)
+            found, _ = _read_result(client, parts)
     except InterruptedTransferError:
         raise InterruptedRestoreError from None
     return list(found.get("notes", ()))
@@ -187,7 +187,7 @@ def _path(kind: str, name: str) -> str:
     return f"/backups/{kind}/{quote(name, safe='')}"
 
 
-def _result(client: Client, parts: Iterator[bytes]) -> tuple[Mapping[str, Any], bytes]:
+def _read_result(client: Client, parts: Iterator[bytes]) -> tuple[Mapping[str, Any], bytes]:
     """Return the result in a response, and the bytes that were received after it.
 
     Raises:

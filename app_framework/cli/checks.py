@@ -143,7 +143,7 @@ def stale_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
     """Check whether a pyproject.toml has changed since its editable installation, which copied its entry points."""
     for distribution in own:
         folder = editable_folder(distribution)
-        changed = _changes(distribution, folder / "pyproject.toml") if folder else []
+        changed = _find_changes(distribution, folder / "pyproject.toml") if folder else []
         if folder and changed:
             yield fail(
                 distribution.metadata["Name"],
@@ -181,7 +181,7 @@ def starter_findings(found: Iterable[Distribution]) -> Iterator[Finding]:
         yield warn("starter", text, f"To run nodes: {install_command('app-framework-starter-server')}")
 
 
-def _changes(distribution: Distribution, path: Path) -> list[str]:
+def _find_changes(distribution: Distribution, path: Path) -> list[str]:
     try:
         project = tomllib.loads(path.read_text(encoding="utf-8"))["project"]
     except (OSError, tomllib.TOMLDecodeError, KeyError) as error:
@@ -204,12 +204,12 @@ def library_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
     by_name = {normalized(distribution): distribution for distribution in own}
     wanted: dict[str, tuple[Requirement, list[str]]] = {}
     for name, distribution in by_name.items():
-        for requirement in _requirements(distribution, "", by_name.get(FRAMEWORK)):
+        for requirement in _list_requirements(distribution, "", by_name.get(FRAMEWORK)):
             wanted.setdefault(str(requirement), (requirement, []))[1].append(name)
-    modules = _modules()
+    modules = _map_modules()
     fine: dict[str, str] = {}
     for text, (requirement, needed_by) in wanted.items():
-        problem = _problem(requirement, modules)
+        problem = _find_problem(requirement, modules)
         if problem:
             yield fail("library", f"{problem} (needed by {', '.join(needed_by)})", install_command(text))
         else:
@@ -218,7 +218,7 @@ def library_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
         yield ok("libraries", ", ".join(fine[name] for name in sorted(fine)))
 
 
-def _requirements(wanting: Distribution, extra: str, framework: Distribution | None) -> Iterator[Requirement]:
+def _list_requirements(wanting: Distribution, extra: str, framework: Distribution | None) -> Iterator[Requirement]:
     """Yield the requirements of a distribution on this machine, including those of the framework's extras."""
     from packaging.requirements import Requirement
 
@@ -231,10 +231,10 @@ def _requirements(wanting: Distribution, extra: str, framework: Distribution | N
             yield requirement
         elif framework is not None:
             for inner in sorted(requirement.extras):
-                yield from _requirements(framework, inner, framework)
+                yield from _list_requirements(framework, inner, framework)
 
 
-def _problem(requirement: Requirement, modules: dict[str, str]) -> str:
+def _find_problem(requirement: Requirement, modules: dict[str, str]) -> str:
     """Return the problem of a library, or an empty text."""
     try:
         found = version(requirement.name)
@@ -251,7 +251,7 @@ def _problem(requirement: Requirement, modules: dict[str, str]) -> str:
     return ""
 
 
-def _modules() -> dict[str, str]:
+def _map_modules() -> dict[str, str]:
     """Return a module to import for each distribution: the one with the same name, or else its first public one."""
     found: dict[str, str] = {}
     for module, distributions in sorted(packages_distributions().items()):
@@ -279,7 +279,7 @@ def node_findings(selection: Selection) -> Iterator[Finding]:
     folder = data_folder(context)
     yield writable_finding(folder)
     yield disk_finding(folder, shutil.disk_usage(nearest_existing(folder)).free)
-    yield from network_disk_findings({"app.data-dir": folder, "database.path": _database_file(context)})
+    yield from network_disk_findings({"app.data-dir": folder, "database.path": _find_database_file(context)})
 
 
 def configuration_finding(environment: Environment) -> Finding:
@@ -348,7 +348,7 @@ def network_disk_findings(places: Mapping[str, Path | None], root: Path = Path("
             yield warn(name, f"{path} is on a network disk ({kind}), where databases can be damaged", hint)
 
 
-def _database_file(context: ApplicationContext) -> Path | None:
+def _find_database_file(context: ApplicationContext) -> Path | None:
     if "database" not in context.conditions or not context.conditions["database"].matched:
         return None
     from app_framework.database.properties import DatabaseProperties

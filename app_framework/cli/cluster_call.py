@@ -55,7 +55,7 @@ class CommandRefusedError(click.ClickException):
     exit_code = REFUSED
 
     def __init__(self, problem: ProblemError) -> None:
-        super().__init__(_with_leader(problem))
+        super().__init__(_describe_with_leader(problem))
         self.action = _ACTIONS.get(problem.code, _CORRECT)
         if problem.code == "NOT_FOUND" and "node" not in problem.facts:
             self.action = _CORRECT  # no member is missing, but a document or an entry
@@ -104,7 +104,7 @@ def cluster_call() -> Iterator[None]:
             refused = WithoutQuorumError if problem.code == "NO_QUORUM" else CommandRefusedError
             raise refused(problem) from error
         if isinstance(error, ServiceUnavailableError):
-            raise NoCommandResponseError(_sentence(str(error))) from error
+            raise NoCommandResponseError(_end_sentence(str(error))) from error
         raise
 
 
@@ -135,11 +135,11 @@ def _list_running_nodes() -> Iterator[tuple[str, str]]:
             yield name, url
 
 
-def _with_leader(problem: ProblemError) -> str:
+def _describe_with_leader(problem: ProblemError) -> str:
     leader = problem.leader
     message = str(problem) if leader is None or leader in problem.detail else f"{problem} (leader: {leader})"
-    return _sentence(message)
+    return _end_sentence(message)
 
 
-def _sentence(text: str) -> str:
+def _end_sentence(text: str) -> str:
     return text if text.endswith((".", "?", "!")) else f"{text}."

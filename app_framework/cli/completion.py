@@ -40,7 +40,7 @@ def completes(*kinds: str, end: str = "") -> Complete:
         given = {*before.split(",")}
         # While the value of an option is missing, click leaves the argument among the remaining words.
         cube = context.params.get("cube") or next(iter(context.args), None)
-        found = _matching(context, begun, lambda client: _parts(client, cube, kinds))
+        found = _fetch_matching_names(context, begun, lambda client: _parts(client, cube, kinds))
         return [CompletionItem(f"{before}{comma}{name}{end}", help=about) for name, about in found if name not in given]
 
     return complete
@@ -48,10 +48,10 @@ def completes(*kinds: str, end: str = "") -> Complete:
 
 def complete_cube(context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
     """Return the cubes whose names begin with a text."""
-    return [CompletionItem(name, help=about) for name, about in _matching(context, incomplete, _cubes)]
+    return [CompletionItem(name, help=about) for name, about in _fetch_matching_names(context, incomplete, _cubes)]
 
 
-def _matching(context: click.Context, begun: str, read: Callable[[Client], Names]) -> Names:
+def _fetch_matching_names(context: click.Context, begun: str, read: Callable[[Client], Names]) -> Names:
     if context.params.get("user") is not None and context.params.get("password") is None:
         return  # the command would ask for the password
     with contextlib.suppress(Exception), connection_of(context.params).client(timeout_s=TIMEOUT_S) as client:

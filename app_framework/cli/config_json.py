@@ -36,7 +36,7 @@ def read_config_json(path: Path) -> Settings:
     Raises:
         CommandError: if the file is invalid; the error names the place and the correct form.
     """
-    document = _parsed(path)
+    document = _parse_file(path)
     found: Settings = {}
     for key, value in document.items():
         known = _KEYS.get(key.lower())
@@ -65,7 +65,7 @@ def _is_ours(path: Path) -> bool:
     return isinstance(document, dict) and any(str(key).lower() in _IDENTIFYING_KEYS for key in document)
 
 
-def _parsed(path: Path) -> Mapping[str, Any]:
+def _parse_file(path: Path) -> Mapping[str, Any]:
     try:
         text = path.read_text(encoding="utf-8")
         document = json.loads(text)

@@ -64,12 +64,14 @@ def report(error: Exception, *, debug: bool) -> int:
     if debug:
         stack_trace = "".join(traceback.format_exception(error))
         say(error.redactor.mask(stack_trace) if isinstance(error, NotPreparedError) else stack_trace)
-    description, action = _words(error)
-    say(f"\n{_heading('Description')}\n{_indented(description)}\n\n{_heading('Action')}\n{_indented(action)}\n")
+    description, action = _describe_error(error)
+    say(
+        f"\n{_format_heading('Description')}\n{_indent_text(description)}\n\n{_format_heading('Action')}\n{_indent_text(action)}\n"
+    )
     return error.exit_code if isinstance(error, click.ClickException) else 1
 
 
-def _words(error: Exception) -> tuple[str, str]:
+def _describe_error(error: Exception) -> tuple[str, str]:
     from app_framework._internal.files.disk import (
         LostFileError,
         is_full,  # it loads asyncio, which would be a fifth of the time of `af --help`
@@ -92,9 +94,9 @@ def _words(error: Exception) -> tuple[str, str]:
     return f"{type(error).__name__}: {error}", "Run again with --debug to see the traceback."
 
 
-def _heading(title: str) -> str:
+def _format_heading(title: str) -> str:
     return click.style(f"{title}:", bold=True) + "\n"
 
 
-def _indented(text: str) -> str:
+def _indent_text(text: str) -> str:
     return "\n".join(f"  {line}" if line else "" for line in text.splitlines())

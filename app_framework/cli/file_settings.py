@@ -42,7 +42,9 @@ def read_settings(texts: Sequence[str]) -> list[FileChoice]:
 
     choices = []
     for text in texts:
-        found = next((reading for reading in _readings(text) if reading["name"].replace("_", "-") in _names()), None)
+        found = next(
+            (reading for reading in _list_readings(text) if reading["name"].replace("_", "-") in _names()), None
+        )
         found = found or _OPTION.fullmatch(text)
         if found is None:
             raise CommandError(f"{text!r} is not a setting.", "Write NAME=VALUE, for example decimal=,")
@@ -90,7 +92,7 @@ def _options(advice: str, file: str) -> str:
         if name not in _names():
             return ""  # the text of a row
         try:
-            value = _parsed(text)
+            value = _parse_yaml(text)
         except ValueError:
             return ""
         is_plain = isinstance(value, str) and value.isprintable() and _value(name.replace("-", "_"), value) == value
@@ -99,7 +101,7 @@ def _options(advice: str, file: str) -> str:
     return " ".join(options)
 
 
-def _readings(text: str) -> Iterator[re.Match[str]]:
+def _list_readings(text: str) -> Iterator[re.Match[str]]:
     """Yield the ways to split a text into file, name and value. Both a file and a value may have a colon."""
     for name in re.finditer(r"(?:^|(?<=:))\s*([\w-]+)[\s.=]", text):
         files = re.escape(text[: max(0, name.start() - 1)])
@@ -117,19 +119,19 @@ def _names() -> list[str]:
 def _value(name: str, text: str) -> object:
     """Return the value of a setting, which may be written as in YAML."""
     if name in _LISTS and text.startswith("["):
-        return _parsed(text)
+        return _parse_yaml(text)
     if name in _LISTS and (name == "null_values" or text.lower() not in _FLAGS):
         return tuple(text.split(","))
     if name == "delimiter" and text in (r"\t", "tab"):
         return "\t"
-    return _parsed(text) if len(text) > 2 and text[0] == text[-1] and text[0] in "\"'" else text
+    return _parse_yaml(text) if len(text) > 2 and text[0] == text[-1] and text[0] in "\"'" else text
 
 
 def _columns(column: str | None, text: str) -> dict[str, str]:
     """Return the types in ``columns.zip=text`` or ``columns={zip: text}``."""
     from app_framework.database.model.datatype import DataType, UnknownTypeError
 
-    columns = {column: text} if column else _parsed(text)
+    columns = {column: text} if column else _parse_yaml(text)
     if not isinstance(columns, dict) or not all(isinstance(kind, str) for kind in columns.values()):
         raise ValueError(f"columns: {text!r} has no types. Write columns.NAME=TYPE, such as columns.zip=text")
     try:
@@ -140,7 +142,7 @@ def _columns(column: str | None, text: str) -> dict[str, str]:
     return columns
 
 
-def _parsed(text: str) -> Any:
+def _parse_yaml(text: str) -> Any:
     """Return a value of YAML in which every scalar is a text."""
     import yaml
 

@@ -16,7 +16,7 @@ class CommandGroup(click.Group):
     """A group that lists its commands in their order, suggests similar names, and by default prints its help."""
 
     def __init__(self, name: str | None = None, **settings: Any) -> None:
-        super().__init__(name, invoke_without_command=True, callback=_help_without_command, **settings)
+        super().__init__(name, invoke_without_command=True, callback=_show_help_without_command, **settings)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names in the order of their definition."""
@@ -77,7 +77,7 @@ class LazyGroup(CommandGroup):
         return ((name, lazy.help) for name, lazy in self.table.items())
 
 
-def _help_without_command(**_: object) -> None:
+def _show_help_without_command(**_: object) -> None:
     context = click.get_current_context()
     if context.invoked_subcommand is None:
         click.echo(context.get_help())

@@ -45,10 +45,10 @@ def settings_of(flags: NodeFlags) -> Settings:
         host, port = listen_address(flags.listen)
         found |= {"server.address": host, "server.port": str(port)}
     if flags.port is not None:
-        _agree("--port", str(flags.port), "the address to listen on", found.get("server.port"))
+        _require_agreement("--port", str(flags.port), "the address to listen on", found.get("server.port"))
         found["server.port"] = str(flags.port)
     if flags.data_dir is not None and flags.root is not None:
-        _agree("--data-dir", str(flags.data_dir), "--root", str(flags.root))
+        _require_agreement("--data-dir", str(flags.data_dir), "--root", str(flags.root))
     folder = flags.data_dir or flags.root
     if folder is not None:
         found["app.data-dir"] = str(folder)
@@ -57,7 +57,7 @@ def settings_of(flags: NodeFlags) -> Settings:
     elif flags.listen is not None or flags.root is not None:
         # Other systems with these options have no node names. As the name of the application, this one has a lower
         # priority than a configured name and the name that is stored in the data folder.
-        found["app.name"] = _made_up_name(flags)
+        found["app.name"] = _derive_name(flags)
     if flags.peers:
         found["cluster.peers"] = json.dumps(flags.peers, ensure_ascii=False)
     log_file = flags.log_file or (flags.log_folder / _LOG_FILE if flags.log_folder else None)
@@ -116,15 +116,15 @@ def _is_address(text: str) -> bool:
         return False
 
 
-def _agree(flag: str, value: str, other_flag: str, other: str | None) -> None:
+def _require_agreement(flag: str, value: str, other_flag: str, other: str | None) -> None:
     if other is not None and other != value:
         raise CommandError(f"{flag} says {value}, {other_flag} says {other}.", "Use only one of them.")
 
 
-def _made_up_name(flags: NodeFlags) -> str:
+def _derive_name(flags: NodeFlags) -> str:
     """Return a name that is the same at the next start, from the data folder or else from the address.
 
-    >>> _made_up_name(NodeFlags(root=Path("Data/1"))), _made_up_name(NodeFlags(listen="127.0.0.2:2836"))
+    >>> _derive_name(NodeFlags(root=Path("Data/1"))), _derive_name(NodeFlags(listen="127.0.0.2:2836"))
     ('node-1', 'node-127-0-0-2-2836')
     """
     named = flags.root is not None and flags.root.name

@@ -61,7 +61,10 @@ def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.
             """Name the options that decide how the files are read."""
             reasons = [_LOADING.sub("", problem.sentence) for problem in error.problems]
             tables = [str(problem.path[2]) if len(problem.path) > 2 else "" for problem in error.problems]
-            choices = (options_in(reason, _scope(opened, table)) for reason, table in zip(reasons, tables, strict=True))
+            choices = (
+                options_in(reason, _find_settings_scope(opened, table))
+                for reason, table in zip(reasons, tables, strict=True)
+            )
             actions = dict.fromkeys(
                 f"Specify how to read them: {' or '.join(options)}" for options in choices if options
             )
@@ -81,7 +84,7 @@ def collected_warnings(opened: OpenedTables) -> Iterator[list[str]]:
         table = getattr(record, WARNED_TABLE, None)
         if table is not None:
             text = record.getMessage().removeprefix(f"table {table}: " * (len(opened.tables) == 1))
-            warnings.append(with_options(text, _scope(opened, table)))
+            warnings.append(with_options(text, _find_settings_scope(opened, table)))
         return table is None
 
     logger = logging.getLogger("app_framework.database.table_loader")
@@ -92,7 +95,7 @@ def collected_warnings(opened: OpenedTables) -> Iterator[list[str]]:
         logger.removeFilter(take)
 
 
-def _scope(opened: OpenedTables, table: str) -> str:
+def _find_settings_scope(opened: OpenedTables, table: str) -> str:
     """Return the file to which settings for a table have to be restricted, so that they change no other table."""
     return opened.first_files.get(table, "") if len(opened.tables) > 1 else ""
 
@@ -107,7 +110,7 @@ def summary(
     """Return a line for each decision worth knowing. For Python, fields have the names that queries use."""
     tables = sorted(application.tables, key=lambda table: table.name != application.cube.name)
     lines = [_size(table, application.profiles[table.name]) for table in tables]
-    decisions = [(head, _listed(items)) for head, items in _decisions(application, for_python=for_python)]
+    decisions = [(head, _format_list(items)) for head, items in _list_decisions(application, for_python=for_python)]
     # Guesses and losses are listed in full.
     for place, link in enumerate(application.references):
         decisions.append(("" if place else "joins", f"{link.reference} ({link.reason})"))
@@ -119,7 +122,7 @@ def summary(
         if columns:
             decisions.append((head, ", ".join(f"{' '.join(name.split())} ({text})" for name, text in columns.items())))
     lines.append(description_list(decisions))
-    unused = _unused_tables(application, for_python=for_python)
+    unused = _describe_unused_tables(application, for_python=for_python)
     infinite = _describe_infinite(application, for_python=for_python)
     if messages := [*unused, *infinite, *application._warnings, *_drop_settled(application, warnings)]:
         # Not wrapped, so that options can be copied.
@@ -139,11 +142,11 @@ def _drop_settled(application: InferredApplication, warnings: Iterable[str]) -> 
     return [text for text in dict.fromkeys(warnings) if not text.startswith(settled)]
 
 
-def _listed(items: list[str]) -> str:
+def _format_list(items: list[str]) -> str:
     return ", ".join(items[:LISTED_MAX]) + f" and {len(items) - LISTED_MAX:,} more" * (len(items) > LISTED_MAX)
 
 
-def _unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
+def _describe_unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
     """Yield a warning for each table that the cube does not reach, with the reason."""
     reached = reach_tables(application.references, application.cube.name)
     option = 'references="{}"' if for_python else '--reference "{}"'
@@ -156,14 +159,14 @@ def _unused_tables(application: InferredApplication, *, for_python: bool) -> Ite
         rejected = next((rejection for rejection, way in ends if table.name in (way.source, way.target)), None)
         joins = [link.reference for link in application.references]
         if referring := [join.source for join in joins if join.target == table.name]:
-            yield f"{opening}, because those of {_listed(referring)} are not, which refer to them"
+            yield f"{opening}, because those of {_format_list(referring)} are not, which refer to them"
         elif rejected and rejected.can_be_declared:
             hint = f"Join them anyway with {option.format(rejected.reference)}, or {otherwise}"
             yield f"{opening}. {rejected.reference} is not joined, because {rejected.reason}. {hint}"
         elif rejected:
             yield f"{opening}. {rejected.reference} cannot be joined, because {rejected.reason}"
         elif targets := [join.target for join in joins if join.source == table.name]:
-            reason = f"they refer to {_listed(targets)}, and no column refers to them"
+            reason = f"they refer to {_format_list(targets)}, and no column refers to them"
             yield f"{opening}, because {reason}. To see them, {otherwise}"
         else:
             keys = (name for name, column in table.columns.items() if column.is_unique and name.isidentifier())
@@ -193,7 +196,7 @@ def _size(table: Table, profile: TableProfile) -> str:
     return f"{table.name}: {rows}, {len(profile.columns)} columns{f', {files} files' * (files > 1)}"
 
 
-def _decisions(application: InferredApplication, *, for_python: bool) -> Iterator[tuple[str, list[str]]]:
+def _list_decisions(application: InferredApplication, *, for_python: bool) -> Iterator[tuple[str, list[str]]]:
     cube = application.cube
     shown = {name: body for name, body in cube.measures.items() if body.get("visible", True) or "sum" in body}
     measures = {name: name if for_python else body["caption"] for name, body in shown.items()}
@@ -203,7 +206,7 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
     else:
         dimensions = cube.dimensions.items()
         levels = [
-            _levels(own or name, one)
+            _format_levels(own or name, one)
             for name, dimension in dimensions
             for own, one in list_hierarchies(dimension).items()
         ]
@@ -213,7 +216,7 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
     own = {name: f" (or {column!r})" for column in columns for name in cube._aliases.get(column, ())}
     yield "measures", [text + own.get(name, "") for name, text in measures.items()]
     if unclear := [measures[path[1]] for path, why in cube.reasons.items() if why == IN_DOUBT]:
-        yield "in doubt", [f"{_listed(unclear)}: not summed, because nothing shows that the values are amounts"]
+        yield "in doubt", [f"{_format_list(unclear)}: not summed, because nothing shows that the values are amounts"]
     base = next(table for table in application.tables if table.name == cube.name)
     is_checked = base.source is not None and format_of_files(base.source.format) != "parquet"  # as texts
     if odd := [
@@ -222,13 +225,13 @@ def _decisions(application: InferredApplication, *, for_python: bool) -> Iterato
         if column.odd_text and not is_checked
     ]:
         yield "check", odd
-    for file, chosen, others in _sheets(application.tables):
+    for file, chosen, others in _list_sheets(application.tables):
         if others:
             option = "settings='sheet=NAME'" if for_python else "--set sheet=NAME"
-            yield "sheets", [f"{_listed(chosen)} of {file}; others with {option}: {', '.join(others)}"]
+            yield "sheets", [f"{_format_list(chosen)} of {file}; others with {option}: {', '.join(others)}"]
 
 
-def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str], list[str]]]:
+def _list_sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str], list[str]]]:
     """Yield the spreadsheets among the files, each with the sheets that were read, and the others."""
     named: dict[Path, list[str]] = {}
     for source in (table.source for table in tables if table.source and table.source.format == "xlsx"):
@@ -242,7 +245,7 @@ def _sheets(tables: Iterable[Table]) -> Iterator[tuple[str, list[str], list[str]
         yield path.name, read, [name for name in names if name not in read]
 
 
-def _levels(name: str, dimension: Mapping[str, Any]) -> str:
+def _format_levels(name: str, dimension: Mapping[str, Any]) -> str:
     """Return a hierarchy as ``Region > State`` or ``Order date (year, month)``; an empty text if it is hidden."""
     if "tree" in dimension:
         return f"{name} (a tree of {dimension['levels']} levels)"

@@ -36,11 +36,11 @@ def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
         others = [max(map(display_width, column)) for column in zip(heads, *rows, strict=True)][:-1]
         room = width - sum(others) - len(GAP) * len(others)
         if room >= TEXT_WIDTH_MIN:
-            rows = [line for row in rows for line in _wrapped(row, room)]
+            rows = [line for row in rows for line in _wrap_row(row, room)]
     return text_table(heads, rows, cell_max=None)
 
 
-def _wrapped(row: Sequence[str], room: int) -> Iterator[list[str]]:
+def _wrap_row(row: Sequence[str], room: int) -> Iterator[list[str]]:
     """Yield a row with its last cell on as many lines as it needs."""
     first, *more = textwrap.wrap(one_line(row[-1]), room) or [""]
     yield [*row[:-1], first]

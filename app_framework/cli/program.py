@@ -63,7 +63,7 @@ class Program(LazyGroup):
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of the program's commands, and then those of starters."""
-        return [*self.table, *(point.name for point in _points() if point.name not in self.table)]
+        return [*self.table, *(point.name for point in _find_entry_points() if point.name not in self.table)]
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -77,14 +77,14 @@ class Program(LazyGroup):
         """Import and return a command, or return None if there is none with this name."""
         if cmd_name in self.table:
             return super().get_command(ctx, cmd_name)
-        return next((_load(point) for point in _points() if point.name == cmd_name), None)
+        return next((_load(point) for point in _find_entry_points() if point.name == cmd_name), None)
 
     def help_lines(self) -> Iterator[tuple[str, str]]:
         """Yield name and description of each command. One of a starter that cannot be used has the reason instead."""
         from app_framework.cli.failures import CommandError
 
         yield from super().help_lines()
-        for point in _points():
+        for point in _find_entry_points():
             try:
                 if point.name in self.table:
                     raise CommandError("af has a command with this name.", "")
@@ -114,7 +114,7 @@ class Program(LazyGroup):
         sys.exit(code)
 
 
-def _points() -> list[EntryPoint]:
+def _find_entry_points() -> list[EntryPoint]:
     """Return the commands that installed starters announce."""
     from importlib.metadata import entry_points
 

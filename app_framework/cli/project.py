@@ -68,7 +68,7 @@ def write_project(folder: Path, name: str, kind: Kind = "cubes", added: Iterable
         "name": name,
         "scalar": scalar(name),
         "title": name.replace("-", " ").capitalize(),
-        "range": _compatible(__version__),
+        "range": _make_compatible_requirement(__version__),
         "module": _name_package(name, kind),
         "about_cube": _ABOUT_CUBE if kind == "sql-cubes" else "",
     }
@@ -120,10 +120,10 @@ def _templates(folder: Traversable, above: PurePosixPath) -> Iterator[tuple[Pure
             yield above / (f".{name.removeprefix('dot-')}" if name.startswith("dot-") else name), entry
 
 
-def _compatible(version: str) -> str:
+def _make_compatible_requirement(version: str) -> str:
     """Return the requirement that accepts this version and all later ones that keep what it offers.
 
-    >>> _compatible("0.1.3")
+    >>> _make_compatible_requirement("0.1.3")
     '>=0.1,<1'
     """
     major, minor, *_ = version.split(".")

@@ -157,7 +157,7 @@ def selecting(
             debug: bool,
             **others: Any,
         ) -> None:
-            target, extra, settings = _sorted_out(words, takes_word=word is not None)
+            target, extra, settings = _split_arguments(words, takes_word=word is not None)
             if env_file:
                 settings = (*settings, f"{_ENV_FILE}={','.join(env_file)}")
             profiles = tuple(name.strip() for option in profile for name in option.split(",") if name.strip())
@@ -198,7 +198,7 @@ _OPTIONS = (
 )
 
 
-def _sorted_out(words: Iterable[str], *, takes_word: bool) -> tuple[str | None, str | None, tuple[str, ...]]:
+def _split_arguments(words: Iterable[str], *, takes_word: bool) -> tuple[str | None, str | None, tuple[str, ...]]:
     """Return the application, the additional argument, and the settings from the arguments."""
     names, settings = split_settings(words)
     target = next((name for name in names if ":" in name or not takes_word), None)
@@ -238,32 +238,32 @@ def _refuse_unknown_options(settings: Iterable[str]) -> None:
         if not setting.startswith("--") or not name:
             raise click.UsageError(f"There is no option '{setting}'.", context)
         if "." not in name and "[" not in name and not (equals and _is_section(name)):
-            near = [*(f"--{option}" for option in near_matches(name, _own_options(context)))]
-            near += [f"--{key}={value or '…'}" for key in _settings_like(name)]
+            near = [*(f"--{option}" for option in near_matches(name, _list_own_options(context)))]
+            near += [f"--{key}={value or '…'}" for key in _find_similar_settings(name)]
             raise click.UsageError(f"There is no option '--{name}'. {did_you_mean(near)}".rstrip(), context)
 
 
-def _own_options(context: click.Context) -> Iterator[str]:
+def _list_own_options(context: click.Context) -> Iterator[str]:
     for parameter in context.command.params:
         yield from (option.removeprefix("--") for option in parameter.opts if option.startswith("--"))
 
 
 def _is_section(name: str) -> bool:
-    return any(name == key.partition(".")[0] for key in _known_settings())
+    return any(name == key.partition(".")[0] for key in _list_known_settings())
 
 
-def _settings_like(name: str) -> list[str]:
+def _find_similar_settings(name: str) -> list[str]:
     """Return similar sections, and settings whose last part is similar: ``--prot`` may mean ``server.port``."""
     from app_framework.boot.config.property_source import edit_distance
 
-    known = _known_settings()
+    known = _list_known_settings()
     slips = 1 if len(name) < 6 else 2
     sections = dict.fromkeys(key.partition(".")[0] for key in known)
     similar = [key for key in (*sections, *known) if edit_distance(name, key.rpartition(".")[2], slips) <= slips]
     return sorted(similar, key=lambda key: key.count("."))[:3]
 
 
-def _known_settings() -> list[str]:
+def _list_known_settings() -> list[str]:
     """Return every key that the installed starters define. This is slow and only needed for unknown options."""
     context = Selection().context()
     with contextlib.suppress(NotPreparedError):

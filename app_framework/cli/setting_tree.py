@@ -34,7 +34,7 @@ def setting_tree(settings: Mapping[str, Setting]) -> Tree:
     """Return the settings as a tree of the parts of their keys. Items of lists have their number as key."""
     root: Tree = {}
     for key, setting in settings.items():
-        *above, last = _steps(key)
+        *above, last = _split_key(key)
         here = root
         for step in above:
             below = here.setdefault(step, {})
@@ -50,7 +50,7 @@ def to_yaml(tree: Tree) -> str:
     return "\n".join(f"{text.ljust(column)}  # {origin}" if origin else text for text, origin in rows) or "{}"
 
 
-def _steps(key: str) -> list[str | int]:
+def _split_key(key: str) -> list[str | int]:
     """Return the parts of a key. Brackets contain either the number of a list item or a key with dots."""
     found: list[str | int] = []
     for match in _STEP.finditer(key):

@@ -64,13 +64,13 @@ def _import(name: str, attribute: str, folder: Path) -> ModuleType:
         return importlib.import_module(name)
     except ModuleNotFoundError as error:
         if error.name and f"{name}.".startswith(f"{error.name}."):
-            raise _no_module(name, attribute, folder) from error
-        raise _missing_library(name, error, folder) from error
+            raise _explain_missing_module(name, attribute, folder) from error
+        raise _explain_missing_library(name, error, folder) from error
     except SyntaxError as error:
-        raise _syntax_error(error, folder) from error
+        raise _explain_syntax_error(error, folder) from error
     except SystemExit as error:
         raise CommandError(
-            f"Module '{name}' exits the process on import ({_raised_at(error, folder)}).",
+            f"Module '{name}' exits the process on import ({_locate_error(error, folder)}).",
             'Put the code that runs the application under: if __name__ == "__main__":',
         ) from error
     except Exception as error:  # a module may fail in any way while it is imported
@@ -78,32 +78,32 @@ def _import(name: str, attribute: str, folder: Path) -> ModuleType:
 
         raise CommandError(
             f"Module '{name}' cannot be imported: {type(error).__name__}: {error}\n"
-            f"It was raised at {_raised_at(error, folder)}.",
+            f"It was raised at {_locate_error(error, folder)}.",
             advise_on_route(error) or "Fix the error above. Run with --debug for the full traceback.",
         ) from error
 
 
-def _no_module(name: str, attribute: str, folder: Path) -> CommandError:
-    near = [f"{match}:{attribute or 'app'}" for match in near_matches(name, _modules_beside(name, folder))]
+def _explain_missing_module(name: str, attribute: str, folder: Path) -> CommandError:
+    near = [f"{match}:{attribute or 'app'}" for match in near_matches(name, _list_modules_beside(name, folder))]
     return CommandError(
         f"There is no module '{name}': not in {folder}, and none is installed.",
         did_you_mean(near) or "Name the application as MODULE:app, and run the command in the folder of MODULE.",
     )
 
 
-def _missing_library(name: str, error: ModuleNotFoundError, folder: Path) -> CommandError:
+def _explain_missing_library(name: str, error: ModuleNotFoundError, folder: Path) -> CommandError:
     wanted = (error.name or "").partition(".")[0]
     public = (module for module in sys.stdlib_module_names if not module.startswith("_"))
-    near = did_you_mean(near_matches(wanted, [*_modules_beside("", folder), *public]))
+    near = did_you_mean(near_matches(wanted, [*_list_modules_beside("", folder), *public]))
     action = "Install the package that has this module, or correct the import."
     return CommandError(
         f"Module '{name}' cannot be imported: it needs '{error.name}', which is not installed.\n"
-        f"It is imported at {_raised_at(error, folder)}.",
+        f"It is imported at {_locate_error(error, folder)}.",
         f"{action} {near}".rstrip(),
     )
 
 
-def _syntax_error(error: SyntaxError, folder: Path) -> CommandError:
+def _explain_syntax_error(error: SyntaxError, folder: Path) -> CommandError:
     place = f"{_shown(error.filename or '', folder)}:{error.lineno}:{error.offset}"
     line = f"\n  {error.text.strip()}" if error.text else ""
     return CommandError(f"{place}: {error.msg}.{line}", "Fix the Python code there.")
@@ -117,10 +117,10 @@ def _application(module: ModuleType, attribute: str) -> Application:
         return there[attribute]
     if not attribute and len(there) == 1:
         return next(iter(there.values()))
-    raise CommandError(_what_is_wrong(module, attribute), _what_to_name(module, attribute, list(there)))
+    raise CommandError(_describe_wrong_target(module, attribute), _suggest_target(module, attribute, list(there)))
 
 
-def _what_is_wrong(module: ModuleType, attribute: str) -> str:
+def _describe_wrong_target(module: ModuleType, attribute: str) -> str:
     if not attribute:
         return f"Module '{module.__name__}' does not have exactly one Application."
     if not hasattr(module, attribute):
@@ -130,14 +130,14 @@ def _what_is_wrong(module: ModuleType, attribute: str) -> str:
     return f"{module.__name__}:{attribute} is a {shown}, not an Application."
 
 
-def _what_to_name(module: ModuleType, attribute: str, there: list[str]) -> str:
+def _suggest_target(module: ModuleType, attribute: str, there: list[str]) -> str:
     if not there:
         return f'Write app = Application(name="…", sources=[…]) in it, and name it as {module.__name__}:app.'
     near = near_matches(attribute, there) or there
     return did_you_mean(f"{module.__name__}:{name}" for name in near)
 
 
-def _modules_beside(name: str, folder: Path) -> list[str]:
+def _list_modules_beside(name: str, folder: Path) -> list[str]:
     """Return the modules in the folder of a dotted name, which are files and folders with modules."""
     above = name.split(".")[:-1]
     place = folder.joinpath(*above)
@@ -149,7 +149,7 @@ def _modules_beside(name: str, folder: Path) -> list[str]:
     return [".".join([*above, stem]) for stem in sorted(found)]
 
 
-def _raised_at(error: BaseException, folder: Path) -> str:
+def _locate_error(error: BaseException, folder: Path) -> str:
     """Return the innermost place in the user's own code, or else the innermost place."""
     frames = traceback.extract_tb(error.__traceback__)
     own = [frame for frame in frames if _is_users(frame.filename, folder)] or frames

@@ -67,7 +67,7 @@ def _write_wheel(distribution: importlib.metadata.Distribution, folder: Path) ->
     rows = csv.writer(record, lineterminator="\n")
     path = folder / f"{name}-py3-none-any.whl"
     with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as wheel:
-        for place, content in _contents(distribution, f"{name}.dist-info"):
+        for place, content in _read_contents(distribution, f"{name}.dist-info"):
             digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
             rows.writerow([place, f"sha256={digest}", len(content)])
             wheel.writestr(place, content)
@@ -76,7 +76,7 @@ def _write_wheel(distribution: importlib.metadata.Distribution, folder: Path) ->
     return path
 
 
-def _contents(distribution: importlib.metadata.Distribution, information: str) -> Iterator[tuple[str, bytes]]:
+def _read_contents(distribution: importlib.metadata.Distribution, information: str) -> Iterator[tuple[str, bytes]]:
     """Yield the path and content of each file. Starters have no code."""
     package = Path(app_framework.__file__).parent
     if distribution.metadata["Name"] == FRAMEWORK:

@@ -168,12 +168,12 @@ class AccessCheck:
 
         Return the read, which the caller has to log with the number of rows that it sends.
         """
-        filters = _filters(query)
+        filters = _list_filtered_levels(query)
         return self._read(cube, query, levels=query.levels, measures=query.measures, filters=filters)
 
     def check_drillthrough(self, cube: str, drillthrough: _Drillthrough) -> AuditedRead:
         """Refuse a drillthrough of a protected branch, and return the read like `check_query`."""
-        filters = dict.fromkeys([*drillthrough.coordinates, *_filters(drillthrough.query)])
+        filters = dict.fromkeys([*drillthrough.coordinates, *_list_filtered_levels(drillthrough.query)])
         columns = dict.fromkeys([*(drillthrough.columns or ["*"]), *drillthrough._sorted_by])
         return self._read(cube, drillthrough.query, columns=columns, filters=filters)
 
@@ -229,7 +229,7 @@ def _find_closed(rules: AccessRules, is_closed: Callable[[str], bool]) -> Closed
     return ClosedTables(by_default, tuple(sorted(table for table in named if is_closed(table) != by_default)))
 
 
-def _filters(query: _Query) -> Iterable[str]:
+def _list_filtered_levels(query: _Query) -> Iterable[str]:
     """Return the names of the filtered levels of a query."""
     return dict.fromkeys(name for filters in (query.where, *query.any) for name in filters)
 

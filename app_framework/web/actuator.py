@@ -95,7 +95,7 @@ Handler = Callable[[Request], Awaitable[Response]]
 
 def _links(registry: EndpointRegistry) -> Handler:
     async def links(request: Request) -> Response:
-        return _response(registry.links(f"{request.base_url}".rstrip("/") + registry.base_path))
+        return _convert_response(registry.links(f"{request.base_url}".rstrip("/") + registry.base_path))
 
     return links
 
@@ -103,7 +103,7 @@ def _links(registry: EndpointRegistry) -> Handler:
 def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None = None) -> Handler:
     async def read(request: Request) -> Response:
         endpoint_request = EndpointRequest(
-            selector=selector or _selector(request), query=_query(request), roles=roles_of(request)
+            selector=selector or _get_selector(request), query=_query(request), roles=roles_of(request)
         )
         access = access_of(request)
         check_restricted(access, "GET", routed_path(request.scope), registry.endpoints[endpoint_id])
@@ -112,7 +112,7 @@ def _reader(registry: EndpointRegistry, endpoint_id: str, selector: str | None =
             if not access.may_inspect(cube):
                 raise UnknownNameError("cube", cube)
         try:
-            return _response(await read_allowed(registry, endpoint_id, endpoint_request, access))
+            return _convert_response(await read_allowed(registry, endpoint_id, endpoint_request, access))
         except NoSuchNameError:
             if cube is not None and access.is_restricted:  # the same response as for a hidden cube
                 raise UnknownNameError("cube", cube) from None
@@ -127,9 +127,11 @@ async def read_allowed(
     """Return the response of an endpoint without the parts that cube rules keep from the sender."""
     response = await registry.read(endpoint_id, request)
     if endpoint_id != HEALTH:
-        return _allowed(response, access)
+        return _remove_hidden_cubes(response, access)
     hidden = _list_revealing_components(registry) if access.is_restricted else ()
-    return replace(response, body=_allowed_health(response.body, (request.selector or "").split("/"), access, hidden))
+    return replace(
+        response, body=_remove_hidden_details(response.body, (request.selector or "").split("/"), access, hidden)
+    )
 
 
 def _writer(registry: EndpointRegistry, endpoint_id: str) -> Handler:
@@ -137,8 +139,8 @@ def _writer(registry: EndpointRegistry, endpoint_id: str) -> Handler:
         check_restricted(access_of(request), "POST", routed_path(request.scope), registry.endpoints[endpoint_id])
         body = await request.body()
         document = read_json(body, loads) if body else None
-        endpoint_request = EndpointRequest(_selector(request), _query(request), document, roles_of(request))
-        return _response(await registry.write(endpoint_id, endpoint_request))
+        endpoint_request = EndpointRequest(_get_selector(request), _query(request), document, roles_of(request))
+        return _convert_response(await registry.write(endpoint_id, endpoint_request))
 
     return write
 
@@ -151,7 +153,7 @@ def check_restricted(access: AccessCheck, method: str, path: str, endpoint: Endp
         access.check_endpoint(method, path, endpoint.id)
 
 
-def _selector(request: Request) -> str | None:
+def _get_selector(request: Request) -> str | None:
     return next(iter(request.path_params.values()), None)
 
 
@@ -165,7 +167,7 @@ def roles_of(request: Request) -> frozenset[str] | None:
     return principal.roles if principal and principal.roles else None  # a user of the application is anonymous here
 
 
-def _allowed(response: EndpointResponse, access: AccessCheck) -> EndpointResponse:
+def _remove_hidden_cubes(response: EndpointResponse, access: AccessCheck) -> EndpointResponse:
     """Remove the cubes that the sender of the request may not see from the list `cubes` of a response."""
     body: dict[str, object] = response.body if isinstance(response.body, dict) else {}
     cubes = body.get("cubes")
@@ -181,7 +183,7 @@ def _list_revealing_components(registry: EndpointRegistry) -> Collection[str]:
     return {"backgroundTasks", *endpoint._service.revealing} if isinstance(endpoint, HealthEndpoint) else {""}
 
 
-def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck, hidden: Collection[str]) -> Any:
+def _remove_hidden_details(report: Any, steps: Sequence[str], access: AccessCheck, hidden: Collection[str]) -> Any:
     """Remove the details that cube rules keep from the sender from a report, given the path of its component."""
     if not isinstance(report, dict):
         return report
@@ -189,7 +191,7 @@ def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck, hidd
     if "components" in shown:
         members = shown["components"].items()
         shown["components"] = {
-            name: _allowed_health(member, [*steps, name], access, hidden) for name, member in members
+            name: _remove_hidden_details(member, [*steps, name], access, hidden) for name, member in members
         }
     path = f"//{'/'.join(filter(None, steps))}/"  # it may begin with a group; the empty path stands for all
     if any(f"/{cube}/" in path for cube in hidden):
@@ -199,7 +201,7 @@ def _allowed_health(report: Any, steps: Sequence[str], access: AccessCheck, hidd
     return shown
 
 
-def _response(response: EndpointResponse) -> Response:
+def _convert_response(response: EndpointResponse) -> Response:
     if response.text is not None:
         return Response(response.text, response.status, _NO_STORE, response.media_type)
     if response.body is None:

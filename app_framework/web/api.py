@@ -121,7 +121,7 @@ def build_api(
     api.settings = settings
     api.owners = owners
     node = APIRouter() if owners.is_shared else api.router
-    pages = Later(partial(_docs_router, context, api), (*DOCS, *STUDIO_DOCS))
+    pages = Later(partial(_build_docs_router, context, api), (*DOCS, *STUDIO_DOCS))
     _add_node_routes(node, [*routers, *([pages] if docs else [])], owners.asset_folders)
     owners.node_routes = node.routes
     if owners.is_shared:
@@ -242,7 +242,7 @@ class _Api(FastAPI):
         super().add_middleware(middleware_class, *args, **kwargs)
 
 
-def _docs_router(context: ApplicationContext, api: _Api) -> APIRouter:
+def _build_docs_router(context: ApplicationContext, api: _Api) -> APIRouter:
     from app_framework.web.application.docs_routes import docs_router
 
     return docs_router(context, lambda: api.descriptions, api.owners)
@@ -258,8 +258,8 @@ async def _handle_http_error(request: Request, error: Exception) -> Response:
     if problem.status == 404 and "endpoint" not in request.scope:
         path = request.scope["path"]
         detail = f"There is nothing at {request.method} {path}."
-        nearby = await asyncio.to_thread(_routes_near, request)  # this may import deferred routes
-        near = near_matches(routed_path(request.scope), _plain_paths(nearby))
+        nearby = await asyncio.to_thread(_list_nearby_routes, request)  # this may import deferred routes
+        near = near_matches(routed_path(request.scope), _list_plain_paths(nearby))
         problem = Problem("NOT_FOUND", detail, (ErrorEntry("NOT_FOUND", detail, "path", near),))
         return explained(problem, request.scope).response()
     if problem.status == 405:
@@ -275,7 +275,7 @@ async def _handle_http_error(request: Request, error: Exception) -> Response:
     return problem.response()
 
 
-def _routes_near(request: Request) -> list[BaseRoute]:
+def _list_nearby_routes(request: Request) -> list[BaseRoute]:
     """Return the routes on the port of a request from which similar paths are suggested."""
     owners: Owners = request.app.owners
     if owners.has_management_port and not request.scope[REQUEST_CONTEXT].destination.is_node:
@@ -286,7 +286,7 @@ def _routes_near(request: Request) -> list[BaseRoute]:
     return [*(request.app.routes if owners.is_shared and not owners.has_management_port else ()), *owners.node_routes]
 
 
-def _plain_paths(routes: Sequence[BaseRoute]) -> list[str]:
+def _list_plain_paths(routes: Sequence[BaseRoute]) -> list[str]:
     """Return the paths without parameters, which are suggested for a mistyped path."""
     paths = (route.path for route in iter_route_contexts(routes))
     return [path for path in paths if path and "{" not in path and not covers(STUDIO_DOCS, path)]  # second addresses

@@ -250,17 +250,17 @@ class WebAutoConfiguration(RequestComponents):
         )
         if authenticator is not None:
             _warn_of_incomplete_rules(rules)
-        cors = _cors_policy(properties, is_secured=authenticator is not None)
+        cors = _build_cors_policy(properties, is_secured=authenticator is not None)
         loopback_guard = LoopbackGuard(f"{registry.base_path}/health", registry.additional_paths)
         settings = MiddlewareSettings(
-            guard=RequestGuard((*properties.allowed_hosts, *_own_names(context.environment)), cors),
+            guard=RequestGuard((*properties.allowed_hosts, *_list_own_names(context.environment)), cors),
             cors=cors,
-            forwarded=_forwarded_headers(properties),
+            forwarded=_build_forwarded_headers(properties),
             body_bytes_max=properties.max_body_size,
             requests_max=properties.max_requests,
             timeout_s=properties.request_timeout.total_seconds(),
             access_log=properties.access_log,
-            timer=_request_timer(metrics) if metrics else None,
+            timer=_create_request_timer(metrics) if metrics else None,
             authorization=Authorization(authenticator, rules) if authenticator else None,
             owners=owners,
             check_restored=_create_restore_check(context, registry),
@@ -415,7 +415,7 @@ def _create_restore_check(context: ApplicationContext, registry: EndpointRegistr
     return check
 
 
-def _cors_policy(properties: ServerProperties, *, is_secured: bool) -> CorsPolicy | None:
+def _build_cors_policy(properties: ServerProperties, *, is_secured: bool) -> CorsPolicy | None:
     if not properties.cors.allowed_origins:
         return None
     from app_framework.web.serving.cors import CorsPolicy
@@ -428,7 +428,7 @@ def _cors_policy(properties: ServerProperties, *, is_secured: bool) -> CorsPolic
     return CorsPolicy(properties.cors)
 
 
-def _forwarded_headers(properties: ServerProperties) -> ForwardedHeaders | None:
+def _build_forwarded_headers(properties: ServerProperties) -> ForwardedHeaders | None:
     if not properties.forwarded_headers.trusted:
         return None
     from app_framework.web.serving.guard import ForwardedHeaders
@@ -436,7 +436,7 @@ def _forwarded_headers(properties: ServerProperties) -> ForwardedHeaders | None:
     return ForwardedHeaders(properties.forwarded_headers.trusted)
 
 
-def _own_names(environment: Environment) -> Iterable[str]:
+def _list_own_names(environment: Environment) -> Iterable[str]:
     """Yield the names under which people and other nodes reach this node."""
     yield socket.gethostname()
     for setting in ("server.address", "management.server.address", "cluster.advertise"):
@@ -462,6 +462,6 @@ def _register_thread_metrics(metrics: Metrics, threads: CapacityLimiter) -> None
     metrics.gauge("http.server.threads.queued", lambda: threads.statistics().tasks_waiting, queued)
 
 
-def _request_timer(metrics: Metrics) -> RequestTimer:
+def _create_request_timer(metrics: Metrics) -> RequestTimer:
     labels = ("method", "uri", "status", "outcome")
     return metrics.timer("http.server.requests", "Duration of HTTP requests.", labels=labels)

@@ -141,7 +141,7 @@ class HandlerComponents:
         """
         binding = self._bindings.get(resolver)
         if binding is None:
-            parameter = _parameter_of(resolver, request)
+            parameter = _find_parameter(resolver, request)
             wanted = read_parameter(parameter.name, resolver.wanted, parameter.default is not parameter.empty)
             for wanted_type in wanted.types:
                 await self._context._begin(wanted_type)
@@ -176,18 +176,18 @@ class HandlerComponents:
         return f"<HandlerComponents of {self._context!r}>"
 
 
-def _parameter_of(resolver: Resolver, request: Scope) -> inspect.Parameter:
+def _find_parameter(resolver: Resolver, request: Scope) -> inspect.Parameter:
     """Return the parameter of the current handler, or of one of its dependencies, that a resolver is for."""
-    dependant = _dependant_of(request)
+    dependant = _find_dependant(request)
     found = (
-        (parameter for candidate, parameter in _resolvers(dependant) if candidate is resolver)
+        (parameter for candidate, parameter in _find_resolvers(dependant) if candidate is resolver)
         if dependant
         else iter(())
     )
     return next(found, _UNNAMED)
 
 
-def _dependant_of(request: Scope) -> Dependant | None:
+def _find_dependant(request: Scope) -> Dependant | None:
     """Return the current handler with its dependencies, also those of the routers that include it."""
     included = request.get("fastapi", {}).get("effective_route_context")
     return getattr(included or request.get("route"), "dependant", None)
@@ -195,19 +195,19 @@ def _dependant_of(request: Scope) -> Dependant | None:
 
 def _is_used_after_yield(resolver: Resolver, request: Scope) -> bool:
     """Return whether a dependency with `yield` may get what a resolver finds, also through other dependencies."""
-    handler = _dependant_of(request)
-    uses = list(_uses(resolver, handler, ())) if handler is not None else []
+    handler = _find_dependant(request)
+    uses = list(_find_uses(resolver, handler, ())) if handler is not None else []
     # A resolver that the route does not know belongs to a function in `dependency_overrides`.
     return not uses or any(_has_yield(call) for users in uses for call in users)
 
 
-def _uses(resolver: Resolver, dependant: Dependant, users: tuple[object, ...]) -> Iterator[tuple[object, ...]]:
+def _find_uses(resolver: Resolver, dependant: Dependant, users: tuple[object, ...]) -> Iterator[tuple[object, ...]]:
     """Yield the dependencies between a handler and each use of a resolver."""
     for dependency in dependant.dependencies:
         if dependency.call is resolver:
             yield users
         elif dependency.dependencies:
-            yield from _uses(resolver, dependency, (*users, dependency.call))
+            yield from _find_uses(resolver, dependency, (*users, dependency.call))
 
 
 def _has_yield(call: Any) -> bool:
@@ -237,7 +237,7 @@ def requirements_of(sources: Iterable[BaseRoute | Router | Starlette]) -> list[R
         )
         for source in sources
         for handler, dependant in list_handlers(source)
-        for resolver, parameter in _resolvers(dependant)
+        for resolver, parameter in _find_resolvers(dependant)
     ]
 
 
@@ -266,7 +266,7 @@ def list_handlers(source: Any, around: tuple[int, ...] = ()) -> Iterator[tuple[A
             yield route.endpoint, route.dependant
 
 
-def _resolvers(dependant: Dependant) -> Iterator[tuple[Resolver, inspect.Parameter]]:
+def _find_resolvers(dependant: Dependant) -> Iterator[tuple[Resolver, inspect.Parameter]]:
     """Yield the `Autowired` parameters of a handler and of its dependencies."""
     for dependency in dependant.dependencies:
         if isinstance(dependency.call, Resolver):
@@ -274,4 +274,4 @@ def _resolvers(dependant: Dependant) -> Iterator[tuple[Resolver, inspect.Paramet
             dependency.call.wanted = resolve_quoted(dependency.call.wanted, getattr(dependant.call, "__module__", ""))
             own = read_signature(dependant.call).parameters if dependant.call and dependency.name else {}
             yield dependency.call, own.get(dependency.name or "", _UNNAMED)
-        yield from _resolvers(dependency)
+        yield from _find_resolvers(dependency)

@@ -96,11 +96,11 @@ class ExceptionHandlers:
     def __init__(self, context: ApplicationContext) -> None:
         self.by_type: dict[type[Exception], Handler] = {}
         found: dict[type[Exception], object] = {}
-        for function, marked in _functions(context):
+        for function, marked in _find_marked_functions(context):
             for error in marked.errors:
                 if error in found:
                     raise DuplicateExceptionHandlerError(error, (found[error], function))
-                found[error], self.by_type[error] = function, _handler_of(function, marked)
+                found[error], self.by_type[error] = function, _make_handler(function, marked)
 
     def find(self, error: Exception) -> Handler | None:
         """Return the handler of the closest class of an error. The framework handles its own errors by itself."""
@@ -114,7 +114,7 @@ class ExceptionHandlers:
         return None
 
 
-def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any], ExceptionHandlerMarker]]:
+def _find_marked_functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any], ExceptionHandlerMarker]]:
     """Yield the marked functions among the sources, and the marked methods of components."""
     created = set(context.wiring.order)
     for definition in context.definitions.values():
@@ -127,7 +127,7 @@ def _functions(context: ApplicationContext) -> Iterator[tuple[Callable[..., Any]
             yield getattr(value, name), marked
 
 
-def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMarker) -> Handler:
+def _make_handler(function: Callable[..., Any], marked: ExceptionHandlerMarker) -> Handler:
     """Return a function that calls a handler with the parameters that it takes, and completes its response."""
     takes_request = len(read_signature(function).parameters) == 2
 
@@ -143,12 +143,12 @@ def _handler_of(function: Callable[..., Any], marked: ExceptionHandlerMarker) ->
             result = await run_in_threadpool(function, *arguments)
         if isinstance(connection, WebSocket) and connection.application_state is not WebSocketState.CONNECTING:
             raise WebSocketException(WEBSOCKET_FAILED) from error  # it is open, so no response can be sent
-        return _response(result, error, marked)
+        return _make_response(result, error, marked)
 
     return handle
 
 
-def _response(answered: object, error: Exception, marked: ExceptionHandlerMarker) -> Response:
+def _make_response(answered: object, error: Exception, marked: ExceptionHandlerMarker) -> Response:
     """Return the response for what a handler returned.
 
     Raises:

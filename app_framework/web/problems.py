@@ -101,7 +101,7 @@ class Problem:
     @property
     def title(self) -> str:
         """The title of this kind of problem."""
-        return CODES[self.code][1] if self.code in CODES else _phrase(self.status)
+        return CODES[self.code][1] if self.code in CODES else _get_status_phrase(self.status)
 
     @property
     def sentences(self) -> list[str]:
@@ -169,14 +169,14 @@ def problem_of(error: BaseException) -> Problem:
     error = unwrap_too_large(error)
     # Until FastAPI is imported completely, which another thread may be doing now, nobody has raised its errors.
     if isinstance(error, getattr(sys.modules.get("fastapi.exceptions"), "RequestValidationError", ())):
-        return _of_validation(cast("RequestValidationError", error))
+        return _convert_validation_error(cast("RequestValidationError", error))
     if isinstance(error, HTTPException):
-        return _of_http(error)
+        return _convert_http_error(error)
     code = getattr(error, "code", "INTERNAL")
     if isinstance(error, UserError) or (isinstance(error, FrameworkError) and code != "INTERNAL"):
         if re.fullmatch("[45][0-9][0-9]", str(code)):  # the error of another NATS service
             return Problem(code_of_status(int(code)), read_error_entry(error, code).detail, status=int(code))
-        return _of_own(error)
+        return _convert_own_error(error)
     return Problem("INTERNAL", "Internal error. Search the node's log for this request id.")
 
 
@@ -185,7 +185,7 @@ def code_of_status(status: int) -> str:
     return _HTTP_CODES.get(status, "INVALID_REQUEST" if status < 500 else "INTERNAL")
 
 
-def _of_own(error: BaseException) -> Problem:
+def _convert_own_error(error: BaseException) -> Problem:
     entries = list_error_entries(error)
     code, detail = merge_error_entries(entries)
     challenges = CHALLENGES if code == "UNAUTHENTICATED" else ()
@@ -204,19 +204,21 @@ def unwrap_too_large(error: E) -> E | BodyTooLargeError:
     return inner if isinstance(inner, BodyTooLargeError) else error
 
 
-def _of_validation(error: RequestValidationError) -> Problem:
+def _convert_validation_error(error: RequestValidationError) -> Problem:
     """Convert a failed validation by FastAPI. The problem names the field and the reason, never the value."""
-    entries = tuple(ErrorEntry("INVALID_REQUEST", str(found["msg"]), _field(found["loc"])) for found in error.errors())
+    entries = tuple(
+        ErrorEntry("INVALID_REQUEST", str(found["msg"]), _format_field(found["loc"])) for found in error.errors()
+    )
     detail = "; ".join(f"{entry.field}: {entry.detail}" for entry in entries)
     return Problem("INVALID_REQUEST", detail, entries)
 
 
-def _field(location: tuple[str | int, ...]) -> str:
+def _format_field(location: tuple[str | int, ...]) -> str:
     """Return the name of a field as clients write it.
 
-    >>> _field(("body", "where", "year", 1))
+    >>> _format_field(("body", "where", "year", 1))
     'where.year[1]'
-    >>> _field(("body",))
+    >>> _format_field(("body",))
     'body'
     """
     path = location[1:] or location
@@ -224,10 +226,10 @@ def _field(location: tuple[str | int, ...]) -> str:
     return text.lstrip(".")
 
 
-def _of_http(error: HTTPException) -> Problem:
+def _convert_http_error(error: HTTPException) -> Problem:
     """Convert an `HTTPException` of Starlette or of the application. It keeps its status, which determines the code."""
     code = code_of_status(error.status_code)
-    phrase = _phrase(error.status_code)
+    phrase = _get_status_phrase(error.status_code)
     detail = error.detail if isinstance(error.detail, str) else phrase
     facts: dict[str, object] = {} if isinstance(error.detail, str) else {"data": error.detail}
     if code in CODES and detail == phrase:
@@ -235,7 +237,7 @@ def _of_http(error: HTTPException) -> Problem:
     return Problem(code, detail, (), facts, error.status_code, error.headers or {})
 
 
-def _phrase(status: int) -> str:
+def _get_status_phrase(status: int) -> str:
     """Return the words for a status. An application may use one that no standard defines, such as 460."""
     try:
         return HTTPStatus(status).phrase

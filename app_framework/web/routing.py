@@ -208,7 +208,7 @@ class LaterRoutes(BaseRoute):
     def open_if_near(self, path: str) -> None:
         """Add the routes if the first step of a mistyped path resembles theirs, so that they can be suggested."""
         later = self._later
-        if later is not None and near_matches(_first_step(path), map(_first_step, later.below)):
+        if later is not None and near_matches(_get_first_step(path), map(_get_first_step, later.below)):
             self.open()
 
     def open(self) -> None:
@@ -233,7 +233,7 @@ class LaterRoutes(BaseRoute):
         return f"<LaterRoutes {'open' if self._later is None else 'below ' + ', '.join(self._later.below)}>"
 
 
-def _first_step(path: str) -> str:
+def _get_first_step(path: str) -> str:
     return path.lstrip("/").partition("/")[0]
 
 

@@ -44,7 +44,7 @@ def processors(root: Path = _ROOT) -> int:
         root: the folder with `proc` and `sys`.
     """
     allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    shares = [quota / period for quota, period in _processor_times(root) if quota > 0]
+    shares = [quota / period for quota, period in _read_processor_quotas(root) if quota > 0]
     return max(1, math.ceil(min([allowed, *shares])))
 
 
@@ -105,11 +105,11 @@ def file_system(folder: Path, root: Path = _ROOT) -> str:
         root: the folder with `proc` and `sys`.
     """
     path = folder.absolute().resolve()
-    found = {Path(place[4]): kind[0] for place, kind in _mounts(root)}
+    found = {Path(place[4]): kind[0] for place, kind in _read_mounts(root)}
     return next((found[ancestor] for ancestor in (path, *path.parents) if ancestor in found), "")
 
 
-def _processor_times(root: Path) -> Iterator[tuple[int, int]]:
+def _read_processor_quotas(root: Path) -> Iterator[tuple[int, int]]:
     """Yield the processor time that the process may use in a period, and the period. No limit is -1."""
     for setting in _settings(root, "cpu", "cpu.max", "cpu.cfs_quota_us"):
         match _numbers(setting):
@@ -131,7 +131,7 @@ def _settings(root: Path, controller: str, name: str, former_name: str) -> Itera
     """Yield the files with a setting of the process's group and of all groups around it, in both versions."""
     groups = [line.split(":", 2) for line in _lines(root / "proc/self/cgroup")]
     paths = {listed: path for _, controllers, path in groups for listed in controllers.split(",")}
-    for (_, _, _, shown, mounted, *_), (system, _, options) in _mounts(root):
+    for (_, _, _, shown, mounted, *_), (system, _, options) in _read_mounts(root):
         if system == "cgroup2" and "" in paths:
             path = paths[""]
             wanted = name
@@ -146,7 +146,7 @@ def _settings(root: Path, controller: str, name: str, former_name: str) -> Itera
             yield root / mounted.lstrip("/") / group / wanted
 
 
-def _mounts(root: Path) -> list[tuple[list[str], list[str]]]:
+def _read_mounts(root: Path) -> list[tuple[list[str], list[str]]]:
     """Return the fields of each mount before and after the separator; see `man 5 proc`."""
     parts = (line.partition(" - ") for line in _lines(root / "proc/self/mountinfo"))
     return [(place.split(" "), kind.split(" ", 2)) for place, _, kind in parts]

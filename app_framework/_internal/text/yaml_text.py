@@ -75,29 +75,33 @@ def _lines(document: Mapping[str, object], path: Path, comments: Mapping[Path, s
         own = (*path, name)
         reason = f"    {comment(comments[own])}" if own in comments else ""
         head = f"{indent}{scalar(name)}:"
-        line = f"{head} {flow(_literal(value))}"
+        line = f"{head} {flow(_escape_placeholders(value))}"
         has_comments = any(len(commented) > len(own) and commented[: len(own)] == own for commented in comments)
-        if isinstance(value, Mapping) and value and (has_comments or len(line) > LINE_CHARS_MAX or _depth(value) > 2):
+        if (
+            isinstance(value, Mapping)
+            and value
+            and (has_comments or len(line) > LINE_CHARS_MAX or _measure_depth(value) > 2)
+        ):
             yield head + reason
             yield from _lines(value, own, comments)
         elif isinstance(value, list) and (has_comments or len(line) > LINE_CHARS_MAX):
             yield head + reason
             for item in value:
                 own_reason = f"    {comment(comments[*own, str(item)])}" if (*own, str(item)) in comments else ""
-                yield f"{indent}  - {flow(_literal(item))}{own_reason}"
+                yield f"{indent}  - {flow(_escape_placeholders(item))}{own_reason}"
         else:
             yield line + reason
 
 
-def _literal(value: object) -> object:
+def _escape_placeholders(value: object) -> object:
     """Return a value in which ``${`` does not begin a placeholder."""
     if isinstance(value, Mapping):
-        return {name: _literal(item) for name, item in value.items()}
+        return {name: _escape_placeholders(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_literal(item) for item in value]
+        return [_escape_placeholders(item) for item in value]
     return value.replace("${", "\\${") if isinstance(value, str) else value
 
 
-def _depth(value: object) -> int:
+def _measure_depth(value: object) -> int:
     """Return how many mappings are inside each other."""
-    return 1 + max(map(_depth, value.values()), default=0) if isinstance(value, Mapping) else 0
+    return 1 + max(map(_measure_depth, value.values()), default=0) if isinstance(value, Mapping) else 0

@@ -85,8 +85,8 @@ class EnvEndpoint(Endpoint):
         return {
             key: [
                 {
-                    "value": _hidden(setting.value, shown),
-                    "written": _hidden(setting.written, shown),
+                    "value": _mask_unless_shown(setting.value, shown),
+                    "written": _mask_unless_shown(setting.written, shown),
                     "origin": str(setting.origin),
                     "default": setting.source not in sources,
                 }
@@ -105,18 +105,18 @@ class EnvEndpoint(Endpoint):
         described = [
             {
                 "name": setting.source,
-                "property": {"value": _hidden(setting.value, shown), "origin": str(setting.origin)},
+                "property": {"value": _mask_unless_shown(setting.value, shown), "origin": str(setting.origin)},
             }
             for setting in settings
         ]
         winner = settings[0]
         return {
-            "property": {"source": winner.source, "value": _hidden(winner.value, shown)},
+            "property": {"source": winner.source, "value": _mask_unless_shown(winner.value, shown)},
             "propertySources": described,
         }
 
     def _value(self, key: str, value: object, shown: bool) -> object:
-        return _hidden(self._environment.mask(key, value), shown)
+        return _mask_unless_shown(self._environment.mask(key, value), shown)
 
 
 class ConfigPropsEndpoint(Endpoint):
@@ -152,7 +152,7 @@ class ConfigPropsEndpoint(Endpoint):
         if wanted and not models:
             known = (prefix_of(model) for model in self._environment.models)
             raise UnknownNameError("prefix", wanted, known)
-        beans = {_bean_name(model): described for model in models if (described := self._model(model, shown))}
+        beans = {_make_bean_name(model): described for model in models if (described := self._model(model, shown))}
         return EndpointResponse({"contexts": {self._application: {"beans": beans}}})
 
     def _model(self, model: type[ConfigProperties], shown: bool) -> dict[str, object]:
@@ -169,8 +169,10 @@ class ConfigPropsEndpoint(Endpoint):
         path: Path = tuple(prefix.split(".")) if prefix else ()
         return {
             "prefix": prefix,
-            "properties": _replaced(bound, path, lambda value, at: _hidden(self._environment.mask(at, value), shown)),
-            "inputs": _replaced(bound, path, lambda _, at: self._input(at, shown)),
+            "properties": _replace_leaves(
+                bound, path, lambda value, at: _mask_unless_shown(self._environment.mask(at, value), shown)
+            ),
+            "inputs": _replace_leaves(bound, path, lambda _, at: self._input(at, shown)),
         }
 
     def _input(self, path: Path, shown: bool) -> object:
@@ -178,19 +180,19 @@ class ConfigPropsEndpoint(Endpoint):
         if not self._environment.contains(path):
             return {}
         written = self._environment.mask(path, self._environment.get(path))
-        return {"value": _hidden(written, shown), "origin": str(self._environment.origin(path))}
+        return {"value": _mask_unless_shown(written, shown), "origin": str(self._environment.origin(path))}
 
 
-def _replaced(value: object, path: Path, replace: Callable[[object, Path], object]) -> object:
+def _replace_leaves(value: object, path: Path, replace: Callable[[object, Path], object]) -> object:
     """Return nested values with each innermost one replaced."""
     if isinstance(value, Mapping) and value:
-        return {key: _replaced(inner, (*path, key), replace) for key, inner in value.items()}
+        return {key: _replace_leaves(inner, (*path, key), replace) for key, inner in value.items()}
     if isinstance(value, list) and value:
-        return [_replaced(inner, (*path, number), replace) for number, inner in enumerate(value)]
+        return [_replace_leaves(inner, (*path, number), replace) for number, inner in enumerate(value)]
     return replace(value, path)
 
 
-def _hidden(value: object, shown: bool) -> object:
+def _mask_unless_shown(value: object, shown: bool) -> object:
     if shown or value is None or value in ({}, []):
         return value
     return MASK
@@ -200,7 +202,7 @@ def _is_below(model: type[ConfigProperties], prefix: str) -> bool:
     return f"{prefix_of(model)}.".startswith(prefix.rstrip(".") + ".")
 
 
-def _bean_name(model: type[ConfigProperties]) -> str:
+def _make_bean_name(model: type[ConfigProperties]) -> str:
     """Return the name that Spring gives to such a bean: prefix and class."""
     return f"{prefix_of(model)}-{model.__module__}.{model.__qualname__}"
 
@@ -240,7 +242,7 @@ class HealthEndpoint(Endpoint):
         report = await self._service.check(path, group)
         if report is None:
             raise UnknownNameError("health component", selector, (*self._service.groups, *self._service.names))
-        return EndpointResponse(_to_json(report, details, components), report.http_status)
+        return EndpointResponse(_serialize_health(report, details, components), report.http_status)
 
     def _split(self, selector: str) -> tuple[str | None, str]:
         head, _, rest = selector.partition("/")
@@ -255,13 +257,13 @@ class HealthEndpoint(Endpoint):
         return request.may_see(show_details, roles), request.may_see(show_components, roles)
 
 
-def _to_json(report: HealthReport, details: bool, components: bool) -> dict[str, object]:
+def _serialize_health(report: HealthReport, details: bool, components: bool) -> dict[str, object]:
     found: dict[str, object] = {"status": report.status.value}
     if report.groups:
         found["groups"] = list(report.groups)
     if components and report.components:
         found["components"] = {
-            name: _to_json(member, details, components) for name, member in report.components.items()
+            name: _serialize_health(member, details, components) for name, member in report.components.items()
         }
     if details and report.details:
         found["details"] = dict(report.details)
@@ -320,12 +322,12 @@ class MetricsEndpoint(Endpoint):
         if meter is None:
             raise UnknownNameError("meter", request.selector, self._metrics.names)
         await self._metrics._refresh(meter.name)
-        wanted = _tags(request.query.get("tag", ()))
-        samples = [sample for sample in meter.samples() if _fits(sample, wanted)]
+        wanted = _parse_tags(request.query.get("tag", ()))
+        samples = [sample for sample in meter.samples() if _has_tags(sample, wanted)]
         if not samples and wanted:
             tags = ", ".join(f"{key}:{value}" for key, value in wanted.items())
             raise UnknownNameError(f"value of the meter {meter.name} tagged", tags)
-        described = _meter_to_json(meter, samples, wanted)
+        described = _serialize_meter(meter, samples, wanted)
         if keys := request.query.get("by"):
             described["groups"] = _group_samples(meter, samples, list(dict.fromkeys(keys)))
         return EndpointResponse(described)
@@ -346,7 +348,7 @@ class PrometheusEndpoint(Endpoint):
         return EndpointResponse(text=text, media_type=media_type)
 
 
-def _tags(given: Iterable[str]) -> dict[str, str]:
+def _parse_tags(given: Iterable[str]) -> dict[str, str]:
     tags = {}
     for tag in given:
         key, colon, value = tag.partition(":")
@@ -356,11 +358,11 @@ def _tags(given: Iterable[str]) -> dict[str, str]:
     return tags
 
 
-def _fits(sample: Sample, wanted: dict[str, str]) -> bool:
+def _has_tags(sample: Sample, wanted: dict[str, str]) -> bool:
     return all(sample.labels.get(key) == value for key, value in wanted.items())
 
 
-def _meter_to_json(meter: Meter, samples: list[Sample], wanted: dict[str, str]) -> dict[str, object]:
+def _serialize_meter(meter: Meter, samples: list[Sample], wanted: dict[str, str]) -> dict[str, object]:
     totals: dict[str, list[float]] = {}
     available: dict[str, set[str]] = {}
     for sample in samples:
@@ -387,7 +389,10 @@ def _group_samples(meter: Meter, samples: list[Sample], keys: list[str]) -> list
     for sample in samples:
         groups.setdefault(tuple(sample.labels[key] for key in keys), []).append(sample)
     return [
-        {"tags": dict(zip(keys, values, strict=True)), "measurements": _meter_to_json(meter, group, {})["measurements"]}
+        {
+            "tags": dict(zip(keys, values, strict=True)),
+            "measurements": _serialize_meter(meter, group, {})["measurements"],
+        }
         for values, group in groups.items()
     ]
 

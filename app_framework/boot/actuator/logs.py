@@ -35,7 +35,7 @@ class LogsEndpoint(Endpoint):
             and given["requestId"] in ("", line.request_id)
             and (not search or search in f"{line.logger}\n{line.message}\n{line.stack}".casefold())
         ]
-        shown = [_to_json(line) for line in lines[:limit]]
+        shown = [_serialize_line(line) for line in lines[:limit]]
         return EndpointResponse({"recording": bool(self._logging.handlers), "total": len(lines), "lines": shown})
 
     def stop_recording(self) -> None:
@@ -56,7 +56,7 @@ def _read_limit(text: str) -> int:
     return int(text)
 
 
-def _to_json(line: LogLine) -> dict[str, object]:
+def _serialize_line(line: LogLine) -> dict[str, object]:
     return {
         "id": line.number,
         "time": format_time(line.created_s),

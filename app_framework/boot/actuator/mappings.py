@@ -49,12 +49,12 @@ class MappingsEndpoint(Endpoint):
     async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all routes."""
         routes = await asyncio.to_thread(self._mappings.routes)  # this imports all deferred routes
-        handlers = [_to_json(mapping) for mapping in routes]
+        handlers = [_serialize_mapping(mapping) for mapping in routes]
         mappings = {"dispatcherHandlers": {"webHandler": handlers}}
         return EndpointResponse({"contexts": {self._application: {"mappings": mappings}}})
 
 
-def _to_json(mapping: RouteMapping) -> dict[str, object]:
+def _serialize_mapping(mapping: RouteMapping) -> dict[str, object]:
     module, _, name = mapping.handler.rpartition(".")
     methods = " ".join(mapping.methods)
     return {

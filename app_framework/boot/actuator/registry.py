@@ -92,7 +92,7 @@ class EndpointRegistry:
         redactor: Redactor | None = None,
     ) -> None:
         self.base_path = "/" + base_path.strip("/") if base_path.strip("/") else ""
-        self.endpoints: Mapping[str, Endpoint] = MappingProxyType(_by_id(endpoints))
+        self.endpoints: Mapping[str, Endpoint] = MappingProxyType(_index_by_id(endpoints))
         self._exposure = exposure or Exposure()
         self._access = access or EndpointAccess()
         self._additional_paths = dict(additional_paths or {})
@@ -187,7 +187,7 @@ class EndpointRegistry:
         return f"<EndpointRegistry {len(self.endpoints)} endpoints, exposed {self.summary() or 'none'}>"
 
 
-def _by_id(endpoints: Iterable[Endpoint]) -> dict[str, Endpoint]:
+def _index_by_id(endpoints: Iterable[Endpoint]) -> dict[str, Endpoint]:
     found: dict[str, Endpoint] = {}
     for endpoint in endpoints:
         if endpoint.id in found:

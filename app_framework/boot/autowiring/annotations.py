@@ -89,7 +89,7 @@ def read_constructor(target: Any) -> tuple[list[inspect.Parameter], dict[str, An
         UnresolvableHintError: when a hint cannot be evaluated.
     """
     cls = get_origin(target) or target
-    function = _constructor_of(cls)
+    function = _find_constructor(cls)
     if function is None:
         return [], {}
     parameters = named_parameters(function, 1)
@@ -108,7 +108,7 @@ def read_constructor(target: Any) -> tuple[list[inspect.Parameter], dict[str, An
         raise
 
 
-def _constructor_of(cls: type) -> Callable[..., Any] | None:
+def _find_constructor(cls: type) -> Callable[..., Any] | None:
     """Return the method that takes the arguments of a class, or None if it is built in."""
     for name in ("__init__", "__new__"):
         for base in cls.__mro__[:-1]:

@@ -39,9 +39,9 @@ def cached_by_class(read: F) -> F:
         known = readings.get(key)
         if known is None or not known.is_current():
             names = tuple(
-                {(id(namespace), name): (namespace, name) for namespace, name in _names_in_hints(cls)}.values()
+                {(id(namespace), name): (namespace, name) for namespace, name in _find_names_in_hints(cls)}.values()
             )
-            known = readings.keep(key, _Reading(cls, names, _state_of(cls, names), read(cls, *arguments)))
+            known = readings.keep(key, _Reading(cls, names, _read_state(cls, names), read(cls, *arguments)))
         return known.result
 
     return cast("F", read_once)
@@ -55,11 +55,11 @@ class _Reading:
     result: object
 
     def is_current(self) -> bool:
-        state = _state_of(self.cls, self.names)
+        state = _read_state(self.cls, self.names)
         return len(state) == len(self.state) and all(map(operator.is_, state, self.state))
 
 
-def _state_of(cls: type, names: tuple[_Name, ...]) -> list[object]:
+def _read_state(cls: type, names: tuple[_Name, ...]) -> list[object]:
     """Return the members of a class and the values of some names."""
     state: list[object] = [namespace.get(name) for namespace, name in names]
     for base in cls.__mro__[:-1]:
@@ -67,7 +67,7 @@ def _state_of(cls: type, names: tuple[_Name, ...]) -> list[object]:
     return state
 
 
-def _names_in_hints(cls: type) -> Iterator[_Name]:
+def _find_names_in_hints(cls: type) -> Iterator[_Name]:
     """Yield the global names that the hints of a class's methods use, also those behind the name of a module."""
     members = (
         getattr(attribute, "__func__", attribute) for base in cls.__mro__[:-1] for attribute in vars(base).values()

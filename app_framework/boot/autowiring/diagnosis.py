@@ -54,12 +54,12 @@ def find_flaw(selection: ComponentChoice, definitions: Definitions) -> str:
     if (name := next(filter(None, map(quoted_name, parts_of(wanted))), None)) and ":" not in name:
         return f"{name!r} is not defined at run time. Import it outside of `if TYPE_CHECKING:`, and do not quote it"
     for member in parameter.types[: -1 if parameter.whole else None]:
-        if flaw := _flaw_of(member, parameter, definitions):
+        if flaw := _describe_flaw(member, parameter, definitions):
             return flaw
     return ""
 
 
-def _flaw_of(wanted: Any, parameter: Parameter, definitions: Definitions) -> str:
+def _describe_flaw(wanted: Any, parameter: Parameter, definitions: Definitions) -> str:
     if wanted in _VAGUE or (isinstance(wanted, TypeVar) and not limits_of(wanted)):
         is_value = parameter.is_many and wanted in _BARE  # `list[dict]`
         is_silent = not (parameter.has_default or parameter.is_required or is_value)
@@ -126,11 +126,11 @@ def near_misses(
             if definition.satisfies(wanted):
                 continue
             hint = (
-                _undeclared(definition, wanted)
-                or _wrapped(definition, wanted)
-                or _partly(definition, wanted, parameter, definitions)
+                _explain_undeclared(definition, wanted)
+                or _explain_wrapped(definition, wanted)
+                or _explain_partial_match(definition, wanted, parameter, definitions)
             )
-            if hint or (not is_certain and (hint := _different(definition, wanted))):
+            if hint or (not is_certain and (hint := _explain_different_type(definition, wanted))):
                 yield f"{definition.name!r} ({definition.origin}) {hint}"
     if not is_certain:
         yield from (
@@ -138,7 +138,7 @@ def near_misses(
         )
 
 
-def _undeclared(component: Definition, wanted: Any) -> str:
+def _explain_undeclared(component: Definition, wanted: Any) -> str:
     """Explain a component that fulfils a protocol or an abstract class without inheriting from it."""
     cls = component.provided_class
     base = class_of(wanted)
@@ -172,9 +172,9 @@ def _has_members(cls: type, protocol: type) -> bool:
     ]
     if methods:
         return all(_has_method(cls, name) for name in methods)
-    names = {name for name, value in members.items() if isinstance(value, property)} | _attributes(bases)
+    names = {name for name, value in members.items() if isinstance(value, property)} | _collect_attributes(bases)
     assigned = getattr(getattr(vars(cls).get("__init__"), "__code__", None), "co_names", ())
-    return bool(names) and names <= {*dir(cls), *_attributes(list(cls.__mro__)), *assigned}
+    return bool(names) and names <= {*dir(cls), *_collect_attributes(list(cls.__mro__)), *assigned}
 
 
 def _has_method(cls: type, name: str) -> bool:
@@ -183,11 +183,11 @@ def _has_method(cls: type, name: str) -> bool:
     return callable(member) or isinstance(member, classmethod | partialmethod | singledispatchmethod)
 
 
-def _attributes(classes: list[type]) -> set[str]:
+def _collect_attributes(classes: list[type]) -> set[str]:
     return {name for cls in classes for name in read_annotations(cls)}
 
 
-def _wrapped(component: Definition, wanted: Any) -> str:
+def _explain_wrapped(component: Definition, wanted: Any) -> str:
     """Explain a bean that returns a context manager, an iterator or an awaitable of the type."""
     origin = get_origin(component.provides)
     arguments = get_args(component.provides)
@@ -201,7 +201,7 @@ def _wrapped(component: Definition, wanted: Any) -> str:
     )
 
 
-def _partly(component: Definition, wanted: Any, parameter: Parameter, definitions: Definitions) -> str:
+def _explain_partial_match(component: Definition, wanted: Any, parameter: Parameter, definitions: Definitions) -> str:
     """Explain a bean of a `NewType` or a union, where no component has the class behind it."""
     provided = component.provides
     if isinstance(provided, type) or parameter.has_default or definitions.providing(wanted):
@@ -211,7 +211,7 @@ def _partly(component: Definition, wanted: Any, parameter: Parameter, definition
     return f"provides {type_name(provided)}. Ask for that type" if is_close else ""
 
 
-def _different(component: Definition, wanted: Any) -> str:
+def _explain_different_type(component: Definition, wanted: Any) -> str:
     """Explain a component of the same class with other type arguments, or another `NewType`."""
     cls = class_of(wanted)
     if cls is object or cls not in component.provided_class.__mro__:

@@ -20,8 +20,8 @@ _YIELDING = (
 def kind_of(function: Callable[..., Any]) -> FactoryKind:
     """Return the kind of a factory. Decorators, such as ``@contextmanager``, are looked through."""
     if not hasattr(function, "__wrapped__"):
-        return _own_kind(function)
-    kinds = set(map(_own_kind, _layers(function)))
+        return _detect_own_kind(function)
+    kinds = set(map(_detect_own_kind, _list_layers(function)))
     if FactoryKind.ASYNC_GENERATOR in kinds or {FactoryKind.GENERATOR, FactoryKind.COROUTINE} <= kinds:
         return FactoryKind.ASYNC_GENERATOR
     return next((kind for kind in (FactoryKind.GENERATOR, FactoryKind.COROUTINE) if kind in kinds), FactoryKind.PLAIN)
@@ -38,7 +38,7 @@ def provided_type(returned: Any, kind: FactoryKind) -> Any:
 
 def is_disguised(function: Callable[..., Any]) -> bool:
     """Return whether a decorator hides the kind of a factory."""
-    return hasattr(function, "__wrapped__") and _own_kind(function) is not kind_of(function)
+    return hasattr(function, "__wrapped__") and _detect_own_kind(function) is not kind_of(function)
 
 
 def adapt(
@@ -54,7 +54,7 @@ def adapt(
         return await made if inspect.isawaitable(made) else made
 
     def enter(**arguments: Any) -> Iterator[Any]:
-        with _as_manager(call(**arguments)) as value:
+        with _make_context_manager(call(**arguments)) as value:
             yield value
 
     async def enter_async(**arguments: Any) -> AsyncIterator[Any]:
@@ -65,7 +65,9 @@ def adapt(
             made = contextlib.asynccontextmanager(lambda: generator)()
         async with contextlib.AsyncExitStack() as stack:
             is_async = isinstance(made, contextlib.AbstractAsyncContextManager)
-            yield await stack.enter_async_context(made) if is_async else stack.enter_context(_as_manager(made))
+            yield (
+                await stack.enter_async_context(made) if is_async else stack.enter_context(_make_context_manager(made))
+            )
 
     return create if kind is FactoryKind.COROUTINE else enter if kind is FactoryKind.GENERATOR else enter_async
 
@@ -86,13 +88,13 @@ def by_keywords(function: Callable[..., Any], parameters: Sequence[inspect.Param
     return call_async if inspect.iscoroutinefunction(function) else call
 
 
-def _as_manager(made: Any) -> contextlib.AbstractContextManager[Any]:
+def _make_context_manager(made: Any) -> contextlib.AbstractContextManager[Any]:
     if inspect.isgenerator(made):
         return contextlib.contextmanager(lambda: made)()
     return made if isinstance(made, contextlib.AbstractContextManager) else contextlib.nullcontext(made)
 
 
-def _layers(function: Callable[..., Any]) -> list[Callable[..., Any]]:
+def _list_layers(function: Callable[..., Any]) -> list[Callable[..., Any]]:
     """Return a function and all that it wraps."""
     # `unwrap` refuses a circle
     innermost = inspect.unwrap(function)
@@ -102,7 +104,7 @@ def _layers(function: Callable[..., Any]) -> list[Callable[..., Any]]:
     return layers
 
 
-def _own_kind(function: Callable[..., Any]) -> FactoryKind:
+def _detect_own_kind(function: Callable[..., Any]) -> FactoryKind:
     if inspect.isasyncgenfunction(function):
         return FactoryKind.ASYNC_GENERATOR
     if inspect.isgeneratorfunction(function):

@@ -35,7 +35,7 @@ def unwrap(hint: Any) -> tuple[Any, tuple[object, ...]]:
             hint = arguments[0]
             labels = (*labels, *arguments[1:])
         elif is_alias(hint):
-            hint, labels = _alias_value(origin or hint, arguments), (*labels, hint)
+            hint, labels = _resolve_alias(origin or hint, arguments), (*labels, hint)
         elif isinstance(hint, dataclasses.InitVar):
             hint = hint.type
         else:
@@ -191,7 +191,7 @@ def quoted_name(hint: Any) -> str | None:
     return hint.__forward_arg__ if isinstance(hint, ForwardRef) else hint if isinstance(hint, str) else None
 
 
-def _alias_value(alias: Any, arguments: tuple[Any, ...]) -> Any:
+def _resolve_alias(alias: Any, arguments: tuple[Any, ...]) -> Any:
     try:
         value = alias.__value__
     except NameError as error:  # a ``type`` statement is evaluated only now

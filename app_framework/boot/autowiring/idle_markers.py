@@ -47,18 +47,18 @@ def idle_markers_of_module(module: types.ModuleType) -> Iterator[str]:
     """Yield a warning for each function of a source module whose marker is not used."""
     for function in list(vars(module).values()):
         if inspect.isfunction(function):
-            if (hidden := _hidden_function(function)) is not None and hidden.__module__ == module.__name__:
-                yield _hidden_warning(hidden)
+            if (hidden := _find_hidden_function(function)) is not None and hidden.__module__ == module.__name__:
+                yield _describe_hidden_function(hidden)
             elif function.__module__ == module.__name__:
                 for marker in markers_of(function):
                     if isinstance(marker, MethodMarker) and not getattr(marker, "is_implied", False):
-                        yield _warning(function, marker, "it is not a method. Move it into a @component class")
+                        yield _format_warning(function, marker, "it is not a method. Move it into a @component class")
 
 
 def idle_markers_of_component(definition: Definition) -> Iterator[str]:
     """Yield a warning for each marker of a component, or of its methods, that is not used."""
     cls = definition.provided_class
-    yield from _repeated(definition.target)
+    yield from _describe_repeated_markers(definition.target)
     yield from find_dropped_markers(cls)
     if definition.scope not in ("application", "request"):
         yield (
@@ -77,13 +77,13 @@ def idle_markers_of_component(definition: Definition) -> Iterator[str]:
         )
     own = [base for base in reversed(cls.__mro__[:-1]) if not base.__module__.startswith("app_framework.")]
     for member in {name: value for base in own for name, value in vars(base).items()}.values():
-        if (hidden := _hidden_function(member)) is not None:
-            yield _hidden_warning(hidden)
+        if (hidden := _find_hidden_function(member)) is not None:
+            yield _describe_hidden_function(hidden)
         elif inspect.isroutine(member):
-            yield from _repeated(member)
+            yield from _describe_repeated_markers(member)
             for marker in effective_markers(member):
-                if reason := _idle_reason(marker, definition):
-                    yield _warning(member, marker, reason)
+                if reason := _explain_idle_marker(marker, definition):
+                    yield _format_warning(member, marker, reason)
 
 
 def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
@@ -99,7 +99,12 @@ def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
     for base in cls.__mro__[:-1]:
         for name, member in vars(base).items():
             owner, used = members.setdefault(name, (base, member))
-            if used is member or type(used) not in _METHODS or type(member) not in _METHODS or _hidden_function(used):
+            if (
+                used is member
+                or type(used) not in _METHODS
+                or type(member) not in _METHODS
+                or _find_hidden_function(used)
+            ):
                 continue
             remaining = {type(marker) for marker in markers_of(used)}
             remaining |= {
@@ -116,7 +121,7 @@ def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
                     )
 
 
-def _idle_reason(marker: object, definition: Definition) -> str:
+def _explain_idle_marker(marker: object, definition: Definition) -> str:
     """Return why the marker of a method has no effect in a component, or nothing."""
     target = definition.target
     if isinstance(marker, BeanMarker):
@@ -132,14 +137,14 @@ def _idle_reason(marker: object, definition: Definition) -> str:
     return ""
 
 
-def _repeated(target: object) -> Iterator[str]:
+def _describe_repeated_markers(target: object) -> Iterator[str]:
     effective = effective_markers(target)
     for marker in markers_of(target):
         if marker not in effective and name_decorator(marker):
-            yield _warning(target, marker, "another one is applied above it. Remove one of them")
+            yield _format_warning(target, marker, "another one is applied above it. Remove one of them")
 
 
-def _hidden_function(member: object) -> types.FunctionType | None:
+def _find_hidden_function(member: object) -> types.FunctionType | None:
     """Return the marked function inside a property, or behind a decorator that does not use `functools.wraps`."""
     inner: list[object] = []
     if isinstance(member, property) or type(member).__name__ == "cached_property":
@@ -162,9 +167,9 @@ def _is_lifecycle(cls: type) -> bool:
     return (cls.__module__, cls.__name__) == ("app_framework.boot.lifecycle", "Lifecycle")
 
 
-def _hidden_warning(function: types.FunctionType) -> str:
+def _describe_hidden_function(function: types.FunctionType) -> str:
     reason = "another decorator hides it. Put the mark on top, or use functools.wraps in that decorator"
-    return _warning(function, markers_of(function)[0], reason)
+    return _format_warning(function, markers_of(function)[0], reason)
 
 
 def name_decorator(marker: object) -> str:
@@ -174,6 +179,6 @@ def name_decorator(marker: object) -> str:
     return _DECORATORS.get(type(marker), marker.decorator if isinstance(marker, MethodMarker | FunctionMarker) else "")
 
 
-def _warning(target: object, marker: object, reason: str) -> str:
+def _format_warning(target: object, marker: object, reason: str) -> str:
     decorator = name_decorator(marker) or "the mark"
     return f"{decorator} on {describe(target)} ({locate(target)}) has no effect, because {reason}"

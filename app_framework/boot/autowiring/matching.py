@@ -97,11 +97,11 @@ def _compare_generic(base: Any, wanted: Any, origin: type, depth: int) -> Fit:
         return min([Fit.DERIVED, *fits])
     if len(given) != len(needed):
         return Fit.OPEN if all(type(argument).__name__ == "TypeVarTuple" for argument in given) else Fit.NONE
-    pairs = zip(given, needed, _variances(origin, len(needed)), strict=True)
+    pairs = zip(given, needed, _list_variances(origin, len(needed)), strict=True)
     return min([Fit.DERIVED, *(_compare_argument(*pair, depth) for pair in pairs)])
 
 
-def _variances(origin: type, count: int) -> list[int]:
+def _list_variances(origin: type, count: int) -> list[int]:
     """Return 1 for each covariant argument, -1 for a contravariant one, and 0 for one that must be the same."""
     if origin.__name__ == "Callable" and origin.__module__ == "collections.abc":
         return [-1, 1]

@@ -49,13 +49,15 @@ def read_event_type(cls: type, name: str) -> Any:
     skipped = not isinstance(inspect.getattr_static(cls, name), staticmethod | classmethod)
     first = list(read_signature(method).parameters)[skipped:][:1]
     hint = next(iter(read_hints(method, first, cls).values()), None)
-    kinds = tuple(_event_kind(member, method) for member in _event_members(hint)) if hint is not None else ()
+    kinds = (
+        tuple(_resolve_event_kind(member, method) for member in _list_event_members(hint)) if hint is not None else ()
+    )
     if not kinds or None in kinds:
         raise InvalidListenerError(method, hint)
     return kinds
 
 
-def _event_members(hint: Any) -> list[Any]:
+def _list_event_members(hint: Any) -> list[Any]:
     members = [unwrap(alternative)[0] for alternative in alternatives(hint)]
     return [
         member
@@ -64,7 +66,7 @@ def _event_members(hint: Any) -> list[Any]:
     ]
 
 
-def _event_kind(hint: Any, method: Callable[..., Any]) -> object:
+def _resolve_event_kind(hint: Any, method: Callable[..., Any]) -> object:
     if hint is Any:
         return object
     if isinstance(hint, type):

@@ -21,7 +21,7 @@ class DuplicateName:
 def add_under_free_name(definition: Definition, definitions: Definitions) -> None:
     """Add a definition, under another name if its own is taken."""
     is_free = definition.name not in definitions
-    definitions.add(definition if is_free else replace(definition, name=_free_name(definition, definitions)))
+    definitions.add(definition if is_free else replace(definition, name=_find_free_name(definition, definitions)))
 
 
 def add_namesake(definition: Definition, other: Definition, definitions: Definitions) -> DuplicateName | None:
@@ -33,9 +33,9 @@ def add_namesake(definition: Definition, other: Definition, definitions: Definit
     if not (_is_named_after_function(definition) and _is_elsewhere(definition, other)):
         return DuplicateName(other, definition)
     if other.name == definition.name and _is_named_after_function(other):
-        renamed = _qualified(other, definition, definitions)
+        renamed = _qualify_name(other, definition, definitions)
         definitions.reset([renamed if existing is other else existing for existing in definitions.values()])
-    definitions.add(_qualified(definition, other, definitions))
+    definitions.add(_qualify_name(definition, other, definitions))
     return None
 
 
@@ -58,16 +58,18 @@ def _place(definition: Definition) -> list[str]:
     return f"{getattr(target, '__module__', '')}.{getattr(target, '__qualname__', '')}".split(".")[:-1]
 
 
-def _qualified(definition: Definition, other: Definition, taken: Container[str]) -> Definition:
+def _qualify_name(definition: Definition, other: Definition, taken: Container[str]) -> Definition:
     """Return a definition with the innermost part of its place that the other one lacks in front of its name."""
     place = _place(definition)
     others = _place(other)
     prefix = next((part for part in reversed(place) if part not in others and part.isidentifier()), place[-1])
     name = f"{snake_case(prefix).strip('_')}_{definition.name}"
-    return replace(definition, name=_free_name(definition, taken) if name in taken else name, alias=definition.name)
+    return replace(
+        definition, name=_find_free_name(definition, taken) if name in taken else name, alias=definition.name
+    )
 
 
-def _free_name(definition: Definition, taken: Container[str]) -> str:
+def _find_free_name(definition: Definition, taken: Container[str]) -> str:
     """Return an unused name for a component whose class or instance has the same short name as another one."""
     module = (getattr(definition.target, "__module__", None) or "").rpartition(".")[2]
     qualified = f"{snake_case(module)}_{definition.name}".lstrip("_")

@@ -55,12 +55,12 @@ def select(
         asker: the component that has the parameter. It never receives itself, or a bean that it creates.
         in_request: whether request-scoped components can be injected.
     """
-    find = _collections if is_collection(parameter.type) else _candidates
+    find = _find_collections if is_collection(parameter.type) else _find_candidates
     candidates = find(definitions, parameter, asker)
     if parameter.whole is None:
         selection = _select_one(parameter, candidates)
     else:
-        selection = _select_many(parameter, candidates, _collections(definitions, parameter.whole, asker))
+        selection = _select_many(parameter, candidates, _find_collections(definitions, parameter.whole, asker))
     if not in_request and not selection.parameter.is_deferred:
         for component in [component for component in selection.found if component.scope != "application"]:
             if selection.is_dispensable(component):
@@ -68,7 +68,7 @@ def select(
     if selection.is_ambiguous and parameter.has_default and all(map(selection.is_dispensable, selection.found)):
         reason = f"keeps its default, because several components fit: {_names(selection.found)}. Select one with Named"
         return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])
-    if selection.is_ambiguous and not parameter.is_required and not _without_providers(selection.found):
+    if selection.is_ambiguous and not parameter.is_required and not _drop_providers(selection.found):
         reason = f"receives nothing, because several providers fit: {_names(selection.found)}. Select one with Named"
         return ComponentChoice(selection.parameter, [], [*selection.warnings, reason])
     if parameter.has_default and selection.found and _is_accidental(selection):
@@ -103,7 +103,7 @@ def best_fitting(candidates: Sequence[Definition], wanted: object) -> list[Defin
     return [candidate for candidate, fit in zip(candidates, fits, strict=True) if fit == max(fits)]
 
 
-def _candidates(definitions: Definitions, parameter: Parameter, asker: Definition | None) -> list[Definition]:
+def _find_candidates(definitions: Definitions, parameter: Parameter, asker: Definition | None) -> list[Definition]:
     if parameter.made_by is not None:
         return [
             candidate for candidate in definitions.providing(parameter.type) if candidate.target is parameter.made_by
@@ -117,7 +117,7 @@ def _candidates(definitions: Definitions, parameter: Parameter, asker: Definitio
         found = [candidate for candidate in found if candidate.is_called(parameter.qualifier)]
     elif not parameter.is_required:
         found = [candidate for candidate in found if not candidate._only_if_required]
-    if len(found) > 1 and 0 < len(others := _without_providers(found)) < len(found):
+    if len(found) > 1 and 0 < len(others := _drop_providers(found)) < len(found):
         # Providers give way to other components, which often are beans that call them.
         names = {other.selector for other in others}
         return [
@@ -128,7 +128,7 @@ def _candidates(definitions: Definitions, parameter: Parameter, asker: Definitio
     return found
 
 
-def _without_providers(definitions: Sequence[Definition]) -> list[Definition]:
+def _drop_providers(definitions: Sequence[Definition]) -> list[Definition]:
     return [definition for definition in definitions if not isinstance(definition, ProviderDefinition)]
 
 
@@ -138,7 +138,7 @@ def _is_made_by(bean: Definition, component: Definition) -> bool:
     )
 
 
-def _collections(definitions: Definitions, whole: Parameter, asker: Definition | None) -> list[Definition]:
+def _find_collections(definitions: Definitions, whole: Parameter, asker: Definition | None) -> list[Definition]:
     """Return the beans that are the collection itself.
 
     If the bean or the hint leaves the items open, or it is a class of a starter, it must be asked for by name.
@@ -146,7 +146,7 @@ def _collections(definitions: Definitions, whole: Parameter, asker: Definition |
     """
     return [
         candidate
-        for candidate in _candidates(definitions, whole, asker)
+        for candidate in _find_candidates(definitions, whole, asker)
         if (fit := candidate._fit(whole.type)) is Fit.EXACT
         or (fit is Fit.DERIVED and not (candidate.owner and isinstance(candidate.provides, type)))
         or candidate.is_called(whole.qualifier or whole.name)
@@ -195,11 +195,11 @@ def _select_one(parameter: Parameter, candidates: list[Definition]) -> Component
         if any(is_alias(label) and label in parameter.labels for label in candidate.labels)
     ]
     best = best_fitting(aliased or labelled or candidates, parameter.type)
-    selection = ComponentChoice(parameter, _preferred(best, parameter.name))
+    selection = ComponentChoice(parameter, _select_preferred(best, parameter.name))
     if selection.is_ambiguous or labelled:
         return selection
     (chosen,) = selection.found
-    meant = _preferred(candidates, parameter.name)
+    meant = _select_preferred(candidates, parameter.name)
     if len(meant) > 1:  # nothing says which one is meant
         meant = [candidate for candidate in meant if candidate.fallback and not chosen.fallback]
     if meant and chosen not in meant and not chosen.primary:
@@ -210,7 +210,7 @@ def _select_one(parameter: Parameter, candidates: list[Definition]) -> Component
     return selection
 
 
-def _preferred(candidates: list[Definition], name: str) -> list[Definition]:
+def _select_preferred(candidates: list[Definition], name: str) -> list[Definition]:
     primary = [candidate for candidate in candidates if candidate.primary]
     return (
         primary

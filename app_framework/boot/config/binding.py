@@ -78,12 +78,12 @@ def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
         try:
             model.model_rebuild(_parent_namespace_depth=0)
         except NameError as error:
-            return Bound(None, (_undefined_name(model, error),))
+            return Bound(None, (_describe_undefined_name(model, error),))
         raise
     return Bound(instance)
 
 
-def _undefined_name(model: type, error: NameError) -> ConfigProblem:
+def _describe_undefined_name(model: type, error: NameError) -> ConfigProblem:
     message = f"{describe(model)} has a type hint that cannot be resolved at run time: {error.name!r} is not defined"
     action = f"Import {error.name!r} outside of `if TYPE_CHECKING:`."
     return ConfigProblem("bad-value", message, locate(model), action=action)
@@ -235,7 +235,7 @@ class _Translation:
         if first["type"] == "string_pattern_mismatch" and shape and shape.description:  # few people read patterns
             reason = "does not have the right form"
             action = f"{action} {shape.description}"
-        message = self._scrubbed(_sentence(key, shown, reason) + self._elsewhere(path))
+        message = self._scrubbed(_format_sentence(key, shown, reason) + self._elsewhere(path))
         return ConfigProblem("bad-value", message, self._origin(path), near, action, key=key)
 
     def _missing(self, path: KeyPath) -> ConfigProblem:
@@ -252,7 +252,9 @@ class _Translation:
         rules = [_rule(detail) for detail in details if not _is_about_kind(detail)]
         if len(rules) == len(details):
             return " or ".join(dict.fromkeys(rules))
-        own = [_own_message(detail).removeprefix("is not ") for detail in details if _own_message(detail)]
+        own = [
+            _extract_own_message(detail).removeprefix("is not ") for detail in details if _extract_own_message(detail)
+        ]
         if own and shape:
             own.extend([one_of(choices(shape))] if choices(shape) else [])
         wanted = " or ".join(dict.fromkeys(own)) or (expected(shape) if shape else "")
@@ -296,7 +298,7 @@ class _Translation:
         return None
 
 
-def _sentence(key: str, shown: str, reason: str) -> str:
+def _format_sentence(key: str, shown: str, reason: str) -> str:
     """Return key, value and reason as one sentence. The reason may be a continuation or a sentence of its own."""
     goes_on = reason.startswith(_VERBS)
     if shown:
@@ -313,10 +315,10 @@ def _is_about_kind(detail: ErrorDetails) -> bool:
     kind = detail["type"]
     if kind.endswith(_TYPE_ERRORS) or kind in ("enum", "literal_error", "is_instance_of", "none_required"):
         return True
-    return bool(_own_message(detail))
+    return bool(_extract_own_message(detail))
 
 
-def _own_message(detail: ErrorDetails) -> str:
+def _extract_own_message(detail: ErrorDetails) -> str:
     """Return the message of one of our own validators about the type of a value: ``is not a size such as 10MB``."""
     words = str(detail.get("ctx", {}).get("error", "")) if detail["type"] == "value_error" else ""
     return words if words.startswith("is not ") else ""
@@ -364,7 +366,7 @@ def expected(shape: Shape) -> str:
     """Return a description of the values that a place accepts. It is empty if there is none."""
     if shape.anything:
         return ""
-    kinds = list(dict.fromkeys(filter(None, map(_word, shape.scalars))))
+    kinds = list(dict.fromkeys(filter(None, map(_describe_scalar_type, shape.scalars))))
     allowed = choices(shape)
     if allowed:
         kinds.append(one_of(allowed))
@@ -391,7 +393,7 @@ def choices(shape: Shape) -> tuple[str, ...]:
     return tuple(dict.fromkeys(found))
 
 
-def _word(scalar: object) -> str:
+def _describe_scalar_type(scalar: object) -> str:
     if not isinstance(scalar, type) or issubclass(scalar, Enum):
         return ""
     for kind, word in _WORDS:

@@ -354,7 +354,7 @@ class Environment:
         """Return the effective setting of every key, and the defaults of these models."""
         found: dict[str, Setting] = {}
         for path, _ in self._resolved.leaves():
-            values = ((source, _value_in(source, path)) for source in self.sources)
+            values = ((source, _find_value(source, path)) for source in self.sources)
             winner = next(((source, value) for source, value in values if path and value is not None), None)
             if winner:
                 found[dotted(path)] = self._setting(path, *winner, winner=True)
@@ -403,7 +403,7 @@ class Environment:
         self._sources = tuple(
             PropertySource(source.name, self._carried(source.root, collected)) for source in collected
         )
-        self._merged = self._resolved = _over_each_other([source.root for source in self._sources])
+        self._merged = self._resolved = _merge_roots([source.root for source in self._sources])
         placeholders = self._placeholders()
         self._resolved = placeholders.resolved()
         self._tainted = placeholders.tainted
@@ -422,7 +422,7 @@ class Environment:
             PropertySource(name, lenient.root(from_python(values, Origin(name)))) for name, values in self._defaults
         ]
         sources += [PropertySource(source.name, canonical.root(source.root)) for source in self._gathered.files]
-        below = _over_each_other([source.root for source in sources])
+        below = _merge_roots([source.root for source in sources])
         unrelated: list[ConfigProblem] = []
         for found in self._gathered.above_files(below, canonical):
             sources.append(found.source)
@@ -438,11 +438,13 @@ class Environment:
     def _carried(self, root: ConfigValue, sources: Sequence[PropertySource]) -> ConfigValue:
         """Return the root of a source in which values of deprecated keys are also at the keys that replace them."""
         carried = root
-        for path, value, marker in _marked(root, self._shape, ()):
-            (self._found if marker.level == "error" else self._warned).append(_deprecation(path, value, marker))
+        for path, value, marker in _find_deprecated(root, self._shape, ()):
+            (self._found if marker.level == "error" else self._warned).append(
+                _describe_deprecation(path, value, marker)
+            )
             target = _successor(path, marker)
             if target and marker.level == "warning" and not any(source.root.find(target) for source in sources):
-                carried = merged(carried, _below(target, value))
+                carried = merged(carried, _nest_value(target, value))
         return carried
 
     # -- problems ------------------------------------------------------------------------------------------------------
@@ -454,7 +456,7 @@ class Environment:
             ConfigurationError: if such a setting is about security.
         """
         others = [model for model in self.models if not model.__module__.startswith("app_framework.")]
-        configured = _over_each_other(source.root for source in self._sources[len(self._defaults) :])
+        configured = _merge_roots(source.root for source in self._sources[len(self._defaults) :])
         self._idle = [
             problem
             for path, problem in find_idle_settings(configured, is_installed)
@@ -615,7 +617,7 @@ class Environment:
     def _list_settings(self, path: KeyPath) -> list[Setting]:
         found: list[Setting] = []
         for source in self.sources:
-            if (value := _value_in(source, path)) is not None:
+            if (value := _find_value(source, path)) is not None:
                 found.append(self._setting(path, source, value, winner=not found))
         return found
 
@@ -656,14 +658,14 @@ class Environment:
     def _declared(self, model: type[ConfigProperties]) -> Iterator[tuple[KeyPath, object]]:
         """Yield every key of a model that has a default, with the default as declared."""
         prefix = tuple(prefix_of(model).split(".")) if prefix_of(model) else ()
-        yield from _model_defaults(model, prefix, None)
+        yield from _list_model_defaults(model, prefix, None)
         bound = self._bound(model).instance
         for name, info in model.model_fields.items():
             if info.default_factory_takes_validated_data and bound is not None and name not in bound.model_fields_set:
                 yield (*prefix, key_of(name, info)), plain_output(getattr(bound, name))
 
 
-def _over_each_other(roots: Iterable[ConfigValue]) -> ConfigValue:
+def _merge_roots(roots: Iterable[ConfigValue]) -> ConfigValue:
     whole = empty(Origin("the configuration"))
     for root in roots:
         whole = merged(whole, root)
@@ -686,7 +688,7 @@ def _is_part(key: str, prefix: str) -> bool:
     return key == prefix or key.startswith((f"{prefix}.", f"{prefix}["))
 
 
-def _marked(
+def _find_deprecated(
     value: ConfigValue, shape: Shape | None, path: KeyPath
 ) -> Iterator[tuple[KeyPath, ConfigValue, Deprecated]]:
     """Yield the values at deprecated keys, with their paths and markers."""
@@ -696,10 +698,10 @@ def _marked(
         yield path, value, shape.deprecated
     if isinstance(value.value, dict):
         for key, child in value.value.items():
-            yield from _marked(child, shape.child(key), (*path, key))
+            yield from _find_deprecated(child, shape.child(key), (*path, key))
     elif isinstance(value.value, list):
         for at, child in enumerate(value.value):
-            yield from _marked(child, shape.items, (*path, at))
+            yield from _find_deprecated(child, shape.items, (*path, at))
 
 
 def _successor(path: KeyPath, marker: Deprecated) -> KeyPath | None:
@@ -709,13 +711,13 @@ def _successor(path: KeyPath, marker: Deprecated) -> KeyPath | None:
     return segments(marker.replacement) if "." in marker.replacement else (*path[:-1], marker.replacement)
 
 
-def _below(path: KeyPath, value: ConfigValue) -> ConfigValue:
+def _nest_value(path: KeyPath, value: ConfigValue) -> ConfigValue:
     for step in reversed(path):
         value = ConfigValue({str(step): value}, value.origin, value.key_origin)
     return value
 
 
-def _deprecation(path: KeyPath, value: ConfigValue, marker: Deprecated) -> ConfigProblem:
+def _describe_deprecation(path: KeyPath, value: ConfigValue, marker: Deprecated) -> ConfigProblem:
     since = f" since {marker.since}" if marker.since else ""
     reason = f": {marker.reason}" if marker.reason else ""
     verb = "is deprecated" if marker.level == "warning" else "is no longer supported"
@@ -728,7 +730,7 @@ def _deprecation(path: KeyPath, value: ConfigValue, marker: Deprecated) -> Confi
     return ConfigProblem("deprecated-key", message, value.key_origin, action=action, key=dotted(path))
 
 
-def _value_in(source: PropertySource, path: KeyPath) -> ConfigValue | None:
+def _find_value(source: PropertySource, path: KeyPath) -> ConfigValue | None:
     """Return the value of a source at a path, or the placeholder that stands for a map or list around it."""
     for length in range(len(path), 0, -1):
         value = source.root.find(path[:length])
@@ -738,7 +740,7 @@ def _value_in(source: PropertySource, path: KeyPath) -> ConfigValue | None:
     return None
 
 
-def _model_defaults(
+def _list_model_defaults(
     model: type[BaseModel], path: KeyPath, instance: BaseModel | None
 ) -> Iterator[tuple[KeyPath, object]]:
     for name, info in model.model_fields.items():
@@ -750,6 +752,6 @@ def _model_defaults(
         else:
             value = info.get_default(call_default_factory=True)
         if isinstance(value, BaseModel):
-            yield from _model_defaults(type(value), here, value)
+            yield from _list_model_defaults(type(value), here, value)
         else:
             yield here, plain_output(value)

@@ -82,10 +82,10 @@ def is_ignored(warning: str, ignored: Iterable[str]) -> bool:
 def describe(problems: Sequence[ConfigProblem]) -> str:
     """Return the *Description* part of a failure: every problem, grouped by file."""
     if len(problems) == 1:
-        return _paragraph(problems[0], indent="")
+        return _format_paragraph(problems[0], indent="")
     blocks = [f"The configuration has {len(problems)} problems:"]
-    for _, group in groupby(problems, key=_group_of):
-        blocks.append("\n".join(_paragraph(problem, indent="  ") for problem in group))
+    for _, group in groupby(problems, key=_get_group):
+        blocks.append("\n".join(_format_paragraph(problem, indent="  ") for problem in group))
     return "\n\n".join(blocks)
 
 
@@ -113,12 +113,12 @@ def _joined(actions: Iterable[str]) -> list[str]:
     return [*joined, f"Correct the values of {', '.join(keys)}."] if keys else joined
 
 
-def _paragraph(problem: ConfigProblem, indent: str) -> str:
+def _format_paragraph(problem: ConfigProblem, indent: str) -> str:
     text = f"{problem}\n{problem.snippet}" if problem.snippet else str(problem)
     return "\n".join(f"{indent}{line}" for line in text.split("\n"))
 
 
-def _group_of(problem: ConfigProblem) -> str:
+def _get_group(problem: ConfigProblem) -> str:
     """Return the group of a problem: its file, or one common group for problems without a file."""
     origin = problem.origin
     return origin.source if origin and origin.line is not None else ""

@@ -82,19 +82,23 @@ def variables(
         if place is None:
             unknown.append(name)
         else:
-            settings.extend(_setting(place, environ[name], origin_of(name), canonical))
+            settings.extend(_parse_setting(place, environ[name], origin_of(name), canonical))
     source_name = file.name if file is not None else "environment"
-    source = PropertySource(source_name, _tree(settings, Origin(source_name), canonical))
+    source = PropertySource(source_name, _build_tree(settings, Origin(source_name), canonical))
     if not prefix or canonical.shape.open:
         return External(source)
     unowned = {name: key for name in unknown if (key := _find_unowned_key(name.removeprefix(prefix), canonical.shape))}
     unbound = [(name, near_variables(name, prefix, canonical.shape, below)) for name in unknown if name not in unowned]
     return External(
         source,
-        tuple(_unknown_variable(name, near, origin_of(name)) for name, near in unbound if near),
+        tuple(_describe_unknown_variable(name, near, origin_of(name)) for name, near in unbound if near),
         (
             *(describe_unowned_variable(name, key, origin_of(name)) for name, key in unowned.items()),
-            *(_service_link(name) for name in sorted(links) if name.endswith("_PORT") and _LINK.fullmatch(links[name])),
+            *(
+                _describe_service_link(name)
+                for name in sorted(links)
+                if name.endswith("_PORT") and _LINK.fullmatch(links[name])
+            ),
         ),
     )
 
@@ -142,12 +146,12 @@ def arguments(
     for text in texts:
         key, equals, value = text.removeprefix("--").partition("=")
         if not text.startswith("--") or not key:
-            unknown.append(_not_a_setting(text, origin))
+            unknown.append(_describe_bad_argument(text, origin))
         elif place := key_place(key, canonical.shape, below, value):
-            settings.extend(_setting(place, value if equals else "true", origin, canonical))
+            settings.extend(_parse_setting(place, value if equals else "true", origin, canonical))
         else:
-            unknown.append(_unknown_property(key, canonical.shape, origin))
-    return External(PropertySource(origin.source, _tree(settings, origin, canonical)), tuple(unknown))
+            unknown.append(_describe_unknown_property(key, canonical.shape, origin))
+    return External(PropertySource(origin.source, _build_tree(settings, origin, canonical)), tuple(unknown))
 
 
 def properties(values: Mapping[str, object], below: ConfigValue, canonical: Canonical, origin: Origin) -> External:
@@ -157,16 +161,16 @@ def properties(values: Mapping[str, object], below: ConfigValue, canonical: Cano
     for key, value in values.items():
         place = key_place(key, canonical.shape, below)
         if place is None:
-            unknown.append(_unknown_property(key, canonical.shape, origin))
+            unknown.append(_describe_unknown_property(key, canonical.shape, origin))
         elif isinstance(value, str):
-            settings.extend(_setting(place, value, origin, canonical))
+            settings.extend(_parse_setting(place, value, origin, canonical))
         else:
             path, shape = place
             settings.append((path, canonical.value(from_python(value, origin), shape, path)))
-    return External(PropertySource(origin.source, _tree(settings, origin, canonical)), tuple(unknown))
+    return External(PropertySource(origin.source, _build_tree(settings, origin, canonical)), tuple(unknown))
 
 
-def _setting(place: ShapedPath, text: str, origin: Origin, canonical: Canonical) -> Iterator[Setting]:
+def _parse_setting(place: ShapedPath, text: str, origin: Origin, canonical: Canonical) -> Iterator[Setting]:
     path, shape = place
     with suppress(UnicodeError):  # in a locale without accents, Python leaves the bytes of UTF-8 undecoded
         text = text.encode(errors="surrogateescape").decode()
@@ -180,12 +184,12 @@ def _setting(place: ShapedPath, text: str, origin: Origin, canonical: Canonical)
     yield path, canonical.value(value, shape, path)
 
 
-def _tree(settings: list[Setting], origin: Origin, canonical: Canonical) -> ConfigValue:
+def _build_tree(settings: list[Setting], origin: Origin, canonical: Canonical) -> ConfigValue:
     """Return the map that contains all settings of one source."""
-    return _grown(settings, (), origin, canonical) if settings else empty(origin)
+    return _build_branch(settings, (), origin, canonical) if settings else empty(origin)
 
 
-def _grown(settings: list[Setting], path: KeyPath, origin: Origin, canonical: Canonical) -> ConfigValue:
+def _build_branch(settings: list[Setting], path: KeyPath, origin: Origin, canonical: Canonical) -> ConfigValue:
     here = [value for rest, value in settings if not rest]
     groups: dict[str | int, list[Setting]] = {}
     for rest, value in settings:
@@ -197,17 +201,17 @@ def _grown(settings: list[Setting], path: KeyPath, origin: Origin, canonical: Ca
     if here and not groups:
         return here[0]
     if all(isinstance(step, int) for step in groups):
-        return _grown_list(groups, path, canonical)
+        return _build_list(groups, path, canonical)
     first = here[0].origin if here else next(iter(groups.values()))[0][1].origin
-    children = {str(step): _grown(group, (*path, step), origin, canonical) for step, group in groups.items()}
+    children = {str(step): _build_branch(group, (*path, step), origin, canonical) for step, group in groups.items()}
     branch = ConfigValue(children, first if path else origin, first if path else origin)
     return merged(here[0], branch) if here else branch
 
 
-def _grown_list(groups: dict[str | int, list[Setting]], path: KeyPath, canonical: Canonical) -> ConfigValue:
+def _build_list(groups: dict[str | int, list[Setting]], path: KeyPath, canonical: Canonical) -> ConfigValue:
     """Return a list that is set item by item. The items must be numbered from 0 without gaps."""
     numbers = sorted(step for step in groups if isinstance(step, int))
-    items = [_grown(groups[number], (*path, number), COMMAND_LINE, canonical) for number in numbers]
+    items = [_build_branch(groups[number], (*path, number), COMMAND_LINE, canonical) for number in numbers]
     if numbers != list(range(len(numbers))):
         missing = next(at for at in range(len(numbers)) if at not in groups)
         message = f"item {missing} of {dotted(path)} is not set, but item {numbers[-1]} is"
@@ -227,7 +231,7 @@ def _set_twice(path: KeyPath, values: list[ConfigValue]) -> ConfigProblem:
     )
 
 
-def _unknown_property(key: str, root: Shape, origin: Origin) -> ConfigProblem:
+def _describe_unknown_property(key: str, root: Shape, origin: Origin) -> ConfigProblem:
     """Return the problem for a dotted key, naming its first unknown part."""
     shape = root
     parts = segments(key)
@@ -242,18 +246,18 @@ def _unknown_property(key: str, root: Shape, origin: Origin) -> ConfigProblem:
     return unknown_key(parts[-1], shape, path[:-1], origin, root)
 
 
-def _not_a_setting(text: str, origin: Origin) -> ConfigProblem:
+def _describe_bad_argument(text: str, origin: Origin) -> ConfigProblem:
     message = f"argument '{text.partition('=')[0]}' is not a setting"
     return ConfigProblem("bad-argument", message, origin, action="Write settings as --key=value.")
 
 
-def _service_link(name: str) -> ConfigProblem:
+def _describe_service_link(name: str) -> ConfigProblem:
     action = "Rename the service, or set enableServiceLinks: false in its pods, if the variable is to be used."
     message = "Kubernetes sets it for a service of this name; it is ignored"
     return ConfigProblem("service-link", message, Origin(f"environment variable {name}"), action=action)
 
 
-def _unknown_variable(name: str, near: tuple[str, ...], origin: Origin) -> ConfigProblem:
+def _describe_unknown_variable(name: str, near: tuple[str, ...], origin: Origin) -> ConfigProblem:
     in_file = origin.line is not None
     remove = "remove" if in_file else "unset"
     action = f"Rename it to {near[0]}, or {remove} {name}."
@@ -284,34 +288,36 @@ def variable_place(name: str, shape: Shape, below: ConfigValue, text: str = "{}"
     if len(tokens) > _PARTS_MAX:
         return None
     whole = _is_whole(text)
-    found = next(_variable_places(tokens, shape, below, whole), None)
+    found = next(_find_variable_places(tokens, shape, below, whole), None)
     own = shape.fields.get(_SHORTCUT)
     if found is None and own is not None:
-        for path, target in _variable_places(tokens, own, below.at(_SHORTCUT), whole):
+        for path, target in _find_variable_places(tokens, own, below.at(_SHORTCUT), whole):
             return (_SHORTCUT, *path), target
     return found
 
 
-def _variable_places(
+def _find_variable_places(
     tokens: tuple[str, ...], shape: Shape, below: ConfigValue | None, whole: bool
 ) -> Iterator[ShapedPath]:
     """Yield every interpretation of the tokens within the shape, the longest names first."""
     if not tokens:
         yield (), shape
         return
-    for count, name in _spelled(tokens, shape.by_variable):
-        yield from _below(name, _variable_places(tokens[count:], shape.fields[name], _at(below, name), whole))
+    for count, name in _match_names(tokens, shape.by_variable):
+        yield from _prepend_step(
+            name, _find_variable_places(tokens[count:], shape.fields[name], _at(below, name), whole)
+        )
     if shape.items is not None and (index := _index(tokens[0])) is not None:
-        yield from _below(index, _variable_places(tokens[1:], shape.items, None, whole))
+        yield from _prepend_step(index, _find_variable_places(tokens[1:], shape.items, None, whole))
     if shape.values is not None:
-        for count, key in _spelled(tokens, by_variable(below.children if below else ())):
-            yield from _below(key, _variable_places(tokens[count:], shape.values, _at(below, key), whole))
-        for count in _new_key_lengths(len(tokens), shape.values, whole):
+        for count, key in _match_names(tokens, by_variable(below.children if below else ())):
+            yield from _prepend_step(key, _find_variable_places(tokens[count:], shape.values, _at(below, key), whole))
+        for count in _list_new_key_lengths(len(tokens), shape.values, whole):
             key = "_".join(tokens[:count]).lower()
-            yield from _below(key, _variable_places(tokens[count:], shape.values, None, whole))
+            yield from _prepend_step(key, _find_variable_places(tokens[count:], shape.values, None, whole))
 
 
-def _spelled(tokens: tuple[str, ...], names: Mapping[str, Sequence[str]]) -> Iterator[tuple[int, str]]:
+def _match_names(tokens: tuple[str, ...], names: Mapping[str, Sequence[str]]) -> Iterator[tuple[int, str]]:
     """Yield the names that the first tokens spell, with the number of tokens used, the longest first."""
     for count in range(len(tokens), 0, -1):
         for name in names.get("".join(tokens[:count]), ()):
@@ -322,7 +328,7 @@ def _spelled(tokens: tuple[str, ...], names: Mapping[str, Sequence[str]]) -> Ite
 def key_place(key: str, shape: Shape, below: ConfigValue, text: str = "{}") -> ShapedPath | None:
     """Return the place that a dotted key sets, or None if the models have no such place."""
     parts = segments(key)
-    return next(_key_places(parts, shape, below, _is_whole(text)), None) if len(parts) <= _PARTS_MAX else None
+    return next(_find_key_places(parts, shape, below, _is_whole(text)), None) if len(parts) <= _PARTS_MAX else None
 
 
 def find_path(key: str, shape: Shape, below: ConfigValue) -> KeyPath | None:
@@ -331,29 +337,31 @@ def find_path(key: str, shape: Shape, below: ConfigValue) -> KeyPath | None:
     return place[0] if place else None
 
 
-def _key_places(parts: tuple[str, ...], shape: Shape, below: ConfigValue | None, whole: bool) -> Iterator[ShapedPath]:
+def _find_key_places(
+    parts: tuple[str, ...], shape: Shape, below: ConfigValue | None, whole: bool
+) -> Iterator[ShapedPath]:
     """Yield every interpretation of the parts of a dotted key. Keys of maps may contain dots themselves."""
     if not parts:
         yield (), shape
         return
     name = shape.field_named(parts[0])
     if name is not None:
-        yield from _below(name, _key_places(parts[1:], shape.fields[name], _at(below, name), whole))
+        yield from _prepend_step(name, _find_key_places(parts[1:], shape.fields[name], _at(below, name), whole))
     if shape.items is not None and (index := _index(parts[0])) is not None:
-        yield from _below(index, _key_places(parts[1:], shape.items, None, whole))
+        yield from _prepend_step(index, _find_key_places(parts[1:], shape.items, None, whole))
     if shape.values is not None:
         existing = below.children if below else {}
         for count in range(len(parts), 0, -1):
             if (key := ".".join(parts[:count])) in existing:
-                yield from _below(key, _key_places(parts[count:], shape.values, _at(below, key), whole))
-        for count in _new_key_lengths(len(parts), shape.values, whole):
+                yield from _prepend_step(key, _find_key_places(parts[count:], shape.values, _at(below, key), whole))
+        for count in _list_new_key_lengths(len(parts), shape.values, whole):
             key = ".".join(parts[:count])
-            yield from _below(key, _key_places(parts[count:], shape.values, None, whole))
+            yield from _prepend_step(key, _find_key_places(parts[count:], shape.values, None, whole))
     elif shape.takes_other_keys and name is None:
         yield parts, ANYTHING
 
 
-def _new_key_lengths(parts: int, values: Shape, whole: bool) -> range:
+def _list_new_key_lengths(parts: int, values: Shape, whole: bool) -> range:
     """Return how many parts a new key may have: all of them only if the text is a complete entry of the map."""
     return range(1, parts + 1 if whole or not values.has_fields or values.scalars or values.anything else parts)
 
@@ -362,7 +370,7 @@ def _is_whole(text: str) -> bool:
     return text.lstrip().startswith(("{", "${"))
 
 
-def _below(step: str | int, places: Iterable[ShapedPath]) -> Iterator[ShapedPath]:
+def _prepend_step(step: str | int, places: Iterable[ShapedPath]) -> Iterator[ShapedPath]:
     for path, shape in places:
         yield (step, *path), shape
 
@@ -448,7 +456,7 @@ class EnvFile:
             origin = Origin(self.name, number, path=path)
             line = _LINE.match(text, at)
             if line is None:
-                self.problems.append(_unreadable(text[at:].partition("\n")[0], origin))
+                self.problems.append(_describe_unreadable_line(text[at:].partition("\n")[0], origin))
                 at = (text.find("\n", at) + 1) or len(text)
                 continue
             at = max(line.end(), at + 1)
@@ -509,16 +517,16 @@ def _value(line: re.Match[str], known: Mapping[str, str]) -> str | None:
     if line["literal"] is not None:
         return line["literal"].replace("\\'", "'")
     if line["quoted"] is not None:
-        replaced = _with_variables(line["quoted"], known)
+        replaced = _expand_variables(line["quoted"], known)
         return _ESCAPE.sub(
             lambda found: _ESCAPED.get(found[1], found[1] if found[1] in "\\\"'$`" else found[0]), replaced
         )
     if line["plain"] is not None:
-        return _with_variables(_COMMENT.sub("", line["plain"], count=1).strip(), known)
+        return _expand_variables(_COMMENT.sub("", line["plain"], count=1).strip(), known)
     return None
 
 
-def _with_variables(text: str, known: Mapping[str, str]) -> str:
+def _expand_variables(text: str, known: Mapping[str, str]) -> str:
     """Replace ``${NAME}`` and ``${NAME:-default}``. Other placeholders are left to the configuration."""
 
     def value(found: re.Match[str]) -> str:
@@ -528,7 +536,7 @@ def _with_variables(text: str, known: Mapping[str, str]) -> str:
     return _VARIABLE.sub(value, text)
 
 
-def _unreadable(line: str, origin: Origin) -> ConfigProblem:
+def _describe_unreadable_line(line: str, origin: Origin) -> ConfigProblem:
     """Return the problem for a line. It does not quote the line, which may contain a secret."""
     _, equals, value = line.partition("=")
     if equals and value.strip()[:1] in ("'", '"'):

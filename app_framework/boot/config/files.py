@@ -201,16 +201,16 @@ def gather(
     prefix: str,
 ) -> Gathered:
     """Read every source of settings. See `Environment.load`."""
-    env_files = _env_files(Gathered(directory, environ, prefix, arguments, properties))
+    env_files = _read_env_files(Gathered(directory, environ, prefix, arguments, properties))
     for file in reversed(env_files):
         environ = {**file.values, **environ}
-    json, problems = _application_json(environ, prefix)
+    json, problems = _read_application_json(environ, prefix)
     start = Gathered(directory, environ, prefix, arguments, properties, json, env_files=env_files)
     problems = (*(problem for file in env_files for problem in file.problems), *problems)
     return _FirstPass(start, packaged, config, tuple(profiles), inline).run(problems)
 
 
-def _env_files(start: Gathered) -> tuple[EnvFile, ...]:
+def _read_env_files(start: Gathered) -> tuple[EnvFile, ...]:
     """Read the files that ``app.env-file`` names on the command line or in the variables of the process."""
     above = empty(Origin(""))
     for file in start.above_files(above, Canonical(shape_of_models(OWN_MODELS, open_root=True))):
@@ -223,7 +223,7 @@ def _env_files(start: Gathered) -> tuple[EnvFile, ...]:
     return tuple(read_env_files(filter(None, texts), named.origin, start.directory, start.environ))
 
 
-def _application_json(
+def _read_application_json(
     environ: Mapping[str, str], prefix: str
 ) -> tuple[PropertySource | None, tuple[ConfigProblem, ...]]:
     name = prefix + external.JSON_VARIABLE
@@ -331,7 +331,7 @@ class _FirstPass:
                 if is_profile_name(name.strip()):
                     found.append(name.strip())
                 elif name.strip():
-                    self._problems.append(_bad_name(name.strip(), entry.origin))
+                    self._problems.append(_describe_bad_name(name.strip(), entry.origin))
         return found
 
     def _substituted(self, value: ConfigValue, within: ConfigValue, path: KeyPath) -> ConfigValue:
@@ -343,17 +343,17 @@ class _FirstPass:
         def find(key: str) -> KeyPath | None:
             return find_path(key, self._shape, root)
 
-        placeholders = Placeholders(root, self._shape, find, self._start.environ, _named_secret, {})
+        placeholders = Placeholders(root, self._shape, find, self._start.environ, _has_secret_name, {})
         found = placeholders.value(value, self._shape.at(path), path)
         self._problems.extend(problem for problem in placeholders.problems if problem not in self._problems)
         return found
 
 
-def _named_secret(path: KeyPath) -> bool:
+def _has_secret_name(path: KeyPath) -> bool:
     return any(isinstance(step, str) and is_secret_name(step) for step in path)
 
 
-def _bad_name(name: str, origin: Origin) -> ConfigProblem:
+def _describe_bad_name(name: str, origin: Origin) -> ConfigProblem:
     message = f"'{name}' is not a valid profile name"
     return ConfigProblem("bad-profile", message, origin, action="Use letters, digits and - _ . + @.")
 
@@ -435,7 +435,7 @@ class ConfigFiles:
 
     def imports(self, value: ConfigValue, base: Path, specific: bool = False) -> None:
         """Read the files that an ``app.config.import`` names, in its order."""
-        for entry in _listed(value):
+        for entry in _split_items(value):
             if isinstance(entry.value, str) and entry.value.strip() and "${" not in entry.value:
                 self._import(entry.value.strip(), entry.origin, base, specific)
 
@@ -513,7 +513,7 @@ class ConfigFiles:
         if self._profiles is None:
             return False
         held = False
-        for entry in _listed(self._substitute(activation, document, _ACTIVATION)):
+        for entry in _split_items(self._substitute(activation, document, _ACTIVATION)):
             self.activations.append(str(entry.value))
             try:
                 held = self._profiles.accepts(str(entry.value)) or held
@@ -626,7 +626,7 @@ class ConfigFiles:
         self.problems.append(ConfigProblem(code, message, origin, tuple(near), action))
 
 
-def _listed(value: ConfigValue) -> Iterator[ConfigValue]:
+def _split_items(value: ConfigValue) -> Iterator[ConfigValue]:
     """Yield the items of a list, which may also be written as text with commas."""
     if isinstance(value.value, list):
         yield from value.value
@@ -643,7 +643,7 @@ def locations(value: ConfigValue | None, directory: Path) -> list[Location]:
     """Return the locations that ``app.config.location`` names."""
     found = []
     if value:
-        for entry in _listed(value):
+        for entry in _split_items(value):
             text = str(entry.value).strip()
             target = text.removeprefix(_OPTIONAL)
             if target:

@@ -66,7 +66,7 @@ def _parts(text: str, at: int, stops: str, depth: int = 0) -> tuple[tuple[Part, 
         elif text.startswith(_OPEN, at):
             if plain:
                 parts.append("".join(plain))
-            placeholder, at = _placeholder(text, at + len(_OPEN), depth + 1)
+            placeholder, at = _parse_placeholder(text, at + len(_OPEN), depth + 1)
             parts.append(placeholder)
             plain = []
         else:
@@ -77,7 +77,7 @@ def _parts(text: str, at: int, stops: str, depth: int = 0) -> tuple[tuple[Part, 
     return (*parts, "".join(plain)) if plain else tuple(parts), at
 
 
-def _placeholder(text: str, at: int, depth: int) -> tuple[Placeholder, int]:
+def _parse_placeholder(text: str, at: int, depth: int) -> tuple[Placeholder, int]:
     if depth > _DEPTH_MAX:
         raise PlaceholderSyntaxError(f"placeholders are nested deeper than {_DEPTH_MAX} levels")
     default = None
@@ -228,7 +228,7 @@ class Placeholders:
         return self._joined(placeholder.default, path)
 
     def _refer(self, found: ConfigValue, target: KeyPath, path: KeyPath) -> ConfigValue:
-        if any(_within(opened, target) or _within(target, opened) for opened in self._open):
+        if any(_is_within(opened, target) or _is_within(target, opened) for opened in self._open):
             chain = " → ".join(dotted(open_path) for open_path in (*self._open, target))
             raise _Unresolved(
                 "placeholder-cycle",
@@ -236,7 +236,7 @@ class Placeholders:
                 action="Give one of these keys a value of its own.",
             )
         resolved = self.value(found, self._shape.at(target), target)
-        if self._secret(target) or any(_within(taint, target) for taint in self.tainted):
+        if self._secret(target) or any(_is_within(taint, target) for taint in self.tainted):
             self.tainted.add(path)
         return resolved
 
@@ -277,7 +277,7 @@ class _Unresolved(Exception):  # noqa: N818  (never leaves this file)
         self.action = action
 
 
-def _within(path: KeyPath, ancestor: KeyPath) -> bool:
+def _is_within(path: KeyPath, ancestor: KeyPath) -> bool:
     return path[: len(ancestor)] == ancestor
 
 

@@ -157,7 +157,7 @@ class RelativeToOrigin:
     """Marks types whose text is relative to the folder of the file in which it was written."""
 
 
-def _directory(value: object, info: ValidationInfo) -> Path | None:
+def _find_base_folder(value: object, info: ValidationInfo) -> Path | None:
     """Return the base folder: that of the file, else that of the environment, else None."""
     if isinstance(value, Located):
         return value.directory
@@ -166,7 +166,7 @@ def _directory(value: object, info: ValidationInfo) -> Path | None:
 
 
 def _path(value: object, info: ValidationInfo) -> object:
-    directory = _directory(value, info)
+    directory = _find_base_folder(value, info)
     if not isinstance(value, (str, Path)):
         return value
     if not str(value):
@@ -175,7 +175,7 @@ def _path(value: object, info: ValidationInfo) -> object:
 
 
 def _glob(value: object, info: ValidationInfo) -> object:
-    directory = _directory(value, info)
+    directory = _find_base_folder(value, info)
     if not isinstance(value, str) or not directory or _SCHEME.match(value) or Path(value).is_absolute():
         return str(value) if isinstance(value, str) else value
     return f"{glob.escape(str(directory))}/{value}"
@@ -298,7 +298,7 @@ def _never_negative(value: timedelta) -> timedelta:
     return value
 
 
-def _text_schema(pattern: str | None = None) -> WithJsonSchema:
+def _make_text_schema(pattern: str | None = None) -> WithJsonSchema:
     return WithJsonSchema({"type": "string"} | ({"pattern": pattern} if pattern else {}))
 
 
@@ -326,11 +326,11 @@ Duration = Annotated[SignedDuration, AfterValidator(_never_negative)]
 DataSize = Annotated[int, BeforeValidator(_size), _size_schema]
 """A number of bytes written as ``10MB`` (1000 based), ``64KiB`` (1024 based) or a number."""
 
-ConfigPath = Annotated[Path, BeforeValidator(_path), RelativeToOrigin(), _text_schema()]
+ConfigPath = Annotated[Path, BeforeValidator(_path), RelativeToOrigin(), _make_text_schema()]
 """A path. A relative one starts at the folder of the file in which it is written, else at the working folder."""
 
-ConfigGlob = Annotated[str, BeforeValidator(_glob), RelativeToOrigin(), _text_schema()]
+ConfigGlob = Annotated[str, BeforeValidator(_glob), RelativeToOrigin(), _make_text_schema()]
 """A path pattern with ``* ? [ ]``, relative like `ConfigPath`. The added folder is escaped. URLs stay unchanged."""
 
-HostAddress = Annotated[str, BeforeValidator(_unbracketed), _text_schema()]
+HostAddress = Annotated[str, BeforeValidator(_unbracketed), _make_text_schema()]
 """The name or IP address of a host. An IPv6 address may be in brackets, as in a URL."""

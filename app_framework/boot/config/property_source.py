@@ -141,12 +141,12 @@ def from_python(value: object, origin: Origin) -> ConfigValue:
     if isinstance(value, Decimal):
         number = int(value) if value.as_tuple().exponent == 0 else float(value)
         return ConfigValue(number, origin, origin, str(value))
-    return ConfigValue(_scalar(value), origin, origin)
+    return ConfigValue(_convert_scalar(value), origin, origin)
 
 
-def _scalar(value: object) -> str | int | float | bool | None:
+def _convert_scalar(value: object) -> str | int | float | bool | None:
     if isinstance(value, Enum):
-        return _scalar(value.value)
+        return _convert_scalar(value.value)
     if value is None or isinstance(value, (str, int, float)):
         return value
     if isinstance(value, SecretStr):

@@ -62,12 +62,12 @@ class Shape:
     @cached_property
     def items(self) -> Shape | None:
         """The shape of list items, or None if no list is accepted."""
-        return _union(self.of_items)
+        return _build_union_shape(self.of_items)
 
     @cached_property
     def values(self) -> Shape | None:
         """The shape of the values of a map with free keys, or None if the keys are fixed."""
-        return _union(self.of_values)
+        return _build_union_shape(self.of_values)
 
     @property
     def has_fields(self) -> bool:
@@ -176,7 +176,7 @@ def model_of_key(key: str) -> type[ConfigProperties]:
 
 def shape_of(annotation: object, *metadata: object) -> Shape:
     """Return the shape that a field's annotation accepts."""
-    shape = _shape(annotation)
+    shape = _build_shape(annotation)
     for extra in metadata:
         if isinstance(extra, Deprecated):
             shape.deprecated = extra
@@ -205,13 +205,13 @@ def joined(one: Shape, other: Shape) -> Shape:
     )
 
 
-def _shape(annotation: object) -> Shape:
+def _build_shape(annotation: object) -> Shape:
     origin = get_origin(annotation)
     arguments = get_args(annotation)
     if origin is Annotated:
         return shape_of(arguments[0], *arguments[1:])
     if origin in (Union, types.UnionType):
-        return _union(arguments) or ANYTHING
+        return _build_union_shape(arguments) or ANYTHING
     if annotation is None or annotation is type(None):
         return Shape(optional=True)
     if annotation is Any or annotation is object or isinstance(annotation, TypeVar):
@@ -220,11 +220,11 @@ def _shape(annotation: object) -> Shape:
         core, labels = unwrap(annotation)
         return shape_of(core, *labels)
     if hasattr(annotation, "__supertype__"):
-        return _shape(annotation.__supertype__)
-    return _class_shape(annotation, origin or annotation, arguments)
+        return _build_shape(annotation.__supertype__)
+    return _build_class_shape(annotation, origin or annotation, arguments)
 
 
-def _class_shape(annotation: object, kind: object, arguments: tuple[object, ...]) -> Shape:
+def _build_class_shape(annotation: object, kind: object, arguments: tuple[object, ...]) -> Shape:
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         root = annotation.model_fields.get("root") if annotation.__pydantic_root_model__ else None
         return shape_of(root.annotation, *root.metadata) if root else Shape(models=(annotation,))
@@ -251,8 +251,8 @@ def _as_model(annotation: type) -> type[BaseModel]:
     return create_model(annotation.__name__, **optional)
 
 
-def _union(annotations: Iterable[object]) -> Shape | None:
-    shapes = [_shape(annotation) for annotation in annotations]
+def _build_union_shape(annotations: Iterable[object]) -> Shape | None:
+    shapes = [_build_shape(annotation) for annotation in annotations]
     if not shapes:
         return None
     union = shapes[0]

@@ -59,7 +59,7 @@ def read_yaml(
         limits: the limits that protect against texts made to exhaust memory.
     """
     if len(text.encode("utf-8", "surrogatepass")) > limits.max_bytes:
-        return YamlText((), (_too_large(source, path, limits),))
+        return YamlText((), (_describe_too_large(source, path, limits),))
     documents: list[ConfigValue] = []
     reader = _Reader(text, source, path, limits)
     try:
@@ -82,7 +82,7 @@ def read_flow(text: str, origin: Origin) -> ConfigValue:
         raise ValueError(refused.problem.message) from None
     if reader.problems:
         raise ValueError(reader.problems[0].message)
-    return _moved(values[0], origin) if values else ConfigValue(None, origin, origin, text)
+    return _replace_origin(values[0], origin) if values else ConfigValue(None, origin, origin, text)
 
 
 class _Refused(Exception):  # noqa: N818  (never leaves this file)
@@ -348,18 +348,18 @@ class _Reader:
         return _Refused(ConfigProblem("yaml-syntax", message, origin, action=action, snippet=shown))
 
 
-def _too_large(source: str, path: Path | None, limits: YamlLimits) -> ConfigProblem:
+def _describe_too_large(source: str, path: Path | None, limits: YamlLimits) -> ConfigProblem:
     message = f"the text is larger than {limits.max_bytes:,} bytes"
     return ConfigProblem("too-large", message, Origin(source, path=path), action="Split the file.")
 
 
-def _moved(value: ConfigValue, origin: Origin) -> ConfigValue:
+def _replace_origin(value: ConfigValue, origin: Origin) -> ConfigValue:
     """Return a value in which everything has the given origin, because lines within a variable do not help users."""
     inner = value.value
     if isinstance(inner, dict):
-        inner = {key: _moved(child, origin) for key, child in inner.items()}
+        inner = {key: _replace_origin(child, origin) for key, child in inner.items()}
     elif isinstance(inner, list):
-        inner = [_moved(child, origin) for child in inner]
+        inner = [_replace_origin(child, origin) for child in inner]
     return ConfigValue(inner, origin, origin, value.text)
 
 
@@ -412,17 +412,17 @@ _SAYINGS: tuple[tuple[str, str, str], ...] = (
 def explain_syntax(error: Any, text: str) -> tuple[str, int, int, str]:  # Any: yaml's errors have no common shape
     """Return message, line, column (from 1) and advice for an error of the YAML parser."""
     if getattr(error, "problem_mark", None) is None and hasattr(error, "position"):
-        return _unreadable(error.position, text)
+        return _explain_control_character(error.position, text)
     problem = str(getattr(error, "problem", None) or "this is not YAML")
     mark = error.problem_mark or error.context_mark
     if "end of stream" in problem and error.context_mark:
         mark = error.context_mark
-    message, action = _explained(problem, text, mark.index)
+    message, action = _explain_problem(problem, text, mark.index)
     begin = error.context_mark or mark
     return message.replace("{line}", str(begin.line + 1)), mark.line + 1, mark.column + 1, action
 
 
-def _explained(problem: str, text: str, index: int) -> tuple[str, str]:
+def _explain_problem(problem: str, text: str, index: int) -> tuple[str, str]:
     if "cannot start any token" in problem:
         found = text[index : index + 1]
         if found == "\t":
@@ -434,7 +434,7 @@ def _explained(problem: str, text: str, index: int) -> tuple[str, str]:
     return problem, "Correct the YAML."
 
 
-def _unreadable(position: int, text: str) -> tuple[str, int, int, str]:
+def _explain_control_character(position: int, text: str) -> tuple[str, int, int, str]:
     """Explain a control character. The parser refuses it without a line number."""
     before = text[:position]
     line = before.count("\n") + 1
@@ -461,22 +461,22 @@ def snippet(text: str, line: int, column: int) -> str:
 def _shown(lines: list[str], number: int) -> str:
     """Return a line as it may be shown. A line that continues a secret of an earlier line is masked completely."""
     line = lines[number - 1].replace("\t", " ")
-    if any(is_secret_name(key) for key in _keys_above(lines, number)):
-        return " " * _indent(line) + MASK
+    if any(is_secret_name(key) for key in _find_keys_above(lines, number)):
+        return " " * _measure_indent(line) + MASK
     return scrub_line(line)[:_SHOWN_WIDTH]
 
 
-def _keys_above(lines: list[str], number: int) -> list[str]:
+def _find_keys_above(lines: list[str], number: int) -> list[str]:
     """Return the keys of the maps that contain a line, according to the indentation, the innermost first."""
     keys = []
-    indent = _indent(lines[number - 1])
+    indent = _measure_indent(lines[number - 1])
     for line in reversed(lines[: number - 1]):
-        if line.strip() and _indent(line) < indent:
-            indent = _indent(line)
+        if line.strip() and _measure_indent(line) < indent:
+            indent = _measure_indent(line)
             if found := _KEY.match(line):
                 keys.append(found["key"])
     return keys
 
 
-def _indent(line: str) -> int:
+def _measure_indent(line: str) -> int:
     return len(line) - len(line.lstrip(" \t"))

@@ -187,8 +187,8 @@ class Assembly:
             name = getattr(cls, "__qualname__", "")
             named = [definition for definition in unloaded if name in _returned(definition.target)]
             if not named and not found and not self.definitions.providing(member):
-                package = _package_of(cls)
-                named = [definition for definition in unloaded if _package_of(definition.target) == package]
+                package = _find_package(cls)
+                named = [definition for definition in unloaded if _find_package(definition.target) == package]
             found += [definition for definition in named if definition not in found]
         return found
 
@@ -217,12 +217,14 @@ def property_models(
     for auto in auto_configurations:
         found.update(dict.fromkeys(auto.mark.properties))
         found.update(dict.fromkeys(_models_in_hints(auto.target)))
-    readers = [read for auto in auto_configurations for read in _marked(auto.target, RequirementReaderMarker)]
+    readers = [
+        read for auto in auto_configurations for read in _find_marked_methods(auto.target, RequirementReaderMarker)
+    ]
     for source in _readable(sources, auto_configurations):
         definitions = [candidate.definition for candidate in candidates_of(source)]
         notes = Assembly()
-        required = _requirements(definitions, readers, notes)
-        found.update(_models_of(definitions, [*required, *notes.plain_parameters]))
+        required = _collect_requirements(definitions, readers, notes)
+        found.update(_collect_models(definitions, [*required, *notes.plain_parameters]))
         markers = [
             marker
             for definition in definitions
@@ -270,14 +272,14 @@ def assemble(
         _note_declarations(source, assembly)
         _decide_source(source, assembly, context)
     providers = withdraw_providers(assembly.definitions)
-    included = _without_excluded(auto_configurations, tuple(excluded), assembly.report)
+    included = _drop_excluded(auto_configurations, tuple(excluded), assembly.report)
     waiting = order_auto_configurations(included)
     while any(auto.mark.order <= 0 for auto in waiting):
         _decide_auto_configuration(waiting.pop(0), assembly, context)
     for auto in order_auto_configurations([*waiting, *_find_companions(assembly, auto_configurations)]):
         _decide_auto_configuration(auto, assembly, context)
     restore_providers(providers, assembly.definitions)
-    assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
+    assembly.requirements = _collect_requirements(assembly.definitions.values(), assembly.requirement_readers, assembly)
     for definition in assembly.definitions.values():  # also those of other people's starters
         if not str(getattr(definition.target, "__module__", "")).startswith("app_framework."):
             assembly.warnings += idle_markers_of_component(definition)
@@ -285,12 +287,14 @@ def assemble(
         [definition for definition in assembly.definitions.values() if not is_ours(definition)]
     )
     _bind_properties(assembly, environment)
-    if assembly.late and any(map(assembly.late_ones, (*_required_types(assembly), *(overrides or ())))):
+    if assembly.late and any(map(assembly.late_ones, (*_list_required_types(assembly), *(overrides or ())))):
         complete = assembly.with_late(environment)
         assembly = replace(complete, problems=assembly.problems + complete.problems, warnings=assembly.warnings)
     if overrides:
         _override(assembly, overrides)
-        assembly.requirements = _requirements(assembly.definitions.values(), assembly.requirement_readers, Assembly())
+        assembly.requirements = _collect_requirements(
+            assembly.definitions.values(), assembly.requirement_readers, Assembly()
+        )
     _define_stand_ins(assembly)
     return assembly
 
@@ -300,7 +304,7 @@ def _define_stand_ins(assembly: Assembly) -> None:
 
     Conditions and optional parameters still find that the real component is missing.
     """
-    for parameter in _parameters_of(assembly.definitions.values(), assembly.requirements):
+    for parameter in _collect_parameters(assembly.definitions.values(), assembly.requirements):
         path = vars(parameter.type).get("_af_stand_in") if isinstance(parameter.type, type) else None
         if path and parameter.is_required and not assembly.definitions.providing(parameter.type):
             (candidate,) = read_sources([resolve_name(path)], (), assembly.warnings)
@@ -319,7 +323,7 @@ def _find_companions(assembly: Assembly, known: Iterable[AutoConfiguration]) -> 
     return [configuration for configuration in with_included(named) if configuration.target not in targets]
 
 
-def _requirements(
+def _collect_requirements(
     definitions: Iterable[Definition], readers: Iterable[Callable[..., Any]], assembly: Assembly
 ) -> list[Requirement]:
     """Return the components that ready-made sources, such as routers, and marked methods require when they are used.
@@ -425,10 +429,10 @@ def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, 
         _decide(source.definition.name, source, assembly, context)
         assembly.warnings += define_providers(source.definition, assembly.definitions)
         return
-    entry = _entry(source.name, source.conditions, context, source.target)
+    entry = _evaluate_conditions(source.name, source.conditions, context, source.target)
     assembly.report.add(entry)
     if entry.matched:
-        assembly.analyzers += _marked(source.target, FailureAnalyzerMarker)
+        assembly.analyzers += _find_marked_methods(source.target, FailureAnalyzerMarker)
     for candidate in source.candidates:
         if conditions := (*source.conditions, *candidate.conditions):
             assembly.conditional.append((candidate.definition, conditions))
@@ -437,15 +441,15 @@ def _decide_source(source: Candidate | ConfigurationSource, assembly: Assembly, 
 
 
 def _decide_auto_configuration(auto: AutoConfiguration, assembly: Assembly, context: ConditionContext) -> None:
-    entry = _entry(auto.id, auto.mark.conditions, context, auto.target, owner=auto.id)
+    entry = _evaluate_conditions(auto.id, auto.mark.conditions, context, auto.target, owner=auto.id)
     assembly.report.add(entry)
     blocked_by = None if entry.matched else entry
     configuration, *beans = read_beans(auto.target, auto.id)
     if not blocked_by:
         _define(configuration, assembly)
-        assembly.analyzers += _marked(auto.target, FailureAnalyzerMarker)
-        assembly.requirement_readers += _marked(auto.target, RequirementReaderMarker)
-        assembly.checks += _marked(auto.target, ConfigurationCheckMarker)
+        assembly.analyzers += _find_marked_methods(auto.target, FailureAnalyzerMarker)
+        assembly.requirement_readers += _find_marked_methods(auto.target, RequirementReaderMarker)
+        assembly.checks += _find_marked_methods(auto.target, ConfigurationCheckMarker)
     for candidate in beans:
         _decide(f"{auto.id}.{candidate.definition.name}", candidate, assembly, context, blocked_by=blocked_by)
 
@@ -462,7 +466,9 @@ def _decide(
         _decide_entries(subject, candidate.completed(), assembly, context)
         return
     conditions = () if blocked_by else candidate.conditions
-    entry = _entry(subject, conditions, context, definition.target, definition.provides, definition.owner, blocked_by)
+    entry = _evaluate_conditions(
+        subject, conditions, context, definition.target, definition.provides, definition.owner, blocked_by
+    )
     if entry.matched and candidate.late is not None:
         outcome = candidate.late(context)
         if outcome.matched:
@@ -494,7 +500,7 @@ def _decide_entries(subject: str, candidate: Candidate, assembly: Assembly, cont
         assembly.report.add(ReportEntry(subject, (outcome,), definition.target, definition.provides, definition.owner))
 
 
-def _entry(
+def _evaluate_conditions(
     subject: str,
     conditions: Iterable[Condition],
     context: ConditionContext,
@@ -557,7 +563,7 @@ def _has_instance(definition: Definition, others: Iterable[Definition]) -> bool:
     )
 
 
-def _without_excluded(
+def _drop_excluded(
     candidates: Sequence[AutoConfiguration], excluded: Sequence[str], report: ConditionReport
 ) -> list[AutoConfiguration]:
     known = [candidate.id for candidate in candidates]
@@ -570,7 +576,7 @@ def _without_excluded(
 def _bind_properties(assembly: Assembly, environment: Environment) -> None:
     """Define a component for every property model that another component or a handler requires."""
     definitions = assembly.definitions
-    for model in _models_of(definitions.values(), assembly.requirements):
+    for model in _collect_models(definitions.values(), assembly.requirements):
         if not any(
             definition.provides is model and definition.kind is not FactoryKind.PROVIDER
             for definition in definitions.providing(model)
@@ -612,18 +618,18 @@ def _override(assembly: Assembly, overrides: Mapping[Any, object]) -> None:
             assembly.overridden.add(definition.name)
             assembly.definitions[definition.name] = replace(
                 definition,
-                factory=_constant(value),
+                factory=_make_constant_factory(value),
                 kind=FactoryKind.VALUE,
                 parameters=(),
                 scope="application",
             )
 
 
-def _constant(value: object) -> Callable[[], object]:
+def _make_constant_factory(value: object) -> Callable[[], object]:
     return lambda: value
 
 
-def _marked(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
+def _find_marked_methods(target: type, kind: type[Any]) -> list[Callable[..., Any]]:
     """Return the marked methods of a class, bound to an instance that was created without ``__init__``.
 
     They must work before any component exists.
@@ -644,13 +650,13 @@ def _marked_members(target: type) -> tuple[Any, ...]:
     )
 
 
-def _required_types(assembly: Assembly) -> Iterator[Any]:
+def _list_required_types(assembly: Assembly) -> Iterator[Any]:
     """Return the types of the components that other components and handlers require."""
-    parameters = _parameters_of(assembly.definitions.values(), assembly.requirements)
+    parameters = _collect_parameters(assembly.definitions.values(), assembly.requirements)
     return iter({id(wanted): wanted for parameter in parameters for wanted in parameter.types}.values())
 
 
-def _package_of(target: object) -> str:
+def _find_package(target: object) -> str:
     """Return the package of a class or function. The sub-packages of a framework package count as that package."""
     return _package_of_module(str(getattr(target, "__module__", "")))
 
@@ -667,19 +673,19 @@ def _returned(factory: Any) -> frozenset[str]:
     return frozenset(re.findall(r"\w+", str(read_annotations(factory).get("return"))))
 
 
-def _models_of(
+def _collect_models(
     definitions: Iterable[Definition], requirements: Iterable[Requirement]
 ) -> dict[type[ConfigProperties], None]:
     """Return the property models that components and handlers require."""
     return {
         wanted: None
-        for parameter in _parameters_of(definitions, requirements)
+        for parameter in _collect_parameters(definitions, requirements)
         for wanted in parameter.types
         if is_model(wanted)
     }
 
 
-def _parameters_of(definitions: Iterable[Definition], requirements: Iterable[Requirement]) -> list[Parameter]:
+def _collect_parameters(definitions: Iterable[Definition], requirements: Iterable[Requirement]) -> list[Parameter]:
     return [
         *(parameter for definition in definitions for parameter in definition.parameters),
         *(requirement.parameter for requirement in requirements),

@@ -192,12 +192,12 @@ def on_distribution(requirement: str) -> Condition:
 
 def on_component(wanted: Any) -> Condition:
     """Match when at least one component of a type is defined so far."""
-    return _on_components("on_component", wanted, matched_when_found=True)
+    return _make_component_condition("on_component", wanted, matched_when_found=True)
 
 
 def on_missing_component(wanted: Any) -> Condition:
     """Match when no component of a type is defined so far, so that a user's own component replaces the starter's."""
-    return _on_components("on_missing_component", wanted, matched_when_found=False)
+    return _make_component_condition("on_missing_component", wanted, matched_when_found=False)
 
 
 def on_single_candidate(wanted: Any) -> Condition:
@@ -207,7 +207,7 @@ def on_single_candidate(wanted: Any) -> Condition:
         found = context.find(wanted)
         best = best_fitting(found, wanted)
         primary = [definition for definition in best if definition.primary]
-        outcome = _found(found, matched_when_found=True)
+        outcome = _make_search_outcome(found, matched_when_found=True)
         return replace(outcome, matched=len(best) == 1 or len(primary) == 1)
 
     return Condition(f"on_single_candidate({_written(wanted)})", evaluate, late=True)
@@ -286,14 +286,14 @@ def _combine(word: str, conditions: tuple[Condition, ...], decide: Callable[[Ite
     return _Combination(word, evaluate, late=any(condition.late for condition in conditions), parts=conditions)
 
 
-def _on_components(name: str, wanted: Any, *, matched_when_found: bool) -> Condition:
+def _make_component_condition(name: str, wanted: Any, *, matched_when_found: bool) -> Condition:
     def evaluate(context: ConditionContext) -> Outcome:
-        return _found(context.find(wanted), matched_when_found=matched_when_found)
+        return _make_search_outcome(context.find(wanted), matched_when_found=matched_when_found)
 
     return Condition(f"{name}({_written(wanted)})", evaluate, late=True)
 
 
-def _found(definitions: tuple[Definition, ...], *, matched_when_found: bool) -> Outcome:
+def _make_search_outcome(definitions: tuple[Definition, ...], *, matched_when_found: bool) -> Outcome:
     if not definitions:
         return Outcome(not matched_when_found, "found no component")
     names = ", ".join(f"{definition.name!r} defined at {definition.origin}" for definition in definitions)

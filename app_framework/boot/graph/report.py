@@ -122,7 +122,7 @@ class ConditionReport:
         """Return the report as readable text."""
         lines = ["CONDITIONS", ""]
         lines += ["On:", *(_lines(self.positive, lambda entry: map(str, entry.outcomes)) or ["  none"]), ""]
-        lines += ["Off:", *(_lines(self.negative, _why_off) or ["  none"]), ""]
+        lines += ["Off:", *(_lines(self.negative, _explain_off) or ["  none"]), ""]
         lines += ["Excluded:", *([f"  {name}" for name in self.exclusions] or ["  none"]), ""]
         lines += ["Without conditions:", *([f"  {name}" for name in self.unconditional] or ["  none"])]
         return "\n".join(lines) + "\n"
@@ -131,12 +131,12 @@ class ConditionReport:
         """Return the report in the shape of Spring Boot's ``conditions`` endpoint."""
         return {
             "positiveMatches": {
-                entry.subject: [_outcome_json(outcome) for outcome in entry.outcomes] for entry in self.positive
+                entry.subject: [_serialize_outcome(outcome) for outcome in entry.outcomes] for entry in self.positive
             },
             "negativeMatches": {
                 entry.subject: {
-                    "notMatched": [_outcome_json(outcome) for outcome in _why_not(entry)],
-                    "matched": [_outcome_json(outcome) for outcome in entry.outcomes if outcome.matched],
+                    "notMatched": [_serialize_outcome(outcome) for outcome in _list_unmatched(entry)],
+                    "matched": [_serialize_outcome(outcome) for outcome in entry.outcomes if outcome.matched],
                 }
                 for entry in self.negative
             },
@@ -156,16 +156,16 @@ def _lines(entries: Iterable[ReportEntry], explain: Callable[[ReportEntry], Iter
     ]
 
 
-def _why_off(entry: ReportEntry) -> Iterator[str]:
-    yield from (f"did not match: {outcome}" for outcome in _why_not(entry))
+def _explain_off(entry: ReportEntry) -> Iterator[str]:
+    yield from (f"did not match: {outcome}" for outcome in _list_unmatched(entry))
     yield from (f"matched: {outcome}" for outcome in entry.outcomes if outcome.matched)
 
 
-def _why_not(entry: ReportEntry) -> tuple[Outcome, ...]:
+def _list_unmatched(entry: ReportEntry) -> tuple[Outcome, ...]:
     return (Outcome(False, f"{entry.blocked_by.subject!r} is off"),) if entry.blocked_by else entry.not_matched
 
 
-def _outcome_json(outcome: Outcome) -> dict[str, object]:
+def _serialize_outcome(outcome: Outcome) -> dict[str, object]:
     found: dict[str, object] = {"condition": outcome.condition, "message": outcome.message}
     if outcome.origin:
         found["origin"] = str(outcome.origin)

@@ -150,8 +150,8 @@ def read_scanned(
             if _is_marked_in(module, attribute):
                 seen.add(id(attribute))
                 yield attribute
-            elif wanted & _type_names(type(attribute)):
-                yield _instance_candidate(module, name, attribute)
+            elif wanted & _collect_type_names(type(attribute)):
+                yield _make_instance_candidate(module, name, attribute)
             elif (tables := _find_tables(module, attribute)) is not None:
                 yield tables
 
@@ -165,15 +165,15 @@ def read_beans(owner: type, owner_id: str | None = None) -> tuple[Candidate, ...
     """
     owner_name = f"{owner_id or snake_case(owner.__name__)}_configuration".replace("-", "_")
     own = replace(marker_of(owner, ComponentMarker) or ComponentMarker(name=owner_name), conditions=())
-    beans = _bean_methods(owner, owner, None) if owner_id is None else _auto_configured_beans(owner, owner_id)
-    return (_class_candidate(owner, own, owner_id), *beans)
+    beans = _read_bean_methods(owner, owner, None) if owner_id is None else _auto_configured_beans(owner, owner_id)
+    return (_make_class_candidate(owner, own, owner_id), *beans)
 
 
 def value_definition(name: str, value: object, provides: Any = None) -> Definition:
     """Return the definition of an existing instance."""
     definition = Definition(name, type(value), lambda: value, FactoryKind.VALUE, target=type(value))
     provides = provides or getattr(value, "__dict__", {}).get("__orig_class__")
-    return _providing(definition, provides) if provides else definition
+    return _apply_hint(definition, provides) if provides else definition
 
 
 def _read_module(
@@ -197,8 +197,8 @@ def _read_names(
     for name, attribute in list(vars(module).items()):
         if _is_marked_in(module, attribute):
             yield _read_source(attribute)
-        elif instance_types & _type_names(type(attribute)):
-            yield _instance_candidate(module, name, attribute)
+        elif instance_types & _collect_type_names(type(attribute)):
+            yield _make_instance_candidate(module, name, attribute)
 
 
 def _is_marked_in(module: types.ModuleType, attribute: object) -> bool:
@@ -207,7 +207,7 @@ def _is_marked_in(module: types.ModuleType, attribute: object) -> bool:
     return is_marked and getattr(attribute, "__module__", None) == module.__name__
 
 
-def _instance_candidate(module: types.ModuleType, name: str, instance: object) -> Candidate:
+def _make_instance_candidate(module: types.ModuleType, name: str, instance: object) -> Candidate:
     return Candidate(value_definition(f"{module.__name__.rpartition('.')[2]}_{name}", instance))
 
 
@@ -215,7 +215,7 @@ def _find_tables(module: types.ModuleType, attribute: object) -> object:
     """Return the `MetaData` of SQLAlchemy that an attribute of a module is, or to which it adds a mapped class."""
     if issubclass(type(attribute), type) and attribute.__module__ == module.__name__:
         attribute = getattr(vars(attribute).get("__table__"), "metadata", None)
-    return attribute if _TABLES in _type_names(type(attribute)) else None
+    return attribute if _TABLES in _collect_type_names(type(attribute)) else None
 
 
 def _read_source(source: object) -> Candidate | ConfigurationSource:
@@ -230,7 +230,7 @@ def _read_source(source: object) -> Candidate | ConfigurationSource:
         bean = marker_of(source, BeanMarker)
         if bean is None:
             raise InvalidSourceError(source, "a function must be marked with @bean")
-        return _bean_candidate(source, bean, None)
+        return _make_bean_candidate(source, bean, None)
     if isinstance(source, str) and source.replace(".", "").isidentifier():
         raise InvalidSourceError(source, f'give classes, @bean functions or modules, or write scan="{source}"')
     if source is None or isinstance(source, str | int | float | dict | list | tuple):
@@ -245,14 +245,14 @@ def _read_class(source: Any, cls: type) -> Candidate | ConfigurationSource:
     if configuration is not None:
         conditions = (*configuration.conditions, *marker.conditions)
         return ConfigurationSource(snake_case(cls.__name__), cls, conditions, read_beans(cls))
-    candidate = _class_candidate(source, marker, None)
+    candidate = _make_class_candidate(source, marker, None)
     if not marked_attributes(cls, BeanMarker):
         return candidate
-    candidates = (replace(candidate, conditions=()), *_bean_methods(cls, candidate.definition.provides, None))
+    candidates = (replace(candidate, conditions=()), *_read_bean_methods(cls, candidate.definition.provides, None))
     return ConfigurationSource(candidate.definition.name, cls, marker.conditions, candidates)
 
 
-def _class_candidate(source: Any, marker: ComponentMarker, owner: str | None) -> Candidate:
+def _make_class_candidate(source: Any, marker: ComponentMarker, owner: str | None) -> Candidate:
     cls = get_origin(source) or source
     problem = None
     try:
@@ -273,20 +273,20 @@ def _class_candidate(source: Any, marker: ComponentMarker, owner: str | None) ->
         order=marker.order,
         scope=marker.scope,
     )
-    definition = _providing(definition, marker.provides) if marker.provides else definition
+    definition = _apply_hint(definition, marker.provides) if marker.provides else definition
     return Candidate(definition, marker.conditions, problem, is_named=marker.name is not None)
 
 
 @cached_by_class
 def _auto_configured_beans(cls: type, owner_id: str) -> tuple[Candidate, ...]:
-    beans = tuple(_bean_methods(cls, cls, owner_id))
+    beans = tuple(_read_bean_methods(cls, cls, owner_id))
     for problem in (bean.problem for bean in beans if bean.problem is not None):
         # Their frames would keep the application alive. `Candidate.completed` finds a real error again.
         problem.__traceback__ = problem.__cause__ = problem.__context__ = None
     return beans
 
 
-def _bean_methods(cls: type, provided: Any, owner_id: str | None) -> Iterator[Candidate]:
+def _read_bean_methods(cls: type, provided: Any, owner_id: str | None) -> Iterator[Candidate]:
     """Yield the beans of a class. A method of a subclass replaces the one that it overrides."""
     is_configuration = owner_id is not None or marker_of(cls, ConfigurationMarker) is not None
     methods = {name: attribute for base in reversed(cls.__mro__[:-1]) for name, attribute in vars(base).items()}
@@ -296,16 +296,16 @@ def _bean_methods(cls: type, provided: Any, owner_id: str | None) -> Iterator[Ca
             continue
         is_bound = isinstance(attribute, staticmethod | classmethod)
         function = getattr(cls, name) if is_bound else attribute
-        read = partial(_bean_candidate, function, marker, owner_id, cls, None if is_bound else provided)
+        read = partial(_make_bean_candidate, function, marker, owner_id, cls, None if is_bound else provided)
         if owner_id is not None:
             yield read(bring=False, complete=read)
         elif is_configuration and isinstance(attribute, types.FunctionType):
             yield read()
         else:
-            yield _dispensable(read, function)
+            yield _read_dispensable(read, function)
 
 
-def _dispensable(read: Callable[[], Candidate], function: Callable[..., Any]) -> Candidate:
+def _read_dispensable(read: Callable[[], Candidate], function: Callable[..., Any]) -> Candidate:
     try:
         candidate = read()
     except InvalidSourceError as error:
@@ -314,7 +314,7 @@ def _dispensable(read: Callable[[], Candidate], function: Callable[..., Any]) ->
     return replace(candidate, definition=replace(candidate.definition, fallback=True), is_dispensable=True)
 
 
-def _bean_candidate(
+def _make_bean_candidate(
     function: Callable[..., Any],
     marker: BeanMarker,
     owner: str | None,
@@ -373,13 +373,13 @@ def _bean_candidate(
         fallback=is_disguised(function) and kind is not FactoryKind.COROUTINE and marker.provides is None,
     )
     if not isinstance(definition.provides, type):
-        definition = _providing(definition, definition.provides)
+        definition = _apply_hint(definition, definition.provides)
     return Candidate(
         definition, marker.conditions, problem, is_named=True, late=marker.late, complete=complete, each=marker.each
     )
 
 
-def _providing(definition: Definition, hint: Any) -> Definition:
+def _apply_hint(definition: Definition, hint: Any) -> Definition:
     """Return a definition that provides the type behind a hint, with the name and the labels around that type."""
     provides, labels, is_optional = unwrap_optional(hint)
     return replace(
@@ -398,5 +398,5 @@ def _parameters(parameters: Iterable[inspect.Parameter], hints: dict[str, Any]) 
     )
 
 
-def _type_names(cls: type) -> set[str]:
+def _collect_type_names(cls: type) -> set[str]:
     return {f"{base.__module__}:{base.__qualname__}" for base in cls.__mro__}

@@ -103,20 +103,20 @@ def _connect(assembly: Assembly) -> tuple[Wiring, list[WiringProblem]]:
     while True:
         bindings = {name: tuple(map(binding_of, found)) for name, found in selections.items()}
         wiring = Wiring(definitions, bindings, ())
-        order, cycles = _creation_order(wiring)
+        order, cycles = _compute_creation_order(wiring)
         if not any(_open_cycle(cycle, selections) for cycle in cycles):
             break
-    problems: list[WiringProblem] = [*assembly.problems, *matcher.problems, *_wider_scopes(wiring), *cycles]
+    problems: list[WiringProblem] = [*assembly.problems, *matcher.problems, *_find_wider_scopes(wiring), *cycles]
     short_lived = [definition for definition in definitions.values() if definition.scope != "application"]
-    order = _without_idle_providers(wiring, order, [binding for _, binding in required])
+    order = _drop_idle_providers(wiring, order, [binding for _, binding in required])
     listeners = tuple(
         definition.name for definition in short_lived if marked_attributes(definition.provided_class, ListenerMarker)
     )
     return Wiring(
         definitions,
         bindings,
-        _changes_last(wiring, _background_early(wiring, order)),
-        _looked_up(wiring, has_request_listeners=bool(listeners)),
+        _put_changes_last(wiring, _put_background_first(wiring, order)),
+        _find_lookups(wiring, has_request_listeners=bool(listeners)),
         listeners,
         tuple(dict.fromkeys((*assembly.warnings, *matcher.warnings()))),
         tuple(definition.name for definition in short_lived if hasattr(definition.provided_class, "_af_begins_unit")),
@@ -133,7 +133,7 @@ def _connect_without_broken_beans(
         broken = {
             definition: problem
             for problem in problems
-            for definition in _affected(problem)
+            for definition in _find_affected(problem)
             if definition.target in assembly.dispensable
         }
         if not broken:
@@ -150,7 +150,7 @@ def _connect_without_broken_beans(
     return wiring, problems
 
 
-def _affected(problem: WiringProblem) -> tuple[Definition, ...]:
+def _find_affected(problem: WiringProblem) -> tuple[Definition, ...]:
     """Return the components that cannot be created because of a problem."""
     match problem:
         case Cycle():
@@ -239,7 +239,7 @@ class _Matcher:
         in_request = component is None or component.scope != "application"
         found = self._match(requirement.parameter, requirement.asker, lambda: requirement.place, None, in_request)
         if component is not None:
-            self.problems += _wider(component, binding_of(found), self._definitions)
+            self.problems += _check_binding_scope(component, binding_of(found), self._definitions)
         return binding_of(found)
 
     def warnings(self) -> list[str]:
@@ -289,17 +289,19 @@ def _would_provide(entry: ReportEntry, wanted: Any) -> bool:
     return provided is not None and bool(compare(provided, wanted))
 
 
-def _wider_scopes(wiring: Wiring) -> list[WiringProblem]:
+def _find_wider_scopes(wiring: Wiring) -> list[WiringProblem]:
     """Return the components that would outlive a component they were created from."""
     return [
         problem
         for definition in wiring.definitions.values()
         for binding in wiring.bindings[definition.name]
-        for problem in _wider(definition, binding, wiring.definitions)
+        for problem in _check_binding_scope(definition, binding, wiring.definitions)
     ]
 
 
-def _wider(asker: Definition, binding: Binding, definitions: Mapping[str, Definition]) -> list[WiderScope]:
+def _check_binding_scope(
+    asker: Definition, binding: Binding, definitions: Mapping[str, Definition]
+) -> list[WiderScope]:
     """Return the request-scoped components that one of the application would receive. `Lazy` look-ups are allowed."""
     if asker.scope == "request" or binding.parameter.is_deferred:
         return []
@@ -309,7 +311,7 @@ def _wider(asker: Definition, binding: Binding, definitions: Mapping[str, Defini
     ]
 
 
-def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tuple[str, ...]]:
+def _find_lookups(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tuple[str, ...]]:
     """Return the request-scoped components that each component may look up.
 
     If such components have listeners, each component that may publish events has an entry, even an empty one. The scope
@@ -351,7 +353,7 @@ def _looked_up(wiring: Wiring, *, has_request_listeners: bool) -> dict[str, tupl
     }
 
 
-def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
+def _compute_creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
     """Return the order of creation, and the cycles. It follows the order of definition, so every start is the same."""
     ordered: dict[str, None] = {}
     cycles: dict[frozenset[str], Cycle] = {}
@@ -375,7 +377,7 @@ def _creation_order(wiring: Wiring) -> tuple[tuple[str, ...], list[Cycle]]:
     return tuple(ordered), list(cycles.values())
 
 
-def _without_idle_providers(wiring: Wiring, order: tuple[str, ...], required: Sequence[Binding]) -> tuple[str, ...]:
+def _drop_idle_providers(wiring: Wiring, order: tuple[str, ...], required: Sequence[Binding]) -> tuple[str, ...]:
     """Leave out factories, and singletons and resources that nobody needs. Their library creates them on first use."""
     providers = [definition for definition in wiring.definitions.values() if isinstance(definition, ProviderDefinition)]
     if not providers:
@@ -391,7 +393,7 @@ def _without_idle_providers(wiring: Wiring, order: tuple[str, ...], required: Se
     return tuple(name for name in order if name not in idle)
 
 
-def _changes_last(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:
+def _put_changes_last(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:
     """Let a start create, and thereby check, all that it can before the components that change stored data for good.
 
     The class of these has `_af_changes_data`. The application's own components also count as their users if they could
@@ -415,7 +417,7 @@ def _changes_last(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted(order, key=late.__contains__))
 
 
-def _background_early(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:
+def _put_background_first(wiring: Wiring, order: tuple[str, ...]) -> tuple[str, ...]:
     """Put background components and their dependencies first, and the components that wait for them last."""
     early = {name for name in order if wiring.definitions[name].background}
     if not early:

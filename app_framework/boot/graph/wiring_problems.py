@@ -104,13 +104,13 @@ def describe_problem(problem: WiringProblem) -> str:
         case Missing():
             return _describe_missing(problem)
         case UnusableHint():
-            return f"{_requirement_text(problem)}, which cannot be wired: {problem.flaw.rpartition('. ')[0]}."
+            return f"{_describe_requirement(problem)}, which cannot be wired: {problem.flaw.rpartition('. ')[0]}."
         case InvalidMethod():
             return f"{problem.place}: {problem.error}."
         case Ambiguous():
-            lines = [f"{_requirement_text(problem)}, and {len(problem.candidates)} components provide it:"]
+            lines = [f"{_describe_requirement(problem)}, and {len(problem.candidates)} components provide it:"]
             lines += [
-                f"  - {candidate.selector!r}  {candidate.origin}{_offered_by(candidate.owner)}"
+                f"  - {candidate.selector!r}  {candidate.origin}{_describe_owner(candidate.owner)}"
                 for candidate in problem.candidates
             ]
             return "\n".join(lines)
@@ -125,8 +125,8 @@ def describe_problem(problem: WiringProblem) -> str:
         case DuplicateName():
             return (
                 f"two components are called {problem.first.name!r}:\n"
-                f"  - {problem.first.origin}{_offered_by(problem.first.owner)}\n"
-                f"  - {problem.second.origin}{_offered_by(problem.second.owner)}"
+                f"  - {problem.first.origin}{_describe_owner(problem.first.owner)}\n"
+                f"  - {problem.second.origin}{_describe_owner(problem.second.owner)}"
             )
         case UnresolvableHintError():
             return (
@@ -176,9 +176,9 @@ def advise(problem: WiringProblem) -> str:
 
 
 def _describe_missing(problem: Missing) -> str:
-    lines = [f"{_requirement_text(problem)}, and no component provides it."]
+    lines = [f"{_describe_requirement(problem)}, and no component provides it."]
     if problem.qualifier:
-        lines = [f"{_requirement_text(problem)} by the name {problem.qualifier!r}, and there is none of that name."]
+        lines = [f"{_describe_requirement(problem)} by the name {problem.qualifier!r}, and there is none of that name."]
         if problem.names:
             lines.append(f"  Components of that type: {', '.join(problem.names)}")
     lines += [f"  {miss}." for miss in problem.near_misses]
@@ -200,7 +200,7 @@ def _advise_missing(problem: Missing) -> str:
         remedies.append("change the component that is named above")
     if problem.qualifier and problem.names:
         remedies.append(f"use one of the names that exist: {', '.join(problem.names)}")
-    starter = KNOWN_STARTERS.get(_section_of(problem.type))
+    starter = KNOWN_STARTERS.get(_find_section(problem.type))
     if starter and not problem.ruled_out:
         remedies.append(install_command(starter))
     remedies.append(f"give a {name} of your own in Application(sources=[…])")
@@ -208,19 +208,19 @@ def _advise_missing(problem: Missing) -> str:
     return text[0].upper() + text[1:] + "."
 
 
-def _section_of(wanted: Any) -> str:
+def _find_section(wanted: Any) -> str:
     """Return the configuration section of the package that defines a type. It is empty for types of other projects."""
     package, _, rest = getattr(wanted, "__module__", "").partition(".")
     package_name = rest.partition(".")[0]
     return {"olap": "schemas", "web": "server"}.get(package_name, package_name) if package == "app_framework" else ""
 
 
-def _requirement_text(problem: Missing | Ambiguous | UnusableHint) -> str:
+def _describe_requirement(problem: Missing | Ambiguous | UnusableHint) -> str:
     parameter = f" (parameter {problem.parameter!r})" if problem.parameter else ""
     return f"{problem.asker} ({problem.place}) requires {written(problem.type)}{parameter}"
 
 
-def _offered_by(owner: str | None) -> str:
+def _describe_owner(owner: str | None) -> str:
     return f"  (auto-configuration {owner!r})" if owner else ""
 
 

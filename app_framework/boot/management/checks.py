@@ -37,8 +37,8 @@ def exposure_of(environment: Environment, settings: ManagementProperties, ids: I
     problems = [
         problem
         for kind, names in (("include", web.include), ("exclude", web.exclude))
-        for problem in _unknown(
-            environment, f"management.endpoints.web.exposure.{kind}", names, known, _unknown_endpoint
+        for problem in _report_unknown_names(
+            environment, f"management.endpoints.web.exposure.{kind}", names, known, _describe_unknown_endpoint
         )
     ]
     if problems:
@@ -61,15 +61,17 @@ def groups_of(
     """
     found = {name: HealthGroup(include=(PROBES[name],)) for name in PROBES if settings.probes.enabled}
     for name, group in settings.group.items():
-        found[name] = _group(name, group, settings.status)
+        found[name] = _build_group(name, group, settings.status)
     if settings.validate_group_membership:
-        _check_members(environment, settings.group, frozenset(_with_parents(paths)))
+        _check_members(environment, settings.group, frozenset(_add_parents(paths)))
     return found
 
 
 def whole_of(settings: HealthEndpointProperties) -> HealthGroup:
     """Return the settings for combining all indicators into the overall status."""
-    return HealthGroup(status_order=_order(settings.status), http_statuses=_http_statuses(settings.status))
+    return HealthGroup(
+        status_order=_get_status_order(settings.status), http_statuses=_map_http_statuses(settings.status)
+    )
 
 
 def indicator_settings(
@@ -80,14 +82,16 @@ def indicator_settings(
     Raises:
         ConfigurationError: when a name is similar to that of an indicator, but not equal.
     """
-    known = {_folded(name): name for name in names}
+    known = {_fold_name(name): name for name in names}
     found: dict[str, HealthIndicatorProperties] = {}
     problems = []
     for name, value in settings.items():
-        if _folded(name) in known:
-            found[known[_folded(name)]] = value
+        if _fold_name(name) in known:
+            found[known[_fold_name(name)]] = value
         elif near := near_matches(name, known.values()):
-            problems.append(_unknown_indicator(environment, f"management.health.{name}", name, near, known.values()))
+            problems.append(
+                _describe_unknown_indicator(environment, f"management.health.{name}", name, near, known.values())
+            )
         else:
             # The indicator may belong to a starter that is switched off.
             _log.warning("management.health.%s: there is no health indicator of this name", name)
@@ -96,25 +100,25 @@ def indicator_settings(
     return found
 
 
-def _group(name: str, group: HealthGroupProperties, whole: StatusProperties) -> HealthGroup:
+def _build_group(name: str, group: HealthGroupProperties, whole: StatusProperties) -> HealthGroup:
     status = whole if group.status is None else group.status
     include = group.include if group.include is not None else [PROBES.get(name, "*")]
     return HealthGroup(
         include=tuple(include),
         exclude=tuple(group.exclude),
-        status_order=_order(status),
-        http_statuses=_http_statuses(status),
+        status_order=_get_status_order(status),
+        http_statuses=_map_http_statuses(status),
         show_details=group.show_details,
         show_components=group.show_components,
         roles=None if group.roles is None else frozenset(group.roles),
     )
 
 
-def _order(status: StatusProperties) -> tuple[Status, ...]:
+def _get_status_order(status: StatusProperties) -> tuple[Status, ...]:
     return tuple(status.order)
 
 
-def _http_statuses(status: StatusProperties) -> dict[Status, int]:
+def _map_http_statuses(status: StatusProperties) -> dict[Status, int]:
     """Return the HTTP status for each health status. Unconfigured ones keep their default, so DOWN is never 200."""
     return {**HTTP_STATUSES, **status.http_mapping}
 
@@ -126,7 +130,7 @@ def _check_members(
     for name, group in groups.items():
         for kind, members in (("include", group.include or []), ("exclude", group.exclude)):
             key = f"management.endpoint.health.group.{name}.{kind}"
-            problems += _unknown(environment, key, members, sorted(known), _unknown_indicator)
+            problems += _report_unknown_names(environment, key, members, sorted(known), _describe_unknown_indicator)
     if problems:
         raise ConfigurationError(problems)
 
@@ -134,7 +138,7 @@ def _check_members(
 Report = Callable[[Environment, str, str, tuple[str, ...], Iterable[str]], ConfigProblem]
 
 
-def _unknown(
+def _report_unknown_names(
     environment: Environment, key: str, names: Iterable[str], known: list[str], report: Report
 ) -> list[ConfigProblem]:
     """Report every name in the list at `key` that is neither known nor ``*``."""
@@ -145,22 +149,24 @@ def _unknown(
     ]
 
 
-def _unknown_endpoint(
+def _describe_unknown_endpoint(
     environment: Environment, key: str, name: str, near: tuple[str, ...], known: Iterable[str]
 ) -> ConfigProblem:
     if name in EndpointsByIdProperties.model_fields:
         action = f"Remove '{name}', or install what it needs: af conditions says why it is off."
-        return _problem(environment, key, f"the endpoint '{name}' is off in this application", (), action)
-    return _problem(environment, key, f"there is no endpoint '{name}'", near, _advice(name, near, known))
+        return _make_problem(environment, key, f"the endpoint '{name}' is off in this application", (), action)
+    return _make_problem(environment, key, f"there is no endpoint '{name}'", near, _advice(name, near, known))
 
 
-def _unknown_indicator(
+def _describe_unknown_indicator(
     environment: Environment, key: str, name: str, near: tuple[str, ...], known: Iterable[str]
 ) -> ConfigProblem:
-    return _problem(environment, key, f"there is no health indicator '{name}'", near, _advice(name, near, known))
+    return _make_problem(environment, key, f"there is no health indicator '{name}'", near, _advice(name, near, known))
 
 
-def _problem(environment: Environment, key: str, message: str, near: tuple[str, ...], action: str) -> ConfigProblem:
+def _make_problem(
+    environment: Environment, key: str, message: str, near: tuple[str, ...], action: str
+) -> ConfigProblem:
     where = key.partition("[")[0]
     return ConfigProblem("unknown-name", f"{where}: {message}", environment.origin(key), near, action, key=key)
 
@@ -171,7 +177,7 @@ def _advice(name: str, near: tuple[str, ...], known: Iterable[str]) -> str:
     return f"Remove '{name}'; there are: {', '.join(sorted(known))}."
 
 
-def _with_parents(paths: Iterable[str]) -> list[str]:
+def _add_parents(paths: Iterable[str]) -> list[str]:
     """Return the paths, and those of the composites that contain them, which can be named too."""
     found = []
     for path in paths:
@@ -180,5 +186,5 @@ def _with_parents(paths: Iterable[str]) -> list[str]:
     return found
 
 
-def _folded(name: str) -> str:
+def _fold_name(name: str) -> str:
     return name.lower().replace("-", "").replace("_", "")

@@ -110,7 +110,7 @@ def contributor_name(component_name: str) -> str:
         if component_name.endswith(suffix) and component_name != suffix:
             component_name = component_name.removesuffix(suffix)
             break
-    return _camel_case(component_name)
+    return _convert_to_camel_case(component_name)
 
 
 def contributor_names(component_names: Iterable[str]) -> dict[str, str]:
@@ -123,10 +123,10 @@ def contributor_names(component_names: Iterable[str]) -> dict[str, str]:
     """
     short = {name: contributor_name(name) for name in component_names}
     uses = Counter(short.values())
-    return {name: found if uses[found] == 1 else _camel_case(name) for name, found in short.items()}
+    return {name: found if uses[found] == 1 else _convert_to_camel_case(name) for name, found in short.items()}
 
 
-def _camel_case(name: str) -> str:
+def _convert_to_camel_case(name: str) -> str:
     head, *tail = name.split("_")
     return head[:1].lower() + head[1:] + "".join(word.capitalize() for word in tail)
 

@@ -52,7 +52,7 @@ class HealthGroup:
 
     def holds(self, path: str) -> bool:
         """Return whether the group contains the indicator at `path`. A composite is included with all its members."""
-        return _selects(self.include, path) and not _selects(self.exclude, path)
+        return _is_selected(self.include, path) and not _is_selected(self.exclude, path)
 
     def worst(self, statuses: Iterable[Status]) -> Status:
         """Return the most severe status, or UNKNOWN if there is none."""
@@ -137,7 +137,7 @@ class HealthService:
         if path and not probes:
             return None
         results = await asyncio.gather(*(probe.check() for probe in probes))
-        tree = _tree(path, {probe.path: health for probe, health in zip(probes, results, strict=True)})
+        tree = _build_tree(path, {probe.path: health for probe, health in zip(probes, results, strict=True)})
         report = _add_up(tree, selection)
         if path or group:
             return report
@@ -166,7 +166,7 @@ def flatten(contributors: Mapping[str, HealthContributor], above: str = "") -> l
 _Tree = dict[str, "Health | _Tree"]
 
 
-def _tree(root: str, answers: Mapping[str, Health]) -> Health | _Tree:
+def _build_tree(root: str, answers: Mapping[str, Health]) -> Health | _Tree:
     """Convert results by path into the tree below `root`."""
     if root in answers:
         return answers[root]
@@ -190,7 +190,7 @@ def _add_up(tree: Health | _Tree, group: HealthGroup) -> HealthReport:
     return HealthReport(status, {}, components, group.http_status(status))
 
 
-def _selects(patterns: Iterable[str], path: str) -> bool:
+def _is_selected(patterns: Iterable[str], path: str) -> bool:
     return any(pattern in ("*", path) or path.startswith(pattern + "/") for pattern in patterns)
 
 
@@ -238,17 +238,17 @@ class HealthProbe:
         elapsed_s = time.monotonic() - started_s
         if elapsed_s > self._slow_s:
             _log.warning("health indicator %s took %.1f s (slow from %g s)", self.path, elapsed_s, self._slow_s)
-        return Health(health.status, _masked(health.details, self._redactor))
+        return Health(health.status, _mask_details(health.details, self._redactor))
 
     async def _call(self) -> Health:
         if inspect.iscoroutinefunction(self._indicator.health):
-            return _checked(self.path, await self._indicator.health())
+            return _require_health(self.path, await self._indicator.health())
         if self._thread is not None and self._thread.is_alive():
             # A blocked thread cannot be cancelled, and a second one would block as well.
             return Health.down(f"the check that began {self._thread.age_s:.0f} s ago has not returned")
         self._thread = _Call(self._indicator, f"health {self.path}")
         found = await self._thread.result()
-        return _checked(self.path, await found if inspect.isawaitable(found) else found)
+        return _require_health(self.path, await found if inspect.isawaitable(found) else found)
 
 
 class _Call(DaemonThread):
@@ -296,13 +296,13 @@ class _Call(DaemonThread):
             self._future.set_exception(TypeError("health() returned None"))
 
 
-def _checked(path: str, found: object) -> Health:
+def _require_health(path: str, found: object) -> Health:
     if not isinstance(found, Health):
         raise TypeError(f"the health indicator {path} returned {type(found).__name__}, not Health")
     return found
 
 
-def _masked(details: Mapping[str, object], redactor: Redactor) -> Mapping[str, object]:
+def _mask_details(details: Mapping[str, object], redactor: Redactor) -> Mapping[str, object]:
     masked = redactor.mask_value(dict(details))
     assert isinstance(masked, dict)
     return masked

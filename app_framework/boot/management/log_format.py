@@ -97,11 +97,11 @@ class TextFormatter(_Formatter):
         """Return the record as text."""
         fields = "".join(f" [{name}={value}]" for name, value in current_request_fields().items())
         head = f"{format_time(record.created)} {level_name(record.levelno):>5} [{self._owner}] {record.name} : "
-        text = head + _contained(record.getMessage() + fields)
+        text = head + _escape_and_indent(record.getMessage() + fields)
         if len(text) > LINE_MAX and record.name.startswith("app_framework.") and record.name not in ONE_LINE:
-            text = "\n".join(piece for line in text.split("\n") for piece in _wrapped(line))
+            text = "\n".join(piece for line in text.split("\n") for piece in _wrap_line(line))
         stack = format_stack(record)
-        return self._redactor.mask(text + _contained(f"\n{stack}") if stack else text)
+        return self._redactor.mask(text + _escape_and_indent(f"\n{stack}") if stack else text)
 
 
 class _JsonFormatter(_Formatter):
@@ -128,7 +128,7 @@ class EcsFormatter(_JsonFormatter):
             "process": {"pid": os.getpid(), "thread": {"name": record.threadName}},
             "service": service,
             "message": record.getMessage(),
-            **_extra_fields(record),
+            **_extract_extra_fields(record),
         }
         request = current_request_fields()
         for field, name in (("request_id", "http.request"), ("trace_id", "trace"), ("span_id", "span")):
@@ -138,7 +138,7 @@ class EcsFormatter(_JsonFormatter):
             document["http"] = {"request": document.pop("http.request")}
         stack = format_stack(record)
         if stack:
-            document["error"] = {**_error_fields(record), "stack_trace": stack}
+            document["error"] = {**_extract_error_fields(record), "stack_trace": stack}
         document["ecs"] = {"version": "8.11"}
         return document
 
@@ -157,7 +157,7 @@ class LogstashFormatter(_JsonFormatter):
             "level_value": record.levelno * 1000,
             "application": self._owner.application,
             "node": self._owner.node or self._owner.application,
-            **_extra_fields(record),
+            **_extract_extra_fields(record),
             **current_request_fields(),
         }
         stack = format_stack(record)
@@ -180,19 +180,19 @@ def format_time(created_s: float) -> str:
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _extra_fields(record: logging.LogRecord) -> dict[str, object]:
+def _extract_extra_fields(record: logging.LogRecord) -> dict[str, object]:
     """Return the values that the caller passed as ``extra=…``."""
     return {name: value for name, value in vars(record).items() if name not in _STANDARD}
 
 
-def _error_fields(record: logging.LogRecord) -> dict[str, object]:
+def _extract_error_fields(record: logging.LogRecord) -> dict[str, object]:
     if not record.exc_info or record.exc_info[1] is None:
         return {}
     error = record.exc_info[1]
     return {"type": f"{type(error).__module__}.{type(error).__qualname__}", "message": str(error)}
 
 
-def _wrapped(line: str) -> Iterator[str]:
+def _wrap_line(line: str) -> Iterator[str]:
     """Yield the pieces of a long line, broken between words if possible."""
     while len(line) > LINE_MAX:
         end = line.rfind(" ", LINE_MAX // 2, LINE_MAX) + 1 or LINE_MAX
@@ -201,7 +201,7 @@ def _wrapped(line: str) -> Iterator[str]:
     yield line
 
 
-def _contained(message: str) -> str:
+def _escape_and_indent(message: str) -> str:
     return _escaped(message).replace("\n", "\n    ")
 
 

@@ -208,7 +208,7 @@ class LoggingSystem:
             ValueError: when the level does not exist.
         """
         number = None if level is None else parse_level(level)
-        members = self.groups.get(name, (_inner(name),))
+        members = self.groups.get(name, (_convert_to_python_name(name),))
         for member in members:
             self.table.set(member, number)
         if name in self.groups:
@@ -227,13 +227,13 @@ class LoggingSystem:
         names = sorted({*self.table.configured, *existing_loggers()})
         return {
             "levels": list(LEVELS),
-            "loggers": {_outer(name): self.describe_logger(name) for name in names},
+            "loggers": {_convert_to_shown_name(name): self.describe_logger(name) for name in names},
             "groups": {name: self.describe_group(name) for name in sorted(self.groups)},
         }
 
     def describe_logger(self, name: str) -> dict[str, object]:
         """Return the configured and the effective level of one logger."""
-        name = _inner(name)
+        name = _convert_to_python_name(name)
         configured = self.table.configured.get(name)
         described = {} if configured is None else {"configuredLevel": level_name(configured)}
         return {**described, "effectiveLevel": level_name(self._effective(name))}
@@ -264,7 +264,7 @@ class LoggingSystem:
         """Replace groups by their members. Levels of single loggers override those of groups."""
         found: dict[str, int] = {}
         for name, level in sorted(levels.items(), key=lambda item: item[0] not in self.groups):
-            for member in self.groups.get(name, (_inner(name),)):
+            for member in self.groups.get(name, (_convert_to_python_name(name),)):
                 found[member] = level
         return found
 
@@ -418,9 +418,9 @@ def _read_server_levels(environment: Environment) -> dict[str, int]:
     return levels
 
 
-def _inner(name: str) -> str:
+def _convert_to_python_name(name: str) -> str:
     return "" if name.upper() == ROOT else name
 
 
-def _outer(name: str) -> str:
+def _convert_to_shown_name(name: str) -> str:
     return name or ROOT

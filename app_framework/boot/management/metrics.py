@@ -110,8 +110,8 @@ class Metrics:
 
     def find(self, name: str) -> Meter | None:
         """Return the meter with this name, in which underscores may replace dots."""
-        folded = _folded(name)
-        return next((meter for known, meter in list(self._meters.items()) if _folded(known) == folded), None)
+        folded = _fold_name(name)
+        return next((meter for known, meter in list(self._meters.items()) if _fold_name(known) == folded), None)
 
     @property
     def registry(self) -> CollectorRegistry:
@@ -137,19 +137,21 @@ class Metrics:
 
     def _before_reading(self, prefix: str, measure: Callable[[], Awaitable[None]]) -> None:
         """Call `measure` before an endpoint reads gauges with a prefix. Gauges themselves must not block."""
-        self._refreshes.append(_Refresh(_folded(prefix), measure))
+        self._refreshes.append(_Refresh(_fold_name(prefix), measure))
 
     async def _refresh(self, name: str | None = None) -> None:
         """Take the measurements for one meter, or for all."""
         if tasks := [
-            refresh.start() for refresh in self._refreshes if not name or _folded(name).startswith(refresh.prefix)
+            refresh.start() for refresh in self._refreshes if not name or _fold_name(name).startswith(refresh.prefix)
         ]:
             await asyncio.wait(tasks, timeout=REFRESH_S)
 
     def _families(self) -> list[Metric]:
         meters = sorted(self._meters.items())
-        found = [_family(meter, self._tags, is_counter=isinstance(meter, Counter)) for _, meter in meters]
-        return found + [_family(meter, self._tags, is_counter=True) for name, meter in meters if name in self._growing]
+        found = [_build_family(meter, self._tags, is_counter=isinstance(meter, Counter)) for _, meter in meters]
+        return found + [
+            _build_family(meter, self._tags, is_counter=True) for name, meter in meters if name in self._growing
+        ]
 
     def _meter(self, wanted: M) -> M:
         """Return the existing meter of the same name, or add this one.
@@ -225,11 +227,11 @@ def prometheus_name(name: str, unit: str | None) -> str:
     >>> prometheus_name("http.server.requests", "seconds")
     'http_server_requests_seconds'
     """
-    folded = _folded(name)
+    folded = _fold_name(name)
     return folded if unit is None or folded.endswith("_" + unit) else f"{folded}_{unit}"
 
 
-def _family(meter: Meter, tags: Mapping[str, str], *, is_counter: bool) -> Metric:
+def _build_family(meter: Meter, tags: Mapping[str, str], *, is_counter: bool) -> Metric:
     """Return a meter in the form of Prometheus. Its own labels override tags, because no label may appear twice."""
     from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
@@ -239,7 +241,7 @@ def _family(meter: Meter, tags: Mapping[str, str], *, is_counter: bool) -> Metri
     if isinstance(meter, Histogram):
         histogram = HistogramMetricFamily(name, meter.description, labels=labels)
         for values, counts, total in meter.distributions():
-            histogram.add_metric([*values, *tags.values()], _cumulative(meter.bounds, counts), total)
+            histogram.add_metric([*values, *tags.values()], _accumulate_counts(meter.bounds, counts), total)
         return histogram
     kind = CounterMetricFamily if is_counter else GaugeMetricFamily
     family = kind(name, meter.description, labels=labels)
@@ -252,11 +254,11 @@ def _list_names(family: Metric) -> list[str]:
     return [family.name, *(sample.name for sample in family.samples)]
 
 
-def _cumulative(bounds: Sequence[float], counts: Sequence[int]) -> list[tuple[str, float]]:
+def _accumulate_counts(bounds: Sequence[float], counts: Sequence[int]) -> list[tuple[str, float]]:
     """Return the number of values up to each bound."""
     limits = [*(repr(float(bound)) for bound in bounds), "+Inf"]
     return [(limit, float(total)) for limit, total in zip(limits, accumulate(counts), strict=True)]
 
 
-def _folded(name: str) -> str:
+def _fold_name(name: str) -> str:
     return name.replace(".", "_")

@@ -234,12 +234,12 @@ class ManagementProperties(ConfigProperties, prefix="management"):
 def _level_tree(value: object) -> object:
     """Check a level, or nested levels of loggers: ``app: {web: debug}`` is ``app.web: debug``."""
     if isinstance(value, dict):
-        return {str(name): _level_below(str(name), below) for name, below in value.items()}
+        return {str(name): _check_level_below(str(name), below) for name, below in value.items()}
     parse_level(str(value))
     return str(value)
 
 
-def _level_below(name: str, value: object) -> object:
+def _check_level_below(name: str, value: object) -> object:
     try:
         return _level_tree(value)
     except ValueError as error:
@@ -292,14 +292,14 @@ class LoggingProperties(ConfigProperties, prefix="logging"):
 
     def levels(self) -> dict[str, int]:
         """Return the levels as numbers, by logger or group."""
-        return _flat_levels(self.level)
+        return _flatten_levels(self.level)
 
 
-def _flat_levels(tree: dict[str, object], above: str = "") -> dict[str, int]:
+def _flatten_levels(tree: dict[str, object], above: str = "") -> dict[str, int]:
     found: dict[str, int] = {}
     for name, value in tree.items():
         if isinstance(value, dict):
-            found.update(_flat_levels(value, f"{above}{name}."))
+            found.update(_flatten_levels(value, f"{above}{name}."))
         else:
             found[f"{above}{name}"] = parse_level(str(value))
     return found

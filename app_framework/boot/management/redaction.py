@@ -50,9 +50,9 @@ class Redactor:
         if not secret.strip():
             return
         with self._lock:
-            self._spellings |= _spellings(secret)
+            self._spellings |= _list_spellings(secret)
             longest_first = sorted(self._spellings, key=lambda text: (-len(text), text))
-            self._pattern = re.compile("|".join(_expression(text) for text in longest_first))
+            self._pattern = re.compile("|".join(_build_pattern(text) for text in longest_first))
 
     def mask(self, text: str) -> str:
         """Return `text` with every known secret, and every password in a URL, replaced by ``******``."""
@@ -83,7 +83,7 @@ class Redactor:
         return f"<Redactor of {len(self._spellings)} spellings>"
 
 
-def _spellings(secret: str) -> frozenset[str]:
+def _list_spellings(secret: str) -> frozenset[str]:
     """Return the forms in which a secret may appear in logs: plain, in a repr, in JSON, in a URL."""
     return frozenset(
         {
@@ -98,7 +98,7 @@ def _spellings(secret: str) -> frozenset[str]:
     )
 
 
-def _expression(text: str) -> str:
+def _build_pattern(text: str) -> str:
     escaped = re.escape(text)
     return rf"(?<!\w){escaped}(?!\w)" if len(text) < _WORD_ONLY_BELOW else escaped
 
@@ -114,7 +114,7 @@ def known_secrets(environment: Environment) -> frozenset[str]:
             used = environment.get(path)
             found.update(str(value) for value in (written, used) if _is_distinctive(value))
             if isinstance(written, str) and isinstance(used, str) and "${" in written:
-                found.update(_fillings(written, used))
+                found.update(_extract_secret_parts(written, used))
     return frozenset(found)
 
 
@@ -125,7 +125,7 @@ def _is_distinctive(value: object) -> bool:
     return isinstance(value, int | float) and len(str(value)) >= _NUMBER_LENGTH_MIN
 
 
-def _fillings(written: str, used: str) -> frozenset[str]:
+def _extract_secret_parts(written: str, used: str) -> frozenset[str]:
     """Return the secret parts of a text: in ``http://${HOST}/?key=${API_KEY}`` the value of the key, not the host."""
     names = _PLACEHOLDER.findall(written)
     pattern = "(.*)".join(re.escape(part) for part in _PLACEHOLDER.sub("\0", written).split("\0"))

@@ -85,7 +85,7 @@ class StartupSteps:
     def to_json(self) -> dict[str, object]:
         """Return the timeline in the shape of Spring Boot's ``startup`` endpoint."""
         timeline: dict[str, object] = {
-            "startTime": _instant(self._started_at),
+            "startTime": _format_instant(self._started_at),
             "events": [self._event(step) for step in self._steps if step.duration_s is not None],
         }
         if self._count > len(self._steps):
@@ -103,8 +103,8 @@ class StartupSteps:
         if step.parent_id is not None:
             described["parentId"] = step.parent_id
         return {
-            "startTime": _instant(began),
-            "endTime": _instant(began + timedelta(seconds=duration_s)),
+            "startTime": _format_instant(began),
+            "endTime": _format_instant(began + timedelta(seconds=duration_s)),
             "duration": f"PT{duration_s:.6f}S",
             "startupStep": described,
         }
@@ -191,5 +191,5 @@ def startup_summary(
     return "\n".join(" ".join(line.split()) for line in lines if line)
 
 
-def _instant(moment: datetime) -> str:
+def _format_instant(moment: datetime) -> str:
     return moment.isoformat(timespec="microseconds").replace("+00:00", "Z")

@@ -42,7 +42,7 @@ def _task(task: asyncio.Task[object]) -> dict[str, object]:
         "coroutine": getattr(coroutine, "__qualname__", type(coroutine).__name__),
         "state": "running" if task is asyncio.current_task() else "waiting",
         "cancelling": task.cancelling() > 0,
-        "stack": _stack(_awaited_frames(coroutine)),
+        "stack": _stack(_list_awaited_frames(coroutine)),
     }
 
 
@@ -56,7 +56,7 @@ def _thread(thread: threading.Thread, frame: FrameType | None) -> dict[str, obje
     }
 
 
-def _awaited_frames(coroutine: object) -> list[FrameType]:
+def _list_awaited_frames(coroutine: object) -> list[FrameType]:
     """Return the frames from the task's coroutine down to the code that it waits for."""
     frames: list[FrameType] = []
     while coroutine is not None and len(frames) < 10 * FRAMES_MAX:

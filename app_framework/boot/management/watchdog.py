@@ -66,7 +66,7 @@ def step(state: LagState, event: Event, now_s: float) -> tuple[LagState, tuple[A
     """
     if event is Event.RESPONSE:
         return _record_response(state, now_s)
-    state = replace(_without_pause(state, now_s), ticked_at_s=now_s)
+    state = replace(_subtract_pause(state, now_s), ticked_at_s=now_s)
     if state.requested_at_s is None:
         return replace(state, requested_at_s=now_s), (Action.SEND_REQUEST,)
     state = replace(state, lag_s=now_s - state.requested_at_s)
@@ -82,7 +82,7 @@ def _record_response(state: LagState, now_s: float) -> tuple[LagState, tuple[Act
     return responded, (Action.END_ALARM,) if state.alarmed else ()
 
 
-def _without_pause(state: LagState, now_s: float) -> LagState:
+def _subtract_pause(state: LagState, now_s: float) -> LagState:
     """Subtract time in which the watchdog itself did not run, because then the whole process was suspended."""
     if state.ticked_at_s is None or state.requested_at_s is None:
         return state

@@ -72,7 +72,7 @@ class Schedule:
                 fields[-4] = "*"
                 times = CronSim(" ".join(fields), local)
             for due in times:
-                instant = due.astimezone(UTC) if is_hourly else _first_instant(due, zone)
+                instant = due.astimezone(UTC) if is_hourly else _find_first_instant(due, zone)
                 if instant > moment:
                     return instant
         except CronSimError as error:
@@ -167,7 +167,7 @@ def read_duration(name: str, value: str | float | timedelta) -> timedelta:
         raise ValueError(f"`{name}` is {value!r}, which {error}") from None
 
 
-def _first_instant(local: datetime, zone: ZoneInfo) -> datetime:
+def _find_first_instant(local: datetime, zone: ZoneInfo) -> datetime:
     """Return the instant at which a clock first shows a time, or has skipped it."""
     while (instant := local.replace(tzinfo=zone).astimezone(UTC)).astimezone(zone).replace(tzinfo=None) != local:
         local += timedelta(minutes=1)

@@ -198,7 +198,7 @@ class TaskSupervisor(Lifecycle):
         while True:
             self._enter(task, TaskState.RUNNING)
             begin_s = self._clock.monotonic_s()
-            error = await _failure(task.work)
+            error = await _run_catching_error(task.work)
             if error is None:
                 self._enter(task, TaskState.ENDED)
                 return
@@ -237,7 +237,7 @@ class TaskSupervisor(Lifecycle):
         return f"<TaskSupervisor {len(self.tasks)} tasks>"
 
 
-async def _failure(work: Callable[[], Awaitable[object]]) -> Exception | None:
+async def _run_catching_error(work: Callable[[], Awaitable[object]]) -> Exception | None:
     """Run the work and return the error that ended it. The cancellation of this task is raised."""
     try:
         result = work()

@@ -110,7 +110,7 @@ def recover_cluster(selection: Selection, data_dir: Path | None, cluster_id: str
     """
     from app_framework.cluster.membership.recovery import recover
 
-    folder = data_dir or _configured(selection)
+    folder = data_dir or _find_data_folder(selection)
     if not folder.is_dir():
         raise CommandError(
             f"{folder} is not a folder, so there is nothing to recover from.", "Specify it with --data-dir D"
@@ -139,7 +139,7 @@ def replace_member(selection: Selection, data_dir: Path | None) -> None:
     """
     from app_framework.cluster.membership.recovery import replace_store
 
-    old_store = replace_store(data_dir or _configured(selection), _find_configured_server(selection))
+    old_store = replace_store(data_dir or _find_data_folder(selection), _find_configured_server(selection))
     click.echo(f"The old cluster state is kept in {old_store}")
     say("Start the node. It fetches the state as soon as the other voting nodes have a majority.")
 
@@ -159,7 +159,7 @@ def _find_configured_server(selection: Selection) -> Path | None:
     return Path(str(configured)) if configured else None
 
 
-def _configured(selection: Selection) -> Path:
+def _find_data_folder(selection: Selection) -> Path:
     """Return the data folder of the configured node."""
     from app_framework.boot.config.app_properties import AppProperties
 

@@ -32,7 +32,7 @@ def check(selection: Selection) -> None:
     problems. Data files must exist, but are not opened, so a missing column is only reported at startup.
     """
     context = selection.checked()
-    for line in _summary(context):
+    for line in _summarize_configuration(context):
         click.echo(line)
     advised = (f"{problem}. {problem.action}" for problem in context.environment.warnings)
     for problem in (*advised, *context.wiring.warnings):
@@ -42,7 +42,7 @@ def check(selection: Selection) -> None:
     click.echo(toned("ok", "green"))
 
 
-def _summary(context: ApplicationContext) -> Iterator[str]:
+def _summarize_configuration(context: ApplicationContext) -> Iterator[str]:
     environment = context.environment
     yield f"profiles: {', '.join(environment.active_profiles) or f'none, so {_default(environment)}'}"
     yield "sources, highest precedence first:"

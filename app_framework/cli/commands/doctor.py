@@ -29,7 +29,7 @@ def command(selection: Selection) -> None:
     check fails, which means that a node cannot run.
     """
     failed = 0
-    for finding in _findings(selection):
+    for finding in _collect_findings(selection):
         failed += finding.level is Severity.FAIL
         for line in _lines(finding, terminal_width() or sys.maxsize):
             click.echo(line)
@@ -38,7 +38,7 @@ def command(selection: Selection) -> None:
     raise click.exceptions.Exit(1 if failed else 0)
 
 
-def _findings(selection: Selection) -> Iterator[Finding]:
+def _collect_findings(selection: Selection) -> Iterator[Finding]:
     from app_framework.cli.checks import clock_finding, installation_findings, node_findings, time_zone_finding
 
     yield from installation_findings()
@@ -49,14 +49,14 @@ def _findings(selection: Selection) -> Iterator[Finding]:
 
 def _lines(finding: Finding, width: int) -> Iterable[str]:
     """Yield the lines of one check, with its message and, below it, the suggested fix."""
-    message, *more = _wrapped(finding.message, width)
+    message, *more = _wrap_text(finding.message, width)
     yield f"{toned(finding.level.value.ljust(4), _TONES[finding.level])}  {finding.subject:<15} {message}".rstrip()
     yield from (INDENT + line for line in more)
     for fix in finding.fix.splitlines():
-        yield from (INDENT + line for line in _wrapped(f"→ {fix.strip().removeprefix('- ')}", width))
+        yield from (INDENT + line for line in _wrap_text(f"→ {fix.strip().removeprefix('- ')}", width))
 
 
-def _wrapped(text: str, width: int) -> Iterable[str]:
+def _wrap_text(text: str, width: int) -> Iterable[str]:
     """Yield the lines of a text, which are wrapped if they are too long for a terminal."""
     text_width = max(width - len(INDENT), ROOM_MIN)
     for line in filter(str.strip, text.splitlines()):

@@ -31,7 +31,7 @@ def command(connection: Connection) -> None:
             client = client or connection.client(failover=True)
             response = _pass_on(client, line)
         except (UserError, FrameworkError) as error:
-            response = _refusal(line, str(error))
+            response = _encode_refusal(line, str(error))
         if response:
             sys.stdout.buffer.write(response + b"\n")
             sys.stdout.buffer.flush()
@@ -50,7 +50,7 @@ def _pass_on(client: Client, line: bytes) -> bytes:
     return response.content
 
 
-def _refusal(line: bytes, reason: str) -> bytes:
+def _encode_refusal(line: bytes, reason: str) -> bytes:
     """Return the error for a message that got no response from the node; empty for a notification."""
     try:
         message = json.loads(line)

@@ -48,7 +48,7 @@ _DATABASE = click.option("--database", metavar="NAME", help="Use this entry of s
 @_DATABASE
 def run(selection: Selection, database: str | None) -> None:
     """Apply pending migrations."""
-    done = _with_migrations(selection, database, lambda migrations: migrations.upgrade(), prepares_outbox=True)
+    done = _call_with_migrations(selection, database, lambda migrations: migrations.upgrade(), prepares_outbox=True)
     click.echo("\n".join(f"done: {migration}" for migration in done) or "No migrations to apply.")
 
 
@@ -61,7 +61,7 @@ def new(selection: Selection, text: str, database: str | None) -> None:
 
     A warning names each table and column that the migration drops.
     """
-    path, warnings = _with_migrations(selection, database, lambda migrations: migrations._draft(text))
+    path, warnings = _call_with_migrations(selection, database, lambda migrations: migrations._draft(text))
     click.echo(f"{_shown(path)}\nReview it before you apply it.")
     _warn(warnings)
 
@@ -71,7 +71,7 @@ def new(selection: Selection, text: str, database: str | None) -> None:
 @_DATABASE
 def merge(selection: Selection, word: str | None, database: str | None) -> None:
     """Create a migration that merges several heads, such as those of two branches."""
-    click.echo(_shown(_with_migrations(selection, database, lambda migrations: migrations.merge(word or "merge"))))
+    click.echo(_shown(_call_with_migrations(selection, database, lambda migrations: migrations.merge(word or "merge"))))
 
 
 @command.command("check", **TAKES_SETTINGS)
@@ -79,7 +79,7 @@ def merge(selection: Selection, word: str | None, database: str | None) -> None:
 @_DATABASE
 def check(selection: Selection, database: str | None) -> None:
     """Compare the models with the tables. The exit code is 1 if they differ."""
-    notes = _with_migrations(selection, database, lambda migrations: migrations._check())
+    notes = _call_with_migrations(selection, database, lambda migrations: migrations._check())
     click.echo("The tables match the models.")
     _warn(notes)
 
@@ -89,7 +89,7 @@ def check(selection: Selection, database: str | None) -> None:
 @_DATABASE
 def status(selection: Selection, database: str | None) -> None:
     """List applied and pending migrations."""
-    states = _with_migrations(selection, database, lambda migrations: migrations._list_states())
+    states = _call_with_migrations(selection, database, lambda migrations: migrations._list_states())
     click.echo("\n".join(states) or "There are no migrations.")
 
 
@@ -99,7 +99,7 @@ def status(selection: Selection, database: str | None) -> None:
 @_DATABASE
 def down(selection: Selection, revision: str, database: str | None) -> None:
     """Undo all migrations after REVISION. `base` undoes all of them."""
-    _with_migrations(selection, database, lambda migrations: migrations.downgrade(revision))
+    _call_with_migrations(selection, database, lambda migrations: migrations.downgrade(revision))
     click.echo(f"The database is at {revision}.")
 
 
@@ -108,7 +108,7 @@ def down(selection: Selection, revision: str, database: str | None) -> None:
 @_DATABASE
 def sql(selection: Selection, database: str | None) -> None:
     """Print the SQL of pending migrations without running it."""
-    click.echo(_with_migrations(selection, database, lambda migrations: migrations.statements()), nl=False)
+    click.echo(_call_with_migrations(selection, database, lambda migrations: migrations.statements()), nl=False)
 
 
 @command.command("adopt", **TAKES_SETTINGS)
@@ -119,12 +119,12 @@ def adopt(selection: Selection, database: str | None) -> None:
 
     All migrations are marked as applied. If there are none, an initial one is created for empty databases.
     """
-    written = _with_migrations(selection, database, lambda migrations: migrations.adopt())
+    written = _call_with_migrations(selection, database, lambda migrations: migrations.adopt())
     click.echo(f"{_shown(written)}\n" if written else "", nl=False)
     click.echo("All migrations are marked as applied.")
 
 
-def _with_migrations(
+def _call_with_migrations(
     selection: Selection, name: str | None, work: Callable[[Migrations], Awaitable[T]], *, prepares_outbox: bool = False
 ) -> T:
     """Call a function with the migrations of a database, without starting the application."""

@@ -48,7 +48,7 @@ def command(name: str, starter: bool, sql: bool) -> None:
         name = name.removesuffix("-starter")
         _check_section(name)
     installed = _list_installed()
-    kind: Kind = "starter" if starter else _kind_of_application(sql, installed)
+    kind: Kind = "starter" if starter else _choose_kind(sql, installed)
     added = [needed for needed in _NEEDED_STARTERS.get(kind, ()) if needed not in installed]
     for path in write_project(folder, name, kind, added):
         click.echo(path.as_posix())
@@ -70,7 +70,7 @@ def _list_installed() -> set[str]:
         return {point.name for point in importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)}
 
 
-def _kind_of_application(sql: bool, installed: set[str]) -> Kind:
+def _choose_kind(sql: bool, installed: set[str]) -> Kind:
     """Return what the installed starters can run."""
     if "web" in installed and "olap" not in installed:
         return "sql-web" if sql else "web"
@@ -80,7 +80,7 @@ def _kind_of_application(sql: bool, installed: set[str]) -> Kind:
 def _check_name(name: str) -> None:
     if _NAME.fullmatch(name) and len(name) <= _NAME_LENGTH_MAX:
         return
-    suggestion = _slug(name)
+    suggestion = _make_slug(name)
     raise CommandError(
         f"'{name}' is not a valid project name: use lowercase letters, digits and single hyphens, start with a "
         f"letter, and use at most {_NAME_LENGTH_MAX} characters.",
@@ -105,7 +105,7 @@ def _check_empty(folder: Path) -> None:
         raise CommandError(f"{folder} {kind}; nothing was written.", "Choose another name, or remove it first.")
 
 
-def _slug(name: str) -> str:
+def _make_slug(name: str) -> str:
     """Return a similar valid name, or an empty text if there is none."""
     plain = unicodedata.normalize("NFKD", re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", name)).encode("ascii", "ignore")
     words = re.findall(r"[a-z0-9]+", plain.decode().lower())

@@ -66,15 +66,15 @@ def start(
         name, port, data_dir, peers_of(peer), listen or server_url, root or data_folder, log_file, log_folder
     )
     flagged = settings_of(flags)
-    selection, filed = _with_config_json(selection, flags)
+    selection, filed = _apply_config_json(selection, flags)
     if "cluster.node.name" in filed:
         flagged.pop("app.name", None)
     settings = {"cluster.enabled": "true", **filed, **flagged}
     selection = replace(selection, settings=as_arguments(settings, selection.settings))
-    run_in_foreground(_with_own_folder(selection, settings), ready_file)
+    run_in_foreground(_assign_own_folder(selection, settings), ready_file)
 
 
-def _with_own_folder(selection: Selection, settings: Settings) -> Selection:
+def _assign_own_folder(selection: Selection, settings: Settings) -> Selection:
     """Give a named node a data folder of its own, unless one is configured. So several can start in the same folder."""
     name = settings.get("cluster.node.name")
     if name is None or "app.data-dir" in settings:
@@ -88,10 +88,10 @@ def _with_own_folder(selection: Selection, settings: Settings) -> Selection:
     return replace(selection, settings=(*selection.settings, f"--app.data-dir={Path('.app') / name}"))
 
 
-def _with_config_json(selection: Selection, flags: NodeFlags) -> tuple[Selection, Settings]:
+def _apply_config_json(selection: Selection, flags: NodeFlags) -> tuple[Selection, Settings]:
     """Read the `config.json` that --config names, or the one in the current folder or the data folder."""
     named = selection.config if selection.config is not None and selection.config.suffix == ".json" else None
-    path = named or find_config_json(_folders(selection, flags))
+    path = named or find_config_json(_list_folders(selection, flags))
     if path is None:
         return selection, {}
     settings = read_config_json(path)
@@ -99,7 +99,7 @@ def _with_config_json(selection: Selection, flags: NodeFlags) -> tuple[Selection
     return (replace(selection, config=None) if named else selection), settings
 
 
-def _folders(selection: Selection, flags: NodeFlags) -> Iterator[Path]:
+def _list_folders(selection: Selection, flags: NodeFlags) -> Iterator[Path]:
     folder = flags.data_dir or flags.root
     if folder is not None:
         yield folder

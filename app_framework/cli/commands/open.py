@@ -80,10 +80,10 @@ def command(
     if save is not None and (save / "application.yml").exists() and not overwrite:
         raise CommandError(f"{save} already has an application.", "Choose another folder, or add --overwrite.")
     tables = opened.tables
-    sizes = _sizes(tables)
+    sizes = _read_sizes(tables)
     with TemporaryDirectory(prefix="af-open-") as folder, collected_warnings(opened) as warnings:
         config = write_configuration(
-            tables, Path(folder), _free_port() if port is None else port, _find_views(files), references
+            tables, Path(folder), _choose_port() if port is None else port, _find_views(files), references
         )
         run_in_foreground(
             Selection(settings=options, config=config, debug=debug),
@@ -113,7 +113,7 @@ def _find_views(files: Iterable[str]) -> Path:
     return find_state_folder() / "views" / f"{sha256(repr(names).encode()).hexdigest()[:32]}.json"
 
 
-def _free_port() -> int:
+def _choose_port() -> int:
     """Return the usual port, or 0 for any free one if another process uses it."""
     from app_framework.web.errors import AddressUnavailableError, PortInUseError
     from app_framework.web.serving.server import LOOPBACK, bind
@@ -147,7 +147,7 @@ def _announce_when_ready(
         if save is not None:
             file = save_application(application, save, overwrite=overwrite, views=context[StudioProperties].views_file)
             lines += ["", f"Saved as {file}. Start it with: cd {join_command([str(save)])} && af run"]
-        if changed := [file for file, size in _sizes(application.tables).items() if size != sizes.get(file)]:
+        if changed := [file for file, size in _read_sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
         url = context.addresses.get("management", context.addresses["http"]) + overview_url(application.cube.name)
         click.echo("\n".join([*lines, "", f"  {url}", "", "Press Ctrl+C to stop."]))
@@ -158,7 +158,7 @@ def _announce_when_ready(
     context.events.listen(Ready, announce)
 
 
-def _sizes(tables: Iterable[Table]) -> dict[str, tuple[int, int]]:
+def _read_sizes(tables: Iterable[Table]) -> dict[str, tuple[int, int]]:
     """Return size and time of the last change of each local file."""
     paths = (Path(file) for table in tables if table.source for file in table.source.files)
     return {path.name: (path.stat().st_size, path.stat().st_mtime_ns) for path in paths if path.is_file()}

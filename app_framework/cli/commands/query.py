@@ -212,7 +212,7 @@ def command(
     with cluster_call(), connection.client(timeout_s=TIMEOUT_S if timeout else DEFAULT_TIMEOUT_S) as client:
         target = client.cubes[cube]
         if not query["measures"]:
-            raise _without_measures(target)
+            raise _explain_missing_measures(target)
         if filters or others:
             levels_of_cube = list_filter_types(target.discovery())
             query |= {"where": where(filters, levels_of_cube)} if filters else {}
@@ -261,7 +261,7 @@ def _is_written(context: click.Context, parameter: click.Parameter) -> bool:
     return context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
 
 
-def _without_measures(cube: Cube) -> CommandError:
+def _explain_missing_measures(cube: Cube) -> CommandError:
     """Return the error for a query without measures. It lists those of the cube."""
     measures = cube.measures
     if not measures:

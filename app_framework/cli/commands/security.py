@@ -75,20 +75,26 @@ def explain(connection: Connection, cube: str, groups: str, attributes: tuple[st
         click.echo(as_json(found))
         return
     rows = found["rows"]
-    readable = "none: the cube does not exist for this user" if rows is None else " or ".join(map(_filter, rows))
+    readable = "none: the cube does not exist for this user" if rows is None else " or ".join(map(_format_filter, rows))
     click.echo(description_list([
         ("rows", readable or "none"), ("visible", ", ".join(found["visible"])), ("hidden", ", ".join(found["hidden"]))
     ]))  # fmt: skip
     if found["rules"]:
         heads = ("RULE", "GROUPS", "WHERE", "HIDE", "FOR THIS USER")
         lines = [
-            (str(number), ", ".join(rule["groups"]), _filter(rule["where"]), ", ".join(rule["hide"]), rule["meaning"])
+            (
+                str(number),
+                ", ".join(rule["groups"]),
+                _format_filter(rule["where"]),
+                ", ".join(rule["hide"]),
+                rule["meaning"],
+            )
             for number, rule in enumerate(found["rules"], 1)
         ]
         click.echo("\n" + table(heads, lines))
 
 
-def _filter(where: Mapping[str, object]) -> str:
+def _format_filter(where: Mapping[str, object]) -> str:
     """Return a filter of rows in one line."""
     return ", ".join(f"{name}: {json.dumps(body, ensure_ascii=False)}" for name, body in where.items()) or "all"
 

@@ -24,8 +24,8 @@ def command(selection: Selection, output: str) -> None:
     If the application would not start, the reason follows the list.
     """
     context = selection.context()
-    failure = _failure(context)
-    found = _starters(context)
+    failure = _try_prepare(context)
+    found = _describe_starters(context)
     if output == "json":
         click.echo(as_json(found))
     elif found:
@@ -39,7 +39,7 @@ def command(selection: Selection, output: str) -> None:
 _HEADS = ("NAME", "VERSION", "STATE", "CONFIGURES", "WHY")
 
 
-def _failure(context: ApplicationContext) -> NotPreparedError | None:
+def _try_prepare(context: ApplicationContext) -> NotPreparedError | None:
     try:
         prepare(context)
     except NotPreparedError as error:
@@ -47,7 +47,7 @@ def _failure(context: ApplicationContext) -> NotPreparedError | None:
     return None
 
 
-def _starters(context: ApplicationContext) -> list[dict[str, object]]:
+def _describe_starters(context: ApplicationContext) -> list[dict[str, object]]:
     """Return the facts about each starter. State and reason are missing if the application failed too early."""
     decided = bool(context.conditions.entries)
     return [

@@ -44,7 +44,7 @@ def command(
     """
     if selection.target is not None:
         raise CommandError(f"A witness runs no application, so '{selection.target}' is not allowed here.", "Remove it.")
-    if not peer and not _names_peers(selection):
+    if not peer and not _has_peers_setting(selection):
         say("without --peer it rejoins its previous cluster, or waits to be registered")
     own = name or DEFAULT_NAME
     settings = {
@@ -54,7 +54,7 @@ def command(
         "cluster.bootstrap": "false",
         "cluster.node.type": "witness",
         "cluster.node.name": own,
-        **_without_data(),
+        **_exclude_data_features(),
         **settings_of(NodeFlags(port=port, data_dir=data_dir, peers=peers_of(peer))),
     }
     with as_file(files("app_framework.cli") / "templates" / "witness.yml") as nothing:
@@ -62,12 +62,12 @@ def command(
         run_in_foreground(replace(selection, settings=as_arguments(settings, selection.settings)), ready_file)
 
 
-def _without_data() -> Settings:
+def _exclude_data_features() -> Settings:
     """Return the settings that exclude them. An auto-configuration can only be excluded if it is installed."""
     there = {point.name for point in entry_points(group=AUTO_CONFIGURATIONS)}
     left_out = ",".join(name for name in NOT_FOR_A_WITNESS if name in there)
     return {"app.autoconfigure.exclude": left_out} if left_out else {}
 
 
-def _names_peers(selection: Selection) -> bool:
+def _has_peers_setting(selection: Selection) -> bool:
     return any(setting.startswith("--cluster.peers") for setting in selection.settings)

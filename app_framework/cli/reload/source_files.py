@@ -57,12 +57,12 @@ class SourceFiles:
                     ):
                         folders.append(entry.path)
                 elif entry.name.endswith(SUFFIXES):
-                    yield from _stamp(entry.path)
+                    yield from _read_stamp(entry.path)
         for path in self._others:
-            yield from _stamp(path)
+            yield from _read_stamp(path)
 
 
-def _stamp(path: str) -> Iterator[tuple[str, tuple[int, int]]]:
+def _read_stamp(path: str) -> Iterator[tuple[str, tuple[int, int]]]:
     try:
         found = Path(path).stat()
     except OSError:

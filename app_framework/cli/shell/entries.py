@@ -75,7 +75,7 @@ class Entries:
     def expire(self, given: Sequence[str]) -> Lines:
         """`expire KEY SECONDS`, or a time with its zone."""
         try:
-            self._table.expire(given[0], _when(given[1]))
+            self._table.expire(given[0], _parse_seconds_or_time(given[1]))
         except ValueError:
             hint = "Write one such as 60, or a time such as 2030-01-01T00:00:00Z."
             raise CommandError(f"{given[1]!r} is not a number of seconds.", hint) from None
@@ -143,7 +143,7 @@ def value_of(word: str) -> Any:
     return value if isinstance(value, str | dict | list) or write(value) == word else word
 
 
-def _when(text: str) -> float | datetime:
+def _parse_seconds_or_time(text: str) -> float | datetime:
     """Return a number of seconds, or a time with its zone."""
     try:
         return float(text)

@@ -95,7 +95,7 @@ class Shell:
         except ValueError as error:
             raise CommandError(f"The line cannot be read: {error}.", "Close the quotes.") from error
         if words:
-            command, given = _found(words)
+            command, given = _find_command(words)
             with self._reporting_failover():
                 yield from command.run(self, given)
 
@@ -262,17 +262,17 @@ class Shell:
             _say_moved(before, client.url)
 
 
-def _on_documents(run: Callable[[Documents, Sequence[str]], Lines]) -> Callable[[Shell, Sequence[str]], Lines]:
+def _bind_to_documents(run: Callable[[Documents, Sequence[str]], Lines]) -> Callable[[Shell, Sequence[str]], Lines]:
     """Return a command that works on the documents of the current database."""
     return lambda shell, given: run(shell.documents(), given)
 
 
-def _on_entries(run: Callable[[Entries, Sequence[str]], Lines]) -> Callable[[Shell, Sequence[str]], Lines]:
+def _bind_to_entries(run: Callable[[Entries, Sequence[str]], Lines]) -> Callable[[Shell, Sequence[str]], Lines]:
     """Return a command that works on the entries of the current table."""
     return lambda shell, given: run(shell.entries(), given)
 
 
-def _on_both(
+def _bind_to_both(
     name: Literal["put", "get", "update", "replace", "remove", "conflicts"],
 ) -> Callable[[Shell, Sequence[str]], Lines]:
     """Return a command that documents and entries have."""
@@ -295,20 +295,26 @@ COMMANDS = (
     ShellCommand("databases", "the document databases, and where they are", Shell.databases),
     ShellCommand("create database NAME COPIES", "create one on COPIES nodes and use it", Shell.create_database),
     ShellCommand("use NAME", f"the table or database of the next commands; {DEFAULT_TABLE} at first", Shell.use),
-    ShellCommand("put KEY VALUE", "write an entry or document that must not exist", _on_both("put")),
-    ShellCommand("get KEY", "read an entry or document", _on_both("get")),
-    ShellCommand("update KEY VALUE", "write it, whether it exists or not", _on_both("update")),
-    ShellCommand("cas KEY EXPECTED VALUE", "write it if it has this value or change vector", _on_both("replace")),
-    ShellCommand("remove KEY", "remove an entry or document", _on_both("remove")),
-    ShellCommand("add KEY NUMBER", "add to an entry, and print the sum", _on_entries(Entries.add)),
-    ShellCommand("expire KEY SECONDS", "set an entry's expiry time", _on_entries(Entries.expire)),
-    ShellCommand("prefix TEXT", "the keys of entries that begin with a text", _on_entries(Entries.prefix)),
-    ShellCommand("tag KEY …", "replace the tags of an entry", _on_entries(Entries.tag)),
-    ShellCommand("tagged TAG", "the keys of entries with a tag", _on_entries(Entries.tagged)),
-    ShellCommand("query WHERE …", "such as: query Users 'Age>=18' order=-Age limit=10", _on_documents(Documents.query)),
-    ShellCommand("conflicts", "documents or entries that several nodes have changed", _on_both("conflicts")),
-    ShellCommand("restore --from NODE", "let the entries of a node win all conflicts", _on_entries(Entries.restore)),
-    ShellCommand("purge", "remove all entries; the node needs purge: true for the table", _on_entries(Entries.purge)),
+    ShellCommand("put KEY VALUE", "write an entry or document that must not exist", _bind_to_both("put")),
+    ShellCommand("get KEY", "read an entry or document", _bind_to_both("get")),
+    ShellCommand("update KEY VALUE", "write it, whether it exists or not", _bind_to_both("update")),
+    ShellCommand("cas KEY EXPECTED VALUE", "write it if it has this value or change vector", _bind_to_both("replace")),
+    ShellCommand("remove KEY", "remove an entry or document", _bind_to_both("remove")),
+    ShellCommand("add KEY NUMBER", "add to an entry, and print the sum", _bind_to_entries(Entries.add)),
+    ShellCommand("expire KEY SECONDS", "set an entry's expiry time", _bind_to_entries(Entries.expire)),
+    ShellCommand("prefix TEXT", "the keys of entries that begin with a text", _bind_to_entries(Entries.prefix)),
+    ShellCommand("tag KEY …", "replace the tags of an entry", _bind_to_entries(Entries.tag)),
+    ShellCommand("tagged TAG", "the keys of entries with a tag", _bind_to_entries(Entries.tagged)),
+    ShellCommand(
+        "query WHERE …", "such as: query Users 'Age>=18' order=-Age limit=10", _bind_to_documents(Documents.query)
+    ),
+    ShellCommand("conflicts", "documents or entries that several nodes have changed", _bind_to_both("conflicts")),
+    ShellCommand(
+        "restore --from NODE", "let the entries of a node win all conflicts", _bind_to_entries(Entries.restore)
+    ),
+    ShellCommand(
+        "purge", "remove all entries; the node needs purge: true for the table", _bind_to_entries(Entries.purge)
+    ),
     ShellCommand("delete database NAME", "delete a database with all its documents", Shell.delete_database),
     ShellCommand("delete table NAME", "delete a table with all its entries, on every node", Shell.delete_table),
     ShellCommand("help", "this list", Shell.help),
@@ -329,7 +335,7 @@ def _say_moved(silent: str, now: str) -> None:
     say(f"{silent} is not responding; switching to {now}")
 
 
-def _found(words: Sequence[str]) -> tuple[ShellCommand, Sequence[str]]:
+def _find_command(words: Sequence[str]) -> tuple[ShellCommand, Sequence[str]]:
     """Return the command of a line, and its arguments."""
     spoken = [_ALIASES.get(words[0].lower(), words[0].lower()), *words[1:]]
     for command in COMMANDS:

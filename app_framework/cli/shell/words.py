@@ -30,7 +30,7 @@ def split_words(line: str) -> list[str]:
     while True:
         start = text.tell()
         start += len(line[start:]) - len(line[start:].lstrip())
-        if (end := _end_of_json(line, start)) > 0:
+        if (end := _find_json_end(line, start)) > 0:
             words.append(line[start:end])
             text.seek(end)
             continue
@@ -41,7 +41,7 @@ def split_words(line: str) -> list[str]:
         words.append(QuotedWord(word) if written[:1] == written[-1:] == '"' else word)
 
 
-def _end_of_json(line: str, start: int) -> int:
+def _find_json_end(line: str, start: int) -> int:
     """Return where a JSON object or list ends that is a whole word; 0 without one."""
     if line[start : start + 1] not in ("{", "["):
         return 0

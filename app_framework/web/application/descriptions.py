@@ -55,7 +55,7 @@ class Descriptions:
         if isinstance(sole, FastAPI) and sole.openapi_url:
             return sole.openapi()
         schema = self._with_applications(self._describe(self._own_routes(), []))
-        used = {tag for _, _, operation in _operations(schema) for tag in operation.get("tags", ())}
+        used = {tag for _, _, operation in _list_operations(schema) for tag in operation.get("tags", ())}
         return {**schema, "tags": [tag for tag in schema.get("tags", ()) if tag["name"] in used]}
 
     def _own_routes(self) -> list[BaseRoute]:
@@ -126,10 +126,10 @@ def merge(schema: Schema, other: Schema, prefix: str, adapt: Callable[[str, str,
     other = _rename_components(copy.deepcopy(other), components)
     for kind, named in other.get("components", {}).items():
         components[kind] = {**named, **components.get(kind, {})}
-    ids = {operation.get("operationId") for _, _, operation in _operations(schema)}
-    for path, method, operation in _operations(other):
+    ids = {operation.get("operationId") for _, _, operation in _list_operations(schema)}
+    for path, method, operation in _list_operations(other):
         if "operationId" in operation:
-            operation["operationId"] = _free_name(operation["operationId"], ids)
+            operation["operationId"] = _find_free_name(operation["operationId"], ids)
             ids.add(operation["operationId"])
         if "security" in other:
             operation.setdefault("security", other["security"])
@@ -156,11 +156,11 @@ def _rename_components(other: Schema, taken: Mapping[str, Schema]) -> Schema:
         kind, old = next(clashes, ("", ""))
         if not kind:
             return other
-        new = _free_name(old, {*taken[kind], *own[kind]})
+        new = _find_free_name(old, {*taken[kind], *own[kind]})
         own[kind][new] = own[kind].pop(old)
         other = _replace(other, f"#/components/{kind}/{old}", f"#/components/{kind}/{new}")
         if kind == "securitySchemes":
-            for holder in (other, *(operation for _, _, operation in _operations(other))):
+            for holder in (other, *(operation for _, _, operation in _list_operations(other))):
                 for requirement in holder.get("security", ()):
                     if old in requirement:
                         requirement[new] = requirement.pop(old)
@@ -174,10 +174,10 @@ def _replace(value: Any, old: str, new: str) -> Any:
     return new if value == old else value
 
 
-def _free_name(name: str, taken: set[Any]) -> str:
+def _find_free_name(name: str, taken: set[Any]) -> str:
     """Return a name, with the lowest number that makes it unique.
 
-    >>> _free_name("Item", {"Item", "Item2"}), _free_name("Order", {"Item"})
+    >>> _find_free_name("Item", {"Item", "Item2"}), _find_free_name("Order", {"Item"})
     ('Item3', 'Order')
     """
     return next(
@@ -185,6 +185,6 @@ def _free_name(name: str, taken: set[Any]) -> str:
     )
 
 
-def _operations(schema: Schema) -> Iterator[tuple[str, str, Schema]]:
+def _list_operations(schema: Schema) -> Iterator[tuple[str, str, Schema]]:
     for path, item in schema.get("paths", {}).items():
         yield from ((path, method, operation) for method, operation in item.items() if isinstance(operation, dict))

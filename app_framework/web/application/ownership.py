@@ -167,7 +167,7 @@ class Owners:
         """
         if not self.is_shared or ON_MANAGEMENT_PORT in scope:
             return NODE
-        if origin is not None and (announced := _announced_method(scope)):
+        if origin is not None and (announced := _read_preflight_method(scope)):
             return replace(self._decide({**scope, "method": announced}, path, origin), guards=())
         return self._decide(scope, path, origin)
 
@@ -266,7 +266,7 @@ class Owners:
         return best
 
 
-def _announced_method(scope: Scope) -> str | None:
+def _read_preflight_method(scope: Scope) -> str | None:
     """Return the method that a CORS preflight asks about. It belongs to the owner of that request."""
     return Headers(scope=scope).get("access-control-request-method") if scope.get("method") == "OPTIONS" else None
 

@@ -104,7 +104,7 @@ def list_wrapped(wrapper: object) -> list[object]:
 def is_asgi(target: object) -> bool:
     """Return whether something can be called with a scope, `receive` and `send`."""
     if type(target) in (FunctionType, MethodType, partial):
-        return _takes_three(target, skipped=0)
+        return _has_asgi_parameters(target, skipped=0)
     return is_asgi_class(type(target))
 
 
@@ -113,10 +113,10 @@ def is_asgi_class(cls: object) -> bool:
     if not issubclass(type(cls), type) or str(getattr(cls, "__module__", "")).startswith("app_framework."):
         return False
     call = next((vars(base)["__call__"] for base in inspect.getmro(cls) if "__call__" in vars(base)), None)  # type: ignore[arg-type]
-    return type(call) is FunctionType and _takes_three(call, skipped=1)
+    return type(call) is FunctionType and _has_asgi_parameters(call, skipped=1)
 
 
-def _takes_three(function: Any, *, skipped: int) -> bool:
+def _has_asgi_parameters(function: Any, *, skipped: int) -> bool:
     """Return whether a function has the parameters of ASGI. Only the usual names tell it from a handler of routes."""
     code = getattr(function, "__code__", None)
     if code is not None:  # reading a signature would evaluate annotations

@@ -55,7 +55,7 @@ class RouteTree:
     """
 
     def __init__(self, sources: WebSources) -> None:
-        self.cors = _cors_of([*sources.outer, *sources.inner])
+        self.cors = _read_cors_policies([*sources.outer, *sources.inner])
         own = [route for router in sources.routers for route in router.routes]
         self._first = _read(own, "", self.cors, is_of_router=True)
         self._at_root = _read(sources.at_root, "", self.cors, is_of_router=False)
@@ -126,7 +126,7 @@ def _read(
             policies = (
                 *cors,
                 *(MiddlewareCors(wrapper) for wrapper in wrappers if isinstance(wrapper, CORSMiddleware)),
-                *_cors_of(app.user_middleware if isinstance(app, Starlette) else ()),
+                *_read_cors_policies(app.user_middleware if isinstance(app, Starlette) else ()),
             )
             inside = app.routes if isinstance(app, Starlette | Router) and id(app) not in around else []
             inner = _read(inside, own.path, policies, is_of_router=is_of_router, around=(*around, id(app)))
@@ -142,7 +142,7 @@ def _matches_by_itself(route: BaseRoute) -> bool:
     return isinstance(route, APIRoute) and type(route).matches is not APIRoute.matches
 
 
-def _cors_of(middleware: Iterable[Middleware]) -> tuple[CorsPolicy, ...]:
+def _read_cors_policies(middleware: Iterable[Middleware]) -> tuple[CorsPolicy, ...]:
     classes: list[Any] = [layer for layer in middleware if isinstance(layer.cls, type)]
     used = (layer for layer in classes if issubclass(layer.cls, CORSMiddleware))
     return tuple(MiddlewareCors(layer.cls(None, *layer.args, **layer.kwargs)) for layer in used)

@@ -48,7 +48,7 @@ class WebSources:
 
     def __init__(self, context: ApplicationContext) -> None:
         self.selection: Selection | None = None
-        self.with_lifespans: list[Starlette] = _unique(context.all(Starlette))
+        self.with_lifespans: list[Starlette] = _remove_duplicates(context.all(Starlette))
         ordered = sorted((d for d in context.definitions.values() if d.satisfies(Middleware)), key=lambda d: d.order)
         middleware = [(d.order, context.store.get(d.name)) for d in ordered if d.name not in context.store.absent]
         components = [*self.with_lifespans, *context.all(Router), *context.all(BaseRoute)]
@@ -62,8 +62,8 @@ class WebSources:
             self.routers.append(Router(single))
         self.at_root = [*(Mount("", app) for app in self.applications), *filter(is_at_root, routes)]
         middleware = [(order, instance) for order, instance in middleware if id(instance) in map(id, served)]
-        self.outer: list[Middleware] = _unique(instance for order, instance in middleware if order < 0)
-        self.inner: list[Middleware] = _unique(instance for order, instance in middleware if order >= 0)
+        self.outer: list[Middleware] = _remove_duplicates(instance for order, instance in middleware if order < 0)
+        self.inner: list[Middleware] = _remove_duplicates(instance for order, instance in middleware if order >= 0)
 
     @property
     def has_routes(self) -> bool:
@@ -83,7 +83,7 @@ class WebSources:
         options = core_of(context).options
         created = [name for name, definition in context.definitions.items() if definition.kind is not FactoryKind.VALUE]
         of_beans = [context.store.get(name) for name in created if context.store.has(name)]
-        candidates = _unique([*components, *_find_wrappers(options.sources)])
+        candidates = _remove_duplicates([*components, *_find_wrappers(options.sources)])
         self.selection = _select_found(candidates, of_beans, options)
         left_out = set(map(id, self.selection.not_served)) if self.selection else set()
         left_out |= find_nested(candidates) - set(map(id, options.sources))
@@ -111,7 +111,7 @@ def check_sources(context: ApplicationContext) -> None:
     if all(definition.kind is FactoryKind.VALUE for definition in definitions):
         options = core_of(context).options
         components = [definition.factory() for definition in definitions]
-        _select_found(_unique([*components, *_find_wrappers(options.sources)]), (), options)
+        _select_found(_remove_duplicates([*components, *_find_wrappers(options.sources)]), (), options)
 
 
 def _select_found(candidates: Sequence[object], of_beans: Iterable[object], options: RunOptions) -> Selection | None:
@@ -138,6 +138,6 @@ def is_at_root(route: BaseRoute) -> bool:
     return isinstance(route, Mount | Host) and not getattr(route, "path", "")
 
 
-def _unique(found: Iterable[T]) -> list[T]:
+def _remove_duplicates(found: Iterable[T]) -> list[T]:
     """Remove duplicates. Routers are equal if their routes are, so only the identity counts."""
     return list({id(item): item for item in found}.values())

@@ -44,7 +44,7 @@ def dumps(value: object, *, indent: bool = False) -> bytes:
     Raises:
         TypeError: if a value inside has no JSON form.
     """
-    return _dumps(value, _OPTIONS | orjson.OPT_INDENT_2 if indent else _OPTIONS)
+    return _dump_json(value, _OPTIONS | orjson.OPT_INDENT_2 if indent else _OPTIONS)
 
 
 def json_text(text: str | None) -> object:
@@ -121,13 +121,13 @@ def read_json(body: bytes, parse: Callable[[bytes], object] = loads_exact) -> ob
         raise InvalidBodyError(f"the body is not JSON: {error}") from None
 
 
-def _decimal(text: str) -> Decimal:
+def _parse_decimal(text: str) -> Decimal:
     if len(text) > NUMBER_CHARS_MAX:
         raise ValueError(f"a number has more than {NUMBER_CHARS_MAX:,} digits")
     return Decimal(text)
 
 
-_EXACT = json.JSONDecoder(parse_float=_decimal)
+_EXACT = json.JSONDecoder(parse_float=_parse_decimal)
 _MAY_BE_INEXACT = re.compile(rb"[0-9][.eE]|[0-9]{16}")
 """Numbers that may change when orjson reads them as doubles."""
 
@@ -147,11 +147,11 @@ def dump_answer(answer: Mapping[str, object], *, as_texts: bool = False) -> byte
     if as_texts:
         rows = answer["rows"]
         assert isinstance(rows, Sequence), "an answer has rows"
-        answer = {**answer, "rows": _with_texts(rows)}
-    return _dumps(answer, _ROW_OPTIONS)
+        answer = {**answer, "rows": _convert_rounded_to_text(rows)}
+    return _dump_json(answer, _ROW_OPTIONS)
 
 
-def _with_texts(rows: Sequence[object]) -> list[list[object]]:
+def _convert_rounded_to_text(rows: Sequence[object]) -> list[list[object]]:
     return [
         [str(value) if _is_rounded(value) else value for value in row] for row in cast("list[tuple[object, ...]]", rows)
     ]
@@ -180,7 +180,7 @@ async def stream_answer(
     yield before + b'"rows":['
     for start in range(0, len(rows), rows_each):
         part = rows[start : start + rows_each]
-        piece = _dumps(_with_texts(part) if as_texts else part, _ROW_OPTIONS)[1:-1]
+        piece = _dump_json(_convert_rounded_to_text(part) if as_texts else part, _ROW_OPTIONS)[1:-1]
         yield b"," + piece if start else piece
         await asyncio.sleep(0)
     yield b"]" + after
@@ -197,38 +197,38 @@ def row_pieces(
     yield dumps(head)[:-1] + b',"rows":['
     before = b""
     for rows in pieces:
-        yield before + _dumps(_with_texts(rows) if as_texts else rows, _ROW_OPTIONS)[1:-1]
+        yield before + _dump_json(_convert_rounded_to_text(rows) if as_texts else rows, _ROW_OPTIONS)[1:-1]
         before = b","
     yield b"]}"
 
 
-def _dumps(value: object, options: int) -> bytes:
+def _dump_json(value: object, options: int) -> bytes:
     try:
         text = orjson.dumps(value, _plain, options)
     except TypeError:
         # orjson refuses integers of more than 64 bits. They are rare, so they are replaced only after that error.
-        text = orjson.dumps(_with_wide_integers(value), _plain, options)
+        text = orjson.dumps(_wrap_wide_integers(value), _plain, options)
     # orjson's bytes keep the buffer that they were written to, which is up to nine times as long. The answer cache and
     # slow clients would hold all of it.
     return bytes(memoryview(text))
 
 
-def _with_wide_integers(value: object) -> object:
+def _wrap_wide_integers(value: object) -> object:
     if isinstance(value, int) and not isinstance(value, bool | Enum):
         return value if -(2**63) <= value < 2**63 else orjson.Fragment(str(value))
     if isinstance(value, Mapping):
-        return {key: _with_wide_integers(item) for key, item in value.items()}
+        return {key: _wrap_wide_integers(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_with_wide_integers(item) for item in value]
+        return [_wrap_wide_integers(item) for item in value]
     return value
 
 
 def _plain(value: object) -> object:
     """Convert a value that orjson does not know."""
     if isinstance(value, Decimal):
-        return orjson.Fragment(_number_text(value)) if value.is_finite() else None
+        return orjson.Fragment(_format_number(value)) if value.is_finite() else None
     if isinstance(value, datetime):
-        return _instant(value)
+        return _format_instant(value)
     if isinstance(value, date | time):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -248,12 +248,12 @@ def _plain(value: object) -> object:
     raise TypeError(f"{type(value).__name__} is not JSON serializable")
 
 
-def _number_text(value: Decimal) -> str:
+def _format_number(value: Decimal) -> str:
     """Return a finite decimal without an exponent, unless it needs one: ``1E-999999999`` would have a billion zeros."""
     return format(value, "f") if abs(value.adjusted()) <= NUMBER_CHARS_MAX else str(value)
 
 
-def _instant(value: datetime) -> str:
+def _format_instant(value: datetime) -> str:
     if value.tzinfo is None:
         return value.isoformat()
     return value.astimezone(UTC).replace(tzinfo=None).isoformat() + "Z"

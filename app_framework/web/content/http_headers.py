@@ -67,8 +67,8 @@ def negotiate(accept: str | None, offered: Sequence[str]) -> str:
     if not accept or not accept.strip():
         return offered[0]
     ranges = [_parse(part) for part in accept.split(",") if part.strip()]
-    best = max(offered, key=lambda media_type: _quality(media_type, ranges))
-    if _quality(best, ranges) <= 0:
+    best = max(offered, key=lambda media_type: _find_quality(media_type, ranges))
+    if _find_quality(best, ranges) <= 0:
         raise NotAcceptableError(accept, offered)
     return best
 
@@ -87,7 +87,7 @@ def _parse(part: str) -> tuple[str, float]:
     return media_range, quality
 
 
-def _quality(media_type: str, ranges: Sequence[tuple[str, float]]) -> float:
+def _find_quality(media_type: str, ranges: Sequence[tuple[str, float]]) -> float:
     """Return the quality of the most specific range that matches: the type itself, then ``type/*``, then ``*/*``."""
     stated = dict(ranges)
     for candidate in (media_type, f"{media_type.partition('/')[0]}/*", "*/*"):

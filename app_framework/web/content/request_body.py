@@ -202,7 +202,7 @@ def _place(
     node = schema
     for number, step in enumerate(location, start=1):
         is_there = step in value if isinstance(value, Mapping) else isinstance(value, list) and isinstance(step, int)
-        inner = _below(node, step, schema)
+        inner = _find_child_schema(node, step, schema)
         if not is_there and not (is_missing and number == len(location)):
             continue
         value = value[step] if is_there else None  # type: ignore[index]
@@ -211,7 +211,7 @@ def _place(
     return tuple(path), value, node
 
 
-def _below(node: Mapping[str, Any], step: str | int, schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
+def _find_child_schema(node: Mapping[str, Any], step: str | int, schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
     """Return the schema of a field or an element; None if there is none."""
     for alternative in _alternatives(node, schema):
         found = alternative.get("items") if isinstance(step, int) else alternative.get("properties", {}).get(step)
@@ -255,15 +255,15 @@ def _kind(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
     if kind == "a list":
         first, *_ = _alternatives(node.get("items", {}), schema)
         several = _KINDS.get(first.get("type", ""), ("", "entries"))[1]
-        return f"a list of {_range(node, 'Items', '{} to {} ', '{} or more ', 'at most {} ')}{several}"
+        return f"a list of {_describe_range(node, 'Items', '{} to {} ', '{} or more ', 'at most {} ')}{several}"
     if kind == "a text":
-        range_ = _range(node, "Length", " of {} to {}", " of at least {}", " of at most {}")
+        range_ = _describe_range(node, "Length", " of {} to {}", " of at least {}", " of at most {}")
         return f"a text{range_}{' characters' if range_ else ''}"
     exclusive = (f" {word} {node[name]:,}" for name, word in _EXCLUSIVE_BOUNDS.items() if name in node)
-    return kind + "".join(exclusive) + _range(node, "imum", " from {} to {}", " from {}", " up to {}")
+    return kind + "".join(exclusive) + _describe_range(node, "imum", " from {} to {}", " from {}", " up to {}")
 
 
-def _range(node: Mapping[str, Any], name: str, both: str, low: str, high: str) -> str:
+def _describe_range(node: Mapping[str, Any], name: str, both: str, low: str, high: str) -> str:
     """Return the bounds of a schema in the form for those that it has."""
     least, most = (node.get(f"{bound}{name}") for bound in ("min", "max"))
     form = both if least is not None and most is not None else low if least is not None else high

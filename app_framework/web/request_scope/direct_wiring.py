@@ -109,7 +109,7 @@ def _make_plan(handler: Dependant, components: HandlerComponents) -> WiringPlan 
         if isinstance(dependency.call, Resolver)
     ):
         return None
-    uses = Counter(_all_resolvers(handler))
+    uses = Counter(_walk_resolvers(handler))
     values: dict[str, Any] = dict.fromkeys(dependency.name for dependency in handler.dependencies if dependency.name)
     leading: list[tuple[str, Resolver]] = []
     rest: list[Dependant] = []
@@ -127,8 +127,8 @@ def _make_plan(handler: Dependant, components: HandlerComponents) -> WiringPlan 
     return WiringPlan(handler, list(handler.dependencies), values, leading, solved)
 
 
-def _all_resolvers(dependant: Dependant) -> Iterator[Resolver]:
+def _walk_resolvers(dependant: Dependant) -> Iterator[Resolver]:
     for dependency in dependant.dependencies:
         if isinstance(dependency.call, Resolver):
             yield dependency.call
-        yield from _all_resolvers(dependency)
+        yield from _walk_resolvers(dependency)

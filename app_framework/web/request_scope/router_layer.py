@@ -34,13 +34,13 @@ def wrap_routers(router: Router) -> None:
         if not isinstance(current.middleware_stack, RouterLayer):
             current.middleware_stack = RouterLayer(current.middleware_stack)
         for route in iter_route_contexts(current.routes):
-            inner = _router_behind(route.original_route)
+            inner = _find_mounted_router(route.original_route)
             if inner is not None and id(inner) not in seen:
                 seen.add(id(inner))
                 waiting.append(inner)
 
 
-def _router_behind(route: object) -> Router | None:
+def _find_mounted_router(route: object) -> Router | None:
     """Return the router of a mounted application."""
     route = getattr(route, "_mount", route)
     if not isinstance(route, Mount | Host):
@@ -87,7 +87,7 @@ class RouterLayer:
         scope.clear()
         scope.update(unchanged, **{RepeatRequestError.KEY: True})
         context.scoped = None
-        await self._serve(scope, _after_empty_body(receive), send, context)
+        await self._serve(scope, _prepend_empty_body(receive), send, context)
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, context: RequestContext) -> None:
         context.scope = scope  # middleware may have copied it
@@ -139,7 +139,7 @@ def _has_body(scope: Scope) -> bool:
     )
 
 
-def _after_empty_body(receive: Receive) -> Receive:
+def _prepend_empty_body(receive: Receive) -> Receive:
     """Return a function that first receives an empty body, which the first attempt may have taken."""
     waiting: list[Message] = [{"type": "http.request", "body": b"", "more_body": False}]
 

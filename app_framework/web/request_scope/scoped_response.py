@@ -102,7 +102,7 @@ class ScopedResponse:
         if self._has_ended or layer != self._layer:
             await layer(message)
         elif message["type"] == _HEAD:
-            self._status, self._missing_bytes = message["status"], _length_of(message)
+            self._status, self._missing_bytes = message["status"], _read_body_length(message)
             self._held.append(message)
             if self._missing_bytes is None:
                 await self._release()
@@ -231,7 +231,7 @@ class ScopedResponse:
             await self._layer(message)
 
 
-def _length_of(head: Message) -> int | None:
+def _read_body_length(head: Message) -> int | None:
     """Return the length of the body, or None for a stream, which has to send its head early."""
     if head["status"] in (204, 304):
         return 0

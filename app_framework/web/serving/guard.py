@@ -99,7 +99,7 @@ class RequestGuard:
         name, port = split_host(authority)
         if self._is_allowed(name, port):
             return True
-        same_port = _explicit(port, scheme) == _explicit(host_port, scheme)
+        same_port = _resolve_port(port, scheme) == _resolve_port(host_port, scheme)
         return same_port and self._is_own(name, port, own_address)
 
 
@@ -143,7 +143,7 @@ def _is_network_address(text: str) -> bool:
     >>> [_is_network_address(text) for text in ("10.0.0.5", "0.0.0.0", "::ffff:127.0.0.1", "testserver")]
     [True, True, False, False]
     """
-    address = _address(text.strip("[]"))
+    address = _parse_address(text.strip("[]"))
     return address is not None and not address.is_loopback
 
 
@@ -164,7 +164,7 @@ def split_host(authority: str) -> tuple[str, int | None]:
     return name, int(port[:6]) if port else None
 
 
-def _explicit(port: int | None, scheme: str) -> int | None:
+def _resolve_port(port: int | None, scheme: str) -> int | None:
     return port if port is not None else _DEFAULT_PORTS.get(scheme)
 
 
@@ -193,7 +193,7 @@ class ForwardedHeaders:
     def apply(self, scope: Scope) -> None:
         """Change the ASGI scope of a request or WebSocket from a trusted proxy."""
         client = scope.get("client")
-        if client is None or not self._is_trusted(_address(client[0])):
+        if client is None or not self._is_trusted(_parse_address(client[0])):
             return
         sent: dict[bytes, list[str]] = {}
         for name, value in scope["headers"]:
@@ -202,10 +202,14 @@ class ForwardedHeaders:
         if not sent:
             return
         proxies = self._set_client(scope, sent.get(b"for", ()))
-        scheme = _of(proxies, sent.get(b"proto", ())).lower()
+        scheme = _pick_value(proxies, sent.get(b"proto", ())).lower()
         if scheme in _DEFAULT_PORTS:
             scope["scheme"] = scheme if scope["type"] == "http" else scheme.replace("http", "ws")
-        self._set_host(scope, _of(proxies, sent.get(b"host", ())), _of(proxies, sent.get(b"port", ())))
+        self._set_host(
+            scope,
+            _pick_value(proxies, sent.get(b"host", ())),
+            _pick_value(proxies, sent.get(b"port", ())),
+        )
         prefix = "".join(part.rstrip("/") for part in sent.get(b"prefix", ())[-proxies:])
         if _PREFIX.fullmatch(prefix):
             scope["root_path"] = prefix
@@ -221,7 +225,7 @@ class ForwardedHeaders:
         is_local = ip_address(scope["client"][0]).is_loopback
         proxies = 0
         for text in reversed(forwarded):
-            address = _address(split_host(text)[0])
+            address = _parse_address(split_host(text)[0])
             if address is None or (address.is_loopback and not is_local):
                 break
             proxies += 1
@@ -244,16 +248,16 @@ class ForwardedHeaders:
         return address is not None and any(address in network for network in self._trusted)
 
 
-def _of(proxies: int, values: Sequence[str]) -> str:
+def _pick_value(proxies: int, values: Sequence[str]) -> str:
     """Return the value that the proxy nearest to the client sent. Some proxies replace a header, others append to it.
 
-    >>> _of(2, ["forged", "https", "http"]), _of(2, ["https"]), _of(1, [])
+    >>> _pick_value(2, ["forged", "https", "http"]), _pick_value(2, ["https"]), _pick_value(1, [])
     ('https', 'https', '')
     """
     return values[-min(proxies, len(values))] if values else ""
 
 
-def _address(text: str) -> Address | None:
+def _parse_address(text: str) -> Address | None:
     try:
         address = ip_address(text)
     except ValueError:

@@ -37,8 +37,8 @@ TEST_CLIENTS = frozenset({"httpx", "httpx2"})
 def find_host(scope: Scope) -> Host:
     """Return the server or the test client that is calling with a lifespan or a request."""
     stack = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
-    callers = takewhile(lambda frame: _package_of(frame) not in TEST_CLIENTS, stack)
-    frames = [frame for frame in callers if _package_of(frame) in SERVERS]
+    callers = takewhile(lambda frame: _get_package(frame) not in TEST_CLIENTS, stack)
+    frames = [frame for frame in callers if _get_package(frame) in SERVERS]
     if not frames:
         return Host()
     # A server that is only a coroutine on the event loop of other code leaves the process to that code.
@@ -47,7 +47,7 @@ def find_host(scope: Scope) -> Host:
     servers = [
         kind(task, frame, owns_process=owns_process)
         for task in asyncio.all_tasks()
-        for frame in _frames_of(task)
+        for frame in _walk_frames(task)
         if (kind := _SERVING_FUNCTIONS.get((frame.f_globals.get("__name__"), frame.f_code.co_name)))
     ]
     if servers:
@@ -245,7 +245,7 @@ class _Hypercorn(_KnownServer):
     @override
     def abort_connections(self) -> None:
         for connection in self._connections:
-            if (frame := next(_frames_of(connection), None)) is not None:
+            if (frame := next(_walk_frames(connection), None)) is not None:
                 self._call_soon(frame.f_locals["writer"].transport.abort)
 
     @override
@@ -273,11 +273,11 @@ _SERVING_FUNCTIONS: dict[tuple[object, str], type[_KnownServer]] = {
 }
 
 
-def _package_of(frame: FrameType) -> str:
+def _get_package(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
-def _frames_of(task: asyncio.Task[Any]) -> Iterator[FrameType]:
+def _walk_frames(task: asyncio.Task[Any]) -> Iterator[FrameType]:
     """Yield the frames of a waiting task, the outermost first."""
     coroutine: Any = task.get_coro()
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:

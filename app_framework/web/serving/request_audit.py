@@ -28,29 +28,29 @@ class RequestAudit:
         audit = self._audit
         status = context.status or DISCONNECTED
         for read in context.reads:  # all of their rows were sent
-            audit.read(_user_name(context), _client_address(scope), method, shown_path(scope), read)
+            audit.read(_get_user_name(context), _get_client_address(scope), method, shown_path(scope), read)
         if context.wrong_password is not None:
             self.record_password(scope, method, context, status)
         elif status in REFUSALS:
             audit.refused(
-                _user_name(context),
-                _client_address(scope),
+                _get_user_name(context),
+                _get_client_address(scope),
                 method,
                 shown_path(scope),
                 status,
-                _refusal_reason(context),
+                _get_refusal_reason(context),
             )
         elif method not in SAFE_METHODS and self._administers(method, path, context):
-            audit.administered(_user_name(context), _client_address(scope), method, shown_path(scope), status)
+            audit.administered(_get_user_name(context), _get_client_address(scope), method, shown_path(scope), status)
         elif method not in SAFE_METHODS and context.principal is not None and audit.logs_write(method, path):
-            who = _user_name(context)
-            source = _client_address(scope)
+            who = _get_user_name(context)
+            source = _get_client_address(scope)
             audit.wrote(who, source, method, shown_path(scope), status, context.written)
 
     def record_password(self, scope: Scope, method: str, context: RequestContext, status: int) -> None:
         """Write the wrong password of a request that was passed on to the audit log."""
         if (error := context.wrong_password) is not None:
-            source = _client_address(scope)
+            source = _get_client_address(scope)
             self._audit.refused(error.name, source, method, shown_path(scope), int(status), error.reason)
 
     def _administers(self, method: str, path: str, context: RequestContext) -> bool:
@@ -58,20 +58,20 @@ class RequestAudit:
         return self._audit.administers(method, path) if own is None else own.needs(method, path) is Role.ADMIN
 
 
-def _user_name(context: RequestContext) -> str:
+def _get_user_name(context: RequestContext) -> str:
     """Return the name of the logged-in user, or of the user whose password was wrong."""
     if context.principal is not None:
         return context.principal.name
     return context.error.name if isinstance(context.error, UnauthenticatedError | ForbiddenError) else ""
 
 
-def _refusal_reason(context: RequestContext) -> str:
+def _get_refusal_reason(context: RequestContext) -> str:
     """Return the reason of a refusal without the advice to the client."""
     if isinstance(context.error, UnauthenticatedError):
         return context.error.reason
     return str(context.error) if context.error is not None else "refused by the handler"
 
 
-def _client_address(scope: Scope) -> str:
+def _get_client_address(scope: Scope) -> str:
     client = scope.get("client")
     return str(client[0]) if client else ""

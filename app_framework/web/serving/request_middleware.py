@@ -183,7 +183,7 @@ class RequestMiddleware:
         path = routed_path(scope)  # before a router changes the scope
         headers = _read_headers(scope)
         context = self._begin(scope, headers, send)
-        token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
+        token = request_log_context(request_id=context.request_id.decode(), **_read_trace_id(headers))
         context.scope = scope
         context.request_headers = scope["headers"]
         reference = ref(context)
@@ -204,7 +204,7 @@ class RequestMiddleware:
                 return
             self._settings.check_restored(path)
             bounded = self._limit(path if context.destination.is_node else "", headers, receive)
-            with _traced(headers):
+            with _continue_trace(headers):
                 async with asyncio.Timeout(None) as deadline.cancellation:
                     self._time_limits.begin(deadline, partial(self._report_timeout, scope, receive, context))
                     try:
@@ -259,13 +259,13 @@ class RequestMiddleware:
         """
         headers = _read_headers(scope)
         context = self._begin(scope, headers, send)
-        token = request_log_context(request_id=context.request_id.decode(), **_trace(headers))
+        token = request_log_context(request_id=context.request_id.decode(), **_read_trace_id(headers))
         self._open.sockets.add(context)
         CURRENT_WORK.set(ref(context))
         CURRENT_DEADLINE.set(None)
         socket = context.socket = GuardedSocket(context, receive, send)
         try:
-            with _traced(headers), acting_as(None):
+            with _continue_trace(headers), acting_as(None):
                 async with asyncio.timeout(None) as context.deadline.cancellation:
                     await (self._outer or self._enter)(scope, socket.receive, socket.send)
         except (WebSocketDisconnect, ExceptionGroup) as error:  # tasks of a handler end with a group
@@ -289,7 +289,7 @@ class RequestMiddleware:
             await socket.wait_closed()
 
     def _begin(self, scope: Scope, headers: dict[bytes, bytes], send: Send) -> RequestContext:
-        context = scope[REQUEST_CONTEXT] = RequestContext(_request_id(headers, self._ids), send)
+        context = scope[REQUEST_CONTEXT] = RequestContext(_choose_request_id(headers, self._ids), send)
         context.pass_on = self._pass_on_admitted
         context.state = getattr(scope.get("app"), "state", None)
         context.create_transaction = self._settings.create_transaction
@@ -512,7 +512,7 @@ class RequestMiddleware:
                 raise error
             return
         if problem.code == "INTERNAL":
-            problem = _with_id(problem, context.request_id)
+            problem = _add_request_id(problem, context.request_id)
         response = await self._call_application_handler(scope, receive, error) or self._respond(scope, error, problem)
         await response(scope, _receive_disconnect, send)
 
@@ -565,19 +565,19 @@ def _text(value: bytes | None) -> str | None:
     return value.decode("latin-1") if value is not None else None
 
 
-def _request_id(headers: dict[bytes, bytes], ids: random.Random) -> bytes:
+def _choose_request_id(headers: dict[bytes, bytes], ids: random.Random) -> bytes:
     given = headers.get(b"x-request-id")
     return given if given and WELL_FORMED_ID.match(given) else b"%016x" % ids.getrandbits(64)
 
 
-def _trace(headers: dict[bytes, bytes]) -> dict[str, str]:
+def _read_trace_id(headers: dict[bytes, bytes]) -> dict[str, str]:
     """Return the caller's trace id (W3C ``traceparent``) for the log lines of this request."""
     given = headers.get(b"traceparent")
     found = _TRACEPARENT.match(given) if given else None
     return {"trace_id": found[1].decode(), "span_id": found[2].decode()} if found else {}
 
 
-def _traced(headers: dict[bytes, bytes]) -> contextlib.AbstractContextManager[None]:
+def _continue_trace(headers: dict[bytes, bytes]) -> contextlib.AbstractContextManager[None]:
     """Return a context in which messages to other nodes belong to the caller's trace."""
     given = headers.get(b"traceparent")
     return with_traceparent(given.decode("latin-1"), _text(headers.get(b"tracestate"))) if given else _UNTRACED
@@ -603,7 +603,7 @@ def _is_refusal(error: Exception) -> bool:
     return refused and not isinstance(error, StoppingError)
 
 
-def _with_id(problem: Problem, request_id: bytes) -> Problem:
+def _add_request_id(problem: Problem, request_id: bytes) -> Problem:
     return Problem(problem.code, problem.detail, facts={"request_id": request_id.decode()})
 
 

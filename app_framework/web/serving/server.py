@@ -131,7 +131,7 @@ class WebServer(Lifecycle):
                 listeners.append(_bind_management(*self._management, taken=listeners[0].getsockname()[1]))
                 app = on_management_port(app, listeners[1].getsockname()[1])
             if ALL_ADDRESSES in (self._address, *(self._management or ())):
-                app = _with_plain_addresses(app)
+                app = _unmap_ipv4_addresses(app)
             owner = listening.owner
             if owner is not None and owner.is_restart:
                 app = _hold_until_ready(app, self._events)
@@ -354,7 +354,7 @@ def _hold_until_ready(app: ASGIApp, events: Events) -> ASGIApp:
     return serve
 
 
-def _with_plain_addresses(app: ASGIApp) -> ASGIApp:
+def _unmap_ipv4_addresses(app: ASGIApp) -> ASGIApp:
     """Return an application that sees IPv4 addresses as such. A socket for both families has ``::ffff:10.0.0.5``."""
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
@@ -409,16 +409,16 @@ def owner_of_port(port: int, proc: Path = _PROC) -> tuple[int | None, str | None
         process id and command. Each is None if it is unknown, for example for another user's process or without
         `/proc`.
     """
-    inodes = frozenset(_listening_inodes(port, proc))
+    inodes = frozenset(_read_listening_inodes(port, proc))
     if not inodes:
         return None, None
-    for process in _processes(proc):
-        if inodes & _socket_inodes(process):
+    for process in _list_processes(proc):
+        if inodes & _read_socket_inodes(process):
             return int(process.name), _command(process)
     return None, None
 
 
-def _listening_inodes(port: int, proc: Path) -> Iterator[str]:
+def _read_listening_inodes(port: int, proc: Path) -> Iterator[str]:
     """Yield the inodes of sockets that listen on a port. Columns: 2 local address, 4 state, 10 inode."""
     for table in ("net/tcp", "net/tcp6"):
         try:
@@ -430,14 +430,14 @@ def _listening_inodes(port: int, proc: Path) -> Iterator[str]:
                 yield columns[9]
 
 
-def _processes(proc: Path) -> Iterator[Path]:
+def _list_processes(proc: Path) -> Iterator[Path]:
     try:
         yield from (entry for entry in proc.iterdir() if entry.name.isdecimal())
     except OSError:
         return
 
 
-def _socket_inodes(process: Path) -> frozenset[str]:
+def _read_socket_inodes(process: Path) -> frozenset[str]:
     try:
         descriptors = list((process / "fd").iterdir())
     except OSError:  # it has ended, or belongs to another user
@@ -480,15 +480,15 @@ def command_shown(words: Sequence[str]) -> str:
         del arguments[: 2 if arguments[0] in ("-X", "-W") else 1]
     match arguments:
         case ["-m", "app_framework", *rest]:
-            return " ".join(["af", *_before_options(rest)])
+            return " ".join(["af", *_take_until_options(rest)])
         case ["-m", module, *_]:
             return f"{name} -m {module}"
         case [script, *rest] if Path(script).name == "af":
-            return " ".join(["af", *_before_options(rest)])
+            return " ".join(["af", *_take_until_options(rest)])
         case [script, *_] if script != "-c":
             return f"{name} {Path(script).name}"
     return name
 
 
-def _before_options(arguments: Sequence[str]) -> Iterator[str]:
+def _take_until_options(arguments: Sequence[str]) -> Iterator[str]:
     return takewhile(lambda argument: not argument.startswith("-"), arguments)

@@ -121,7 +121,7 @@ def owned(
     config = uvicorn.Config(
         app,
         http=cast("type[asyncio.Protocol]", http),
-        ws=cast("type[asyncio.Protocol]", _websocket_protocol),
+        ws=cast("type[asyncio.Protocol]", _create_websocket_protocol),
         lifespan="off",
         log_config=None,
         access_log=False,
@@ -134,7 +134,7 @@ def owned(
     return OwnedUvicorn(config, recent)
 
 
-def _websocket_protocol(*args: Any, **options: Any) -> asyncio.Protocol:
+def _create_websocket_protocol(*args: Any, **options: Any) -> asyncio.Protocol:
     """Return the protocol of a new WebSocket. The first one imports the library."""
     from uvicorn.protocols.websockets.auto import AutoWebSocketsProtocol
 
@@ -194,7 +194,7 @@ class BoundedHeads(HttpToolsProtocol):
         # again.
         self._received += len(data) if counted else 0
         if self._received > self._limits.bytes_max:
-            self._refuse(_too_large(self._limits))
+            self._refuse(_describe_large_headers(self._limits))
         elif self._deadline is None:
             self._wait_for_head()
 
@@ -220,7 +220,7 @@ class BoundedHeads(HttpToolsProtocol):
             size += len(name) + len(value)
             hosts += name == b"host"
         if size > self._limits.bytes_max:
-            self._refusal = _too_large(self._limits)
+            self._refusal = _describe_large_headers(self._limits)
         elif hosts != 1 and self.parser.get_http_version() != "1.0":
             self._refusal = Problem("INVALID_REQUEST", f"a request has one Host header, not {hosts or 'none'}")
         if self._refusal is not None:
@@ -355,7 +355,7 @@ class PlainOrEncrypted(asyncio.Protocol):
         return peeked.recv(1, socket.MSG_PEEK)
 
 
-def _too_large(limits: HeadLimits) -> Problem:
+def _describe_large_headers(limits: HeadLimits) -> Problem:
     detail = f"the request's headers are larger than {limits.bytes_max} bytes (server.max-header-size)"
     return Problem("TOO_LARGE", detail, status=431)
 

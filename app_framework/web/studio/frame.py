@@ -19,7 +19,7 @@ def describe_node(context: ApplicationContext) -> dict[str, object]:
         "node": context.node_name,
         "ready": readiness.state is ReadinessState.ACCEPTING_TRAFFIC,
         "reasons": list(readiness.reasons.values()),
-        "pages": [{"name": page.name, "url": page.url} for page in _pages(context)],
+        "pages": [{"name": page.name, "url": page.url} for page in _collect_pages(context)],
         "versions": {
             "application": str(context.environment.get("app.version") or ""),
             "app-framework": version("app-framework"),
@@ -28,7 +28,7 @@ def describe_node(context: ApplicationContext) -> dict[str, object]:
     }
 
 
-def _pages(context: ApplicationContext) -> list[StudioPage]:
+def _collect_pages(context: ApplicationContext) -> list[StudioPage]:
     role: type[Any] = StudioSection
     sections: list[StudioSection] = context.all(role)
     return [page for section in sorted(sections, key=lambda section: section.order) for page in section.pages]

@@ -43,7 +43,7 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
         seen = [section.seen_by(principal_of(request)) for section in ordered]
         if form == "json":
             contents = await asyncio.gather(*(section.as_json(base_url) for section in seen))
-            accessible = [_accessible(section, access) for section in contents]
+            accessible = [_remove_forbidden_links(section, access) for section in contents]
             return json_page({**describe_node(context), "sections": accessible})
         items = await asyncio.gather(*(section.items(base_url) for section in seen))
         opened = [[item for item in section_items if access.opens(item.url)] for section_items in items]
@@ -71,7 +71,7 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
     return router
 
 
-def _accessible(section: Mapping[str, Any], access: AccessCheck) -> Mapping[str, object]:
+def _remove_forbidden_links(section: Mapping[str, Any], access: AccessCheck) -> Mapping[str, object]:
     """Return the JSON of a section without the links that the reader may not open."""
     items = section.get("items")
     if not isinstance(items, list):
