@@ -601,7 +601,12 @@ class ApplicationContext:
         __getattr__ = refuse_attribute
 
     def __repr__(self) -> str:
-        state = "running" if self._core.runner else "prepared" if self._core.is_prepared else "new"
+        if self._core.runner:
+            state = "running"
+        elif self._core.is_prepared:
+            state = "prepared"
+        else:
+            state = "new"
         return f"<ApplicationContext {self.application_name!r} {state}, {len(self.definitions)} components>"
 
     # -- internals ----------------------------------------------------------------------------------------------

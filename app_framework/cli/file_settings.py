@@ -96,7 +96,12 @@ def _options(advice: str, file: str) -> str:
         except ValueError:
             return ""
         is_plain = isinstance(value, str) and value.isprintable() and _value(name.replace("-", "_"), value) == value
-        plain = value if is_plain else r"\t" if value == "\t" else text
+        if is_plain:
+            plain = value
+        elif value == "\t":
+            plain = r"\t"
+        else:
+            plain = text
         options.append(join_command(["--set", f"{file}:" * bool(file and name not in _HARMLESS) + f"{name}={plain}"]))
     return " ".join(options)
 

@@ -69,7 +69,11 @@ def adapt(
                 await stack.enter_async_context(made) if is_async else stack.enter_context(_make_context_manager(made))
             )
 
-    return create if kind is FactoryKind.COROUTINE else enter if kind is FactoryKind.GENERATOR else enter_async
+    if kind is FactoryKind.COROUTINE:
+        return create
+    if kind is FactoryKind.GENERATOR:
+        return enter
+    return enter_async
 
 
 def by_keywords(function: Callable[..., Any], parameters: Sequence[inspect.Parameter]) -> Callable[..., Any]:

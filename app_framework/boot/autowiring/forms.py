@@ -188,7 +188,11 @@ def resolve_quoted(hint: Any, module: str) -> Any:
 
 def quoted_name(hint: Any) -> str | None:
     """Return the text of a forward reference, or None for any other hint."""
-    return hint.__forward_arg__ if isinstance(hint, ForwardRef) else hint if isinstance(hint, str) else None
+    if isinstance(hint, ForwardRef):
+        return hint.__forward_arg__
+    if isinstance(hint, str):
+        return hint
+    return None
 
 
 def _resolve_alias(alias: Any, arguments: tuple[Any, ...]) -> Any:

@@ -386,7 +386,12 @@ def _index(token: str) -> int | None:
 def near_variables(name: str, prefix: str, shape: Shape, below: ConfigValue) -> tuple[str, ...]:
     """Return known variables that differ from `name` by a typo, the most similar first."""
     word = squashed(name.removeprefix(prefix))
-    slips = 0 if len(word) < 4 else 1 if len(word) < 8 else 2
+    if len(word) < 4:
+        slips = 0
+    elif len(word) < 8:
+        slips = 1
+    else:
+        slips = 2
     tokens = {token.lower() for token in name.removeprefix(prefix).split("_") if token}
     nearest: dict[str, int] = {}
     for path in known_paths(shape, below, tokens):

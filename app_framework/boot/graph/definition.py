@@ -263,7 +263,12 @@ class Definitions(dict[str, Definition]):
         else:
             core, _ = unwrap(wanted)
             cls = object if is_union(core) else class_of(core)
-            key = _COLLECTION if is_collection(core) else "object" if cls in _BY_METHODS else cls.__qualname__
+            if is_collection(core):
+                key = _COLLECTION
+            elif cls in _BY_METHODS:
+                key = "object"
+            else:
+                key = cls.__qualname__
         return [self[found] for found in self._by_class.get(key, ()) if self[found].satisfies(wanted)]
 
 

@@ -70,7 +70,11 @@ class Redactor:
             return value
         if isinstance(value, int | float):
             masked = self.mask(str(value))
-            return masked if masked != str(value) else value if math.isfinite(value) else None
+            if masked != str(value):
+                return masked
+            if math.isfinite(value):
+                return value
+            return None
         if isinstance(value, str) or depth <= 0:
             return self.mask(str(value))
         if isinstance(value, Mapping):

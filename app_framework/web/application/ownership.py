@@ -180,7 +180,13 @@ class Owners:
         if origin is None and not self.tree.has_guards:
             return APPLICATION
         found = self.tree.find(scope)
-        policies = () if origin is None else found.cors if found else self.tree.cors
+        policies: tuple[CorsPolicy, ...]
+        if origin is None:
+            policies = ()
+        elif found:
+            policies = found.cors
+        else:
+            policies = self.tree.cors
         cors = next((policy for policy in policies if policy.allows(origin or "")), policies[0] if policies else None)
         return Destination(False, found.guards if found else (), cors)
 

@@ -266,7 +266,12 @@ def _kind(node: Mapping[str, Any], schema: Mapping[str, Any]) -> str:
 def _describe_range(node: Mapping[str, Any], name: str, both: str, low: str, high: str) -> str:
     """Return the bounds of a schema in the form for those that it has."""
     least, most = (node.get(f"{bound}{name}") for bound in ("min", "max"))
-    form = both if least is not None and most is not None else low if least is not None else high
+    if least is not None and most is not None:
+        form = both
+    elif least is not None:
+        form = low
+    else:
+        form = high
     bounds = [f"{bound:,}" for bound in (least, most) if bound is not None]
     return form.format(*bounds) if bounds else ""
 
@@ -277,7 +282,13 @@ def seconds_of(value: object) -> float:
     Raises:
         ValueError: it is something else.
     """
-    text = value.replace(" ", "") if isinstance(value, str) else float(value) if isinstance(value, Decimal) else value
+    text: object
+    if isinstance(value, str):
+        text = value.replace(" ", "")
+    elif isinstance(value, Decimal):
+        text = float(value)
+    else:
+        text = value
     seconds = parse_duration(text).total_seconds()  # type: ignore[arg-type]  # refuses other types
     if seconds < 0:
         raise ValueError("is negative")

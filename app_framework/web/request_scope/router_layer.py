@@ -46,7 +46,11 @@ def _find_mounted_router(route: object) -> Router | None:
     if not isinstance(route, Mount | Host):
         return None
     *_, app = layers_of(route.app)
-    return app.router if isinstance(app, Starlette) else app if isinstance(app, Router) else None
+    if isinstance(app, Starlette):
+        return app.router
+    if isinstance(app, Router):
+        return app
+    return None
 
 
 class RouterLayer:
