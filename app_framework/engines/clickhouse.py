@@ -107,7 +107,7 @@ class ClickHouse(CellEngine):
                 values["zone"] = zone
             found = client.query_arrow(text, parameters=values, settings=self._fixed | limits)
             _check_texts(found)
-            return _with_narrow_decimals(found)
+            return _narrow_decimals(found)
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
@@ -170,7 +170,7 @@ class ClickHouse(CellEngine):
         try:
             yield self._connected()
         except (ClickHouseError, OSError, pa.ArrowInvalid) as error:
-            reason = _reason(error)
+            reason = _describe_cause(error)
             code = getattr(error, "code", None)
             if code in TIME_IS_OVER:
                 raise QueryTimeoutError(timeout_s) from error
@@ -235,7 +235,7 @@ def _check_texts(rows: pa.Table) -> None:
                 raise pa.ArrowInvalid(f"a text in the answer of ClickHouse is not valid UTF-8. {hint}") from error
 
 
-def _with_narrow_decimals(rows: pa.Table) -> pa.Table:
+def _narrow_decimals(rows: pa.Table) -> pa.Table:
     """Return the rows with decimals of at most 38 digits, which DuckDB can read.
 
     Raises:
@@ -267,7 +267,7 @@ def duckdb_type(kind: str) -> str:
     return _TYPES.get(name, "")
 
 
-def _reason(error: Exception) -> str:
+def _describe_cause(error: Exception) -> str:
     """Return the cause without the query, the values and the address of the server, which may have credentials."""
     if refusal := describe_certificate_error(error):
         return refusal

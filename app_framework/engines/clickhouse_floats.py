@@ -32,7 +32,9 @@ def may_be_nan(node: exp.Expr) -> bool:
 
 def canonical(value: exp.Expr) -> exp.Expr:
     """Return a value whose bits are equal whenever DuckDB takes the values for equal."""
-    return call("if", call("isNaN", value.copy()), _special("nan"), call("plus", value.copy(), 0))  # -0 + 0 is 0
+    return call(
+        "if", call("isNaN", value.copy()), _build_special_float("nan"), call("plus", value.copy(), 0)
+    )  # -0 + 0 is 0
 
 
 def is_operand(node: exp.Expr) -> bool:
@@ -92,7 +94,7 @@ def extreme(node: exp.Min | exp.Max) -> exp.Expr:
 
     def build(value: exp.Expr) -> exp.Expr:
         numbers = call(name, call("if", call("isNaN", value.copy()), exp.null(), value.copy()))
-        return call("if", call(name, call("isNaN", value.copy())), _special("nan"), numbers)
+        return call("if", call(name, call("isNaN", value.copy())), _build_special_float("nan"), numbers)
 
     return of_several(build, node.this)
 
@@ -127,7 +129,7 @@ def interpolate(value: exp.Expr, fraction: exp.Expr, quantile: Callable[[exp.Exp
         return call("count", call("if", condition, 1, exp.null()))
 
     largest = sys.float_info.max
-    is_low = call("equals", value.copy(), _special("-inf"))
+    is_low = call("equals", value.copy(), _build_special_float("-inf"))
     finite = call("if", call("isFinite", value.copy()), value.copy(), call("if", is_low.copy(), -largest, largest))
     total = call("count", value.copy())
     place = call("multiply", call("minus", total.copy(), 1), fraction.copy())
@@ -137,14 +139,14 @@ def interpolate(value: exp.Expr, fraction: exp.Expr, quantile: Callable[[exp.Exp
 
     is_nan = call("isNaN", value.copy())
     has_nan = reaches(is_nan)
-    has_high = reaches(call("or", is_nan.copy(), call("equals", value.copy(), _special("inf"))))
+    has_high = reaches(call("or", is_nan.copy(), call("equals", value.copy(), _build_special_float("inf"))))
     has_low = call("less", call("floor", place.copy()), count(is_low))
     return call(
         "multiIf",
         *(call("equals", total.copy(), 0), exp.null()),
-        *(call("or", has_nan, call("and", has_high, has_low)), _special("nan")),
-        *(has_high.copy(), _special("inf")),
-        *(has_low.copy(), _special("-inf")),
+        *(call("or", has_nan, call("and", has_high, has_low)), _build_special_float("nan")),
+        *(has_high.copy(), _build_special_float("inf")),
+        *(has_low.copy(), _build_special_float("-inf")),
         quantile(call("if", call("isNull", value.copy()), exp.null(), finite)),
     )
 
@@ -155,5 +157,5 @@ def _compare_floats(sign: type[exp.Binary], left: exp.Expr, right: exp.Expr) -> 
     return call("if", call("or", one, other), by_kind, sign(this=left.copy(), expression=right.copy()))
 
 
-def _special(name: str) -> exp.Expr:
+def _build_special_float(name: str) -> exp.Expr:
     return call("toFloat64", name)

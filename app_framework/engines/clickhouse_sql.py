@@ -74,7 +74,7 @@ def _nth_value(value: exp.Expr, fraction: str) -> exp.Expr:
     return call("if", call("equals", count, 0), exp.null(), call("arrayElement", values, call("greatest", position, 1)))
 
 
-def _spread(name: str, of_one: int | None) -> Rule:
+def _build_spread_rule(name: str, of_one: int | None) -> Rule:
     """Return the rule for a variance or deviation. `of_one` is the result for a single value."""
 
     def build(value: exp.Expr) -> exp.Expr:
@@ -99,11 +99,11 @@ def _select(node: exp.Select) -> exp.Expr:
     if group is not None and group.find(exp.GroupingSets, exp.Rollup):
         node.set("having", exp.Having(this=call("greaterOrEquals", call("count"), 0)))
     if node.parent is None:
-        node.set("expressions", [*map(_as_sent, node.expressions)])
+        node.set("expressions", [*map(_make_sendable, node.expressions)])
     return node
 
 
-def _as_sent(column: exp.Expr) -> exp.Expr:
+def _make_sendable(column: exp.Expr) -> exp.Expr:
     """Return a column of a result. Version 25.8 cannot write a UUID in Arrow, so the node casts its text."""
     if not has_type(column, {"UUID"}):
         return column
@@ -267,7 +267,7 @@ def _calculated(node: exp.Binary) -> exp.Expr:
     if all(has_type(side, INTEGERS) for side in sides):
         return call("toInt64", type(node)(this=exp.cast(sides[0], EXACT), expression=exp.cast(sides[1], EXACT)))
     if any(map(_is_large_decimal, sides)) and all(_is_whole(side) or _is_decimal(side) for side in sides):
-        return type(node)(this=_widened(sides[0]), expression=sides[1])
+        return type(node)(this=_widen_decimal(sides[0]), expression=sides[1])
     return node
 
 
@@ -277,14 +277,14 @@ def _negative(node: exp.Neg) -> exp.Expr:
     return call("toInt64", exp.Neg(this=exp.cast(node.this, EXACT)))
 
 
-def _widened(node: exp.Expr) -> exp.Expr:
+def _widen_decimal(node: exp.Expr) -> exp.Expr:
     """Return a decimal in a type with room for 76 digits, and with the same scale."""
     return exp.Mul(this=node, expression=call("toDecimal256", 1, 0))
 
 
 def _sum(node: exp.Sum) -> exp.Expr:
     if _is_large_decimal(node.this):
-        return call("sumOrNull", _widened(node.this))
+        return call("sumOrNull", _widen_decimal(node.this))
     return call("sumOrNull", exp.cast(node.this, EXACT) if _is_whole(node.this) else node.this)
 
 
@@ -388,11 +388,11 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Median: _quantile,
     exp.PercentileCont: _quantile,
     exp.PercentileDisc: discrete_quantile(_nth_value),
-    exp.StddevSamp: _spread("stddevSampStable", None),
-    exp.Stddev: _spread("stddevSampStable", None),
-    exp.Variance: _spread("varSampStable", None),
-    exp.StddevPop: _spread("stddevPopStable", 0),
-    exp.VariancePop: _spread("varPopStable", 0),
+    exp.StddevSamp: _build_spread_rule("stddevSampStable", None),
+    exp.Stddev: _build_spread_rule("stddevSampStable", None),
+    exp.Variance: _build_spread_rule("varSampStable", None),
+    exp.StddevPop: _build_spread_rule("stddevPopStable", 0),
+    exp.VariancePop: _build_spread_rule("varPopStable", 0),
     exp.Cast: _number(_cast),
     exp.Column: _number(_column),
     exp.Filter: filtered,

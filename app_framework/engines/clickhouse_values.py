@@ -26,7 +26,7 @@ def split_values(query: EngineQuery) -> tuple[str, dict[str, object]]:
     values: dict[str, object] = {}
     pieces: dict[str, list[str]] = {}
     for name, value in query.values.items():
-        parts = [*_split_list(value)] if isinstance(value, list | tuple) else [_canonical(value)]
+        parts = [*_split_list(value)] if isinstance(value, list | tuple) else [_normalize_value(value)]
         names = [name] if len(parts) == 1 else [f"{name}x{number}" for number in range(len(parts))]
         values |= zip(names, parts, strict=True)
         if len(parts) > 1:
@@ -50,11 +50,13 @@ def _split_list(values: Sequence[object]) -> Iterator[list[object]]:
             yield piece
             piece = []
             size = 0
-        piece.append(_canonical(value))
+        piece.append(_normalize_value(value))
         size += own
     yield piece
 
 
-def _canonical(value: object) -> object:
+def _normalize_value(value: object) -> object:
     """Return a value with the bits that all equal ones have in the query."""
-    return (math.nan if math.isnan(value) else value + 0.0) if isinstance(value, float) else value
+    if isinstance(value, float):
+        return math.nan if math.isnan(value) else value + 0.0
+    return value

@@ -91,12 +91,12 @@ def compare(engine: CellEngine) -> Iterator[Compared]:
         cursor = duckdb.cursor()
         for expressions in (VALUES, AGGREGATES):
             expected = _columns(cursor.rows(_query(expressions)))
-            yield from _compared(engine, dict(zip(expressions, expected, strict=True)))
+            yield from _compare_expressions(engine, dict(zip(expressions, expected, strict=True)))
     finally:
         duckdb.close()
 
 
-def _compared(engine: CellEngine, expected: Mapping[str, object]) -> Iterator[Compared]:
+def _compare_expressions(engine: CellEngine, expected: Mapping[str, object]) -> Iterator[Compared]:
     """Compare many expressions with one query. If the engine refuses it, compare each half of them."""
     expressions = [*expected]
     try:
@@ -108,7 +108,7 @@ def _compared(engine: CellEngine, expected: Mapping[str, object]) -> Iterator[Co
             yield Compared(expressions[0], expected[expressions[0]], None, str(error))
         if middle:
             for half in (expressions[:middle], expressions[middle:]):
-                yield from _compared(engine, {expression: expected[expression] for expression in half})
+                yield from _compare_expressions(engine, {expression: expected[expression] for expression in half})
     else:
         yield from (Compared(name, expected[name], values) for name, values in zip(expressions, found, strict=True))
 

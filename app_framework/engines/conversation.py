@@ -79,7 +79,7 @@ class Conversation:
                 return self._execute_with_members(sql, values, trees, levels)
             return self._ask(sql, _Attempt(values, trees))
         except UntranslatableError as error:
-            raise _refusal("measures", f"it uses {error} in engine {self._rows.engine!r}.") from None
+            raise _build_refusal("measures", f"it uses {error} in engine {self._rows.engine!r}.") from None
 
     def _ask(self, query: str | exp.Expr, attempt: _Attempt) -> pa.Table:
         return self._rows.run(query, attempt.values, attempt.tables, self._until_s - time.monotonic(), self._zone)
@@ -117,7 +117,9 @@ class Conversation:
         select = f"SELECT {', '.join(map(quote, types))} FROM {quote(table)} LIMIT {SENT_ROWS_MAX + 1}"
         nodes = self._ask(select, _Attempt((), {}))
         if nodes.num_rows > SENT_ROWS_MAX:
-            raise _refusal("levels", f"a tree in engine {engine!r} has at most {SENT_ROWS_MAX:,} nodes: {table!r}.")
+            raise _build_refusal(
+                "levels", f"a tree in engine {engine!r} has at most {SENT_ROWS_MAX:,} nodes: {table!r}."
+            )
         constraint = join.flat.make_constraint(table, join.path[-1].rpartition(".")[2])
         with self._received(nodes, types) as rows:
             over_rows = f"WITH {quote(table)} AS ({rows}) SELECT * FROM"
@@ -180,7 +182,7 @@ class Conversation:
 
     def _compute_members(self, level: LackingLevel, inputs: pa.Table) -> SentTable:
         if inputs.num_rows > SENT_ROWS_MAX:
-            raise _refusal(
+            raise _build_refusal(
                 "levels",
                 f"engine {self._rows.engine!r} cannot compute level {level.name!r}, and the node does so for at most"
                 f" {SENT_ROWS_MAX:,} different values. Filter the rows, or add a column to the table.",
@@ -216,5 +218,5 @@ def _select_distinct(
     return found.limit(SENT_ROWS_MAX + 1)
 
 
-def _refusal(field: str, text: str) -> QueryError:
+def _build_refusal(field: str, text: str) -> QueryError:
     return QueryError.of([QueryProblem(INVALID_QUERY, field, text)])

@@ -94,15 +94,15 @@ class EngineRows(OutsideRows):
                 number += 1
                 found = conversation.execute(sql, values)
                 if not found.num_rows:  # DuckDB has a total of no rows, other engines may not
-                    found = _numbered(cursor.arrow(sql, values))
+                    found = _number_columns(cursor.arrow(sql, values))
                 registered.enter_context(cursor.registered(f"##engine {number}", found))
-                return _converted(cursor, sql, values, f"##engine {number}")
+                return _write_conversion(cursor, sql, values, f"##engine {number}")
 
             yield aggregate
 
     def check(self, cursor: Cursor, sql: str) -> None:
         """Refuse a statement that needs more of this database than cells."""
-        if read := _tables_in(cursor.parse(sql)) & self._openers.keys():
+        if read := _find_tables(cursor.parse(sql)) & self._openers.keys():
             text = f"it needs rows of table {min(read)!r} beside its cells, which engine {self.engine!r} does not send."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
 
@@ -181,7 +181,7 @@ class EngineRows(OutsideRows):
             tables[name] = EngineTable(name, types, self._engine._write_table(sent[name], bind))
         is_plain = isinstance(query, str) and not sent
         text = self._text(query, kinds) if is_plain else translator.translate(query, kinds, tables)
-        return _numbered(self._engine.run(EngineQuery(text, bound), max(timeout_s, 0.1), zone))
+        return _number_columns(self._engine.run(EngineQuery(text, bound), max(timeout_s, 0.1), zone))
 
 
 class _CellRows:
@@ -228,23 +228,23 @@ class _CellRows:
     def _register_result(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
         found = self._prefetched.pop(sql) if sql in self._prefetched else self._fetch(sql, parameters)
         return self._stream.registered(
-            "##engine", found, lambda cursor: _converted(cursor, sql, parameters, "##engine")
+            "##engine", found, lambda cursor: _write_conversion(cursor, sql, parameters, "##engine")
         )
 
 
-def _numbered(rows: pa.Table) -> pa.Table:
+def _number_columns(rows: pa.Table) -> pa.Table:
     """Return a table whose columns have numbers. Engines name columns without a name in different ways."""
     return rows.rename_columns([f"c{i}" for i in range(rows.num_columns)])
 
 
-def _converted(cursor: Cursor, sql: str, values: Sequence[object], table: str) -> str:
+def _write_conversion(cursor: Cursor, sql: str, values: Sequence[object], table: str) -> str:
     """Return the query that reads a result of the engine with the types that DuckDB would give it."""
     columns = cursor.rows(f"DESCRIBE {sql}", values)  # the tables of this node have no rows, but all types
     casts = [f"CAST(c{i} AS {kind}) AS {quote(str(name))}" for i, (name, kind, *_) in enumerate(columns)]
     return f"SELECT {', '.join(casts)}\nFROM {quote(table)}"
 
 
-def _tables_in(tree: object) -> set[str]:
+def _find_tables(tree: object) -> set[str]:
     """Return the names of the tables that a syntax tree of DuckDB reads."""
 
     def found(node: object) -> Generator[str]:

@@ -157,7 +157,7 @@ def _key(node: exp.Anonymous) -> exp.Expr:
     return call("to_json", call("array", *(exp.cast(value, "TEXT") for value in values)))
 
 
-def _in_utc(moment: exp.Expr) -> exp.Expr:
+def _convert_to_utc(moment: exp.Expr) -> exp.Expr:
     """Return a moment as a time without a zone. Spark's conversions pass through the local time, which may repeat."""
     epoch = call("make_timestamp_ntz", 1970, 1, 1, 0, 0, 0)
     return call("timestampadd", exp.var("MICROSECOND"), call("unix_micros", moment), epoch)
@@ -167,7 +167,9 @@ def _kind(value: object) -> str:
     """Return the type of a value that is bound as text. The client would read a time in the zone of this process."""
     if isinstance(value, list | tuple):
         return next((f"ARRAY<{kind}>" for kind in map(_kind, value) if kind), "")
-    return ("TIMESTAMP" if value.tzinfo else "TIMESTAMP_NTZ") if isinstance(value, datetime) else ""
+    if isinstance(value, datetime):
+        return "TIMESTAMP" if value.tzinfo else "TIMESTAMP_NTZ"
+    return ""
 
 
 def _bind(value: object) -> object:
@@ -210,7 +212,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
 }
 FUNCTIONS: Mapping[str, Any] = {
     KEY: _key,
-    "timezone": shown_in_utc(_in_utc),
+    "timezone": shown_in_utc(_convert_to_utc),
     "isoyear": lambda node: call("date_part", "YEAROFWEEK", *node.expressions),
     "row": lambda node: call("struct", *node.expressions),
 }

@@ -115,12 +115,12 @@ class EngineTables(TableQueries, OutsideTables):
             join.table.name: join.table.key for join in model.joins.joins.values() if join.table != model.joins.base
         }
         rows = EngineRows(self.engines[engine], {name: partial(self._open_table, name) for name in tables}, keys, model)
-        if problems := [*_problems(model, rows)]:
+        if problems := [*_find_problems(model, rows)]:
             raise ModelError(problems)
         return rows
 
 
-def _problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]:
+def _find_problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]:
     """Yield a problem for each level and measure that the engine does not compute like DuckDB."""
     definition = model.definition
     assert definition is not None, "it has tables"

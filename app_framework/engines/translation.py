@@ -101,7 +101,7 @@ class Translator:
         bound = {f"p{number}": kind for number, kind in enumerate(kinds)}
         tree = parse_query(sql, len(kinds)) if isinstance(sql, str) else sql.copy()
         for original in reversed([*tree.find_all(exp.Anonymous, exp.Sub)]):
-            if (part := _as_function(original) or _as_truncation(original)) is not None:
+            if (part := _rewrite_date_part(original) or _rewrite_hour_start(original)) is not None:
                 original.replace(part)
         types: dict[str, object] = {name: dict(table.columns) for name, table in tables.items()}
         schema = MappingSchema(types, dialect="duckdb", normalize=False)  # engines distinguish capital letters
@@ -144,7 +144,7 @@ _DATE_PARTS: Mapping[str, type[exp.Func]] = {
 }  # fmt: skip
 
 
-def _as_function(node: exp.Expr) -> exp.Expr | None:
+def _rewrite_date_part(node: exp.Expr) -> exp.Expr | None:
     """Return ``year(day)`` for ``date_part('year', day)``, and None for all but such parts."""
     if not isinstance(node, exp.Anonymous) or node.name.lower() != "date_part":
         return None
@@ -154,7 +154,7 @@ def _as_function(node: exp.Expr) -> exp.Expr | None:
     return kind(this=value) if kind else None
 
 
-def _as_truncation(node: exp.Expr) -> exp.Expr | None:
+def _rewrite_hour_start(node: exp.Expr) -> exp.Expr | None:
     """Return `date_trunc` for the start of an hour that keeps its offset, as the SQL endpoint writes it. Engines do."""
     found = node.expression.find(exp.TimestampTrunc) if isinstance(node, exp.Sub) else None
     if found is None or (unit := found.text("unit").lower()) not in ("hour", "minute"):
@@ -283,14 +283,14 @@ def parse_query(sql: str, values: int) -> exp.Expr:
         UntranslatableError: it has syntax that only DuckDB knows.
     """
     try:
-        return sqlglot.parse_one(_with_names(sql, [f"p{number}" for number in range(values)]), read="duckdb")
+        return sqlglot.parse_one(_name_placeholders(sql, [f"p{number}" for number in range(values)]), read="duckdb")
     except ParseError as error:
         word = str(error.errors[0]["highlight"]) if error.errors else "its SQL"
         # Only DuckDB can write the states that the node would merge.
         raise UntranslatableError(_WINDOW_OF_STATES if "EXPORT_STATE" in sql else word) from error
 
 
-def _with_names(sql: str, names: Sequence[str]) -> str:
+def _name_placeholders(sql: str, names: Sequence[str]) -> str:
     """Return the query with a name at each question mark that stands for a value."""
     placeholders = [
         token for token in sqlglot.tokenize(sql, read="duckdb") if token.token_type == TokenType.PLACEHOLDER

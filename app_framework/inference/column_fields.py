@@ -118,7 +118,7 @@ class _ColumnAdder:
             dimension = choose_heading(hierarchy, self._cube.dimensions)
             known = []
             levels = {self._names.choose(f"{stem}_{part}"): part for part in STANDARD}
-            self._cube.dimensions[dimension] = {**_caption_of(hierarchy, shown), "date": date, "levels": levels}
+            self._cube.dimensions[dimension] = {**_declare_caption(hierarchy, shown), "date": date, "levels": levels}
             self._taken.update(levels)
         has_time = column.type.family in ("timestamp", "zoned") or column.kind == "decimal"
         for word, part in (("weekday", PARTS["weekday_name"]), ("hour", PARTS["hour"])):
@@ -147,15 +147,15 @@ class _ColumnAdder:
         dimensions = self._cube.dimensions
         if "hierarchies" not in dimensions[dimension]:
             body = dimensions[dimension]
-            shown = _caption_of(dimension, body.get("caption", dimension))
+            shown = _declare_caption(dimension, body.get("caption", dimension))
             dimensions[dimension] = {**shown, "hierarchies": {dimension: body}}
         hierarchies = dimensions[dimension]["hierarchies"]
-        body = {**_caption_of(hierarchy, level["caption"]), "levels": {name: level}}
+        body = {**_declare_caption(hierarchy, level["caption"]), "levels": {name: level}}
         hierarchies[choose_heading(hierarchy, hierarchies)] = body
         self._taken.add(name)
 
 
-def _caption_of(name: str, text: str) -> dict[str, str]:
+def _declare_caption(name: str, text: str) -> dict[str, str]:
     return {} if text == name else {"caption": text}
 
 

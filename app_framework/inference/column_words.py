@@ -11,18 +11,18 @@ SHORT_ENDINGS = frozenset({"qty", "amt", "pct", "bal", "cost"})
 """Words that also count at the end of joined words, such as `acctbal`, although they are short."""
 
 
-def _words(text: str) -> frozenset[str]:
+def _split_words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-CODES = _words(
+CODES = _split_words(
     "id key code no nr num number nbr zip postcode postal plz phone sku ean isbn uuid guid fips ssn kundennummer"
     " cd ref identifier serial upc gtin iban naics sic geoid npi codigo código numero numéro nummer"
 )
 """Words of numbers that identify something."""
-CLEAR_CODES = _words("id code zip postcode plz sku ean isbn fips ssn naics geoid codigo código")
+CLEAR_CODES = _split_words("id code zip postcode plz sku ean isbn fips ssn naics geoid codigo código")
 """Those of them that also count before other words."""
-NUMBERED = _words(
+NUMBERED = _split_words(
     "account agency block branch category class cluster community company country county customer department dept"
     " district division employee firm group hospital invoice item line municipality order patient plant plot precinct"
     " product province region route school sector site state station status store subject supplier team tract type user"
@@ -31,7 +31,7 @@ NUMBERED = _words(
 """Things that are often numbered."""
 ROW_NUMBERS = frozenset({(), ("column", "0"), ("unnamed", "0"), ("index",), ("row",), ("rownames",), ("x",), ("obs",)})
 """The names that programs give to a first column with the numbers of rows."""
-STATISTICS = _words(
+STATISTICS = _split_words(
     "average avg mean median min max minimum maximum std stdev sd variance pct percent percentage perc per rate ratio"
     " rates ratios share proportion prop fraction index rank percentile cumulative cum running ytd mtd"
     " growth margin log ln"
@@ -39,21 +39,23 @@ STATISTICS = _words(
 )
 """Words of numbers that cannot be added up, whatever the other words are."""
 STATISTIC_STARTS = ("avg", "average", "mean", "median", "pct", "percent", "perc", "durchschnitt", "cumul", "ln")
-NOT_COUNTED = _words("years months weeks days hours minutes seconds degrees stars series species points times")
+NOT_COUNTED = _split_words("years months weeks days hours minutes seconds degrees stars series species points times")
 """Plurals that are no counts of things."""
-PERIODS = _words("date day dt month period yyyymm yyyymmdd datum tag monat fecha data")
-PLACES = _words("lat lon lng latitude longitude")
-PROSE = _words("comment comments description note notes address street phone email url link text remarks bemerkung")
-COUNTS = _words("total sum amount amt qty quantity count")
+PERIODS = _split_words("date day dt month period yyyymm yyyymmdd datum tag monat fecha data")
+PLACES = _split_words("lat lon lng latitude longitude")
+PROSE = _split_words(
+    "comment comments description note notes address street phone email url link text remarks bemerkung"
+)
+COUNTS = _split_words("total sum amount amt qty quantity count")
 """Words of numbers that can be added up, whatever the other words are."""
-QUANTITIES = _words("quantity qty units menge")
-PRICES = _words("price cost preis")
-AMOUNTS = _words("sales revenue amount total price profit turnover cost bill umsatz")
+QUANTITIES = _split_words("quantity qty units menge")
+PRICES = _split_words("price cost preis")
+AMOUNTS = _split_words("sales revenue amount total price profit turnover cost bill umsatz")
 """Words of the sums that people look at first."""
 TOTALS = (
     COUNTS
     | AMOUNTS - {"price"}
-    | _words(
+    | _split_words(
         "cnt units volume costs spend budget tip fee fees payment visits clicks views seats distance miles"
         " precipitation precip rain rainfall snow generation production consumption invest investment balance bal"
         " votes deaths births passengers menge betrag anzahl kosten gewinn"
@@ -63,7 +65,7 @@ TOTALS = (
     )
 )
 """Words of numbers that can be added up."""
-RATES = _words(
+RATES = _split_words(
     "price rate ratio pct percent percentage share avg average mean median min max std index score rating grade temp"
     " temperature lat latitude lon lng long longitude alt altitude elevation age speed pressure humidity humid height"
     " width length depth weight size thickness angle dir direction degrees bearing log ln open high low close income"

@@ -58,7 +58,7 @@ def correct_cube(inferred: InferredCube, fields: Mapping[Path, FieldSettings]) -
             body["caption"] = wanted.caption
             _rename_headings(cube, path, before[path].caption, wanted.caption)
         if wanted.aggregation != before[path].aggregation:
-            body = _aggregate(cube, path[-1], str(before[path].aggregation), wanted)  # noqa: PLW2901
+            body = _change_aggregation(cube, path[-1], str(before[path].aggregation), wanted)  # noqa: PLW2901
             cube.reasons[path] = REASON
         if not wanted.visible or not before[path].visible:
             for hierarchy in list_hierarchies(body).values():
@@ -121,7 +121,7 @@ def _rename_headings(cube: InferredCube, path: Path, before: str, after: str) ->
                 body["caption"] = after + shown.removeprefix(before)
 
 
-def _aggregate(cube: InferredCube, name: str, before: str, wanted: FieldSettings) -> dict[str, Any]:
+def _change_aggregation(cube: InferredCube, name: str, before: str, wanted: FieldSettings) -> dict[str, Any]:
     """Give a measure another aggregation, and return its new declaration."""
     column = cube.measures[name][before]
     pattern = cube.measures[name].get("format", "")

@@ -77,20 +77,24 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
     groups = group_files(files)
     if (count := len(groups) + len(lakes)) > TABLES_MAX:
         raise FileRefusedError(f"these are {count} tables, at most {TABLES_MAX} can be opened together")
-    opened = OpenedTables([], {}, [*islice(remarks_on(groups), REMARKS_MAX), *_closed_folders(names)])
+    opened = OpenedTables([], {}, [*islice(remarks_on(groups), REMARKS_MAX), *_report_closed_folders(names)])
     short = [Path(file).name for file in formats]
     for group in groups:
-        name = _unique(_name_sheets(group[0].sheets) or _table_name([file.name for file in group]), opened.first_files)
+        name = _make_unique(
+            _name_sheets(group[0].sheets) or _name_table([file.name for file in group]), opened.first_files
+        )
         opened.tables.append(_table(name, group, choices, [other for other in groups if other is not group]))
         first = group[0]
         opened.first_files[name] = Path(first.label).name if short.count(Path(first.name).name) == 1 else first.label
     for place, kind in lakes.items():
-        name = _unique(
+        name = _make_unique(
             table_name(place if is_remote(place) else str(Path(place).resolve())) or "data", opened.first_files
         )
         choice = choice_for([place], choices)
         settings = settings_for("parquet", choice.settings, formats.values())
-        opened.tables.append(Table(name, Source(kind, (_pattern(place),), settings=settings), columns=choice.columns))
+        opened.tables.append(
+            Table(name, Source(kind, (_escape_path(place),), settings=settings), columns=choice.columns)
+        )
         opened.first_files[name] = place
     return opened
 
@@ -135,7 +139,7 @@ def _table(
         settings = settings.over(FileSettings(allow_missing_columns=True))
     foreign = frozenset[str]().union(*map(columns_of, others)) - columns_of(group) if columns_of(group) else ()
     columns = {column: kind for column, kind in choice.columns.items() if column_name(column).casefold() not in foreign}
-    return Table(name, Source(written, tuple(map(_pattern, files)), settings=settings), columns=columns)
+    return Table(name, Source(written, tuple(map(_escape_path, files)), settings=settings), columns=columns)
 
 
 def table_name(file: str) -> str:
@@ -157,7 +161,7 @@ def _files(name: str) -> Iterator[str]:
         yield name
         return
     if path.is_dir():
-        found = _files_in(path) or [file for folder in _folders_in(path) for file in _files_in(folder)]
+        found = _list_files(path) or [file for folder in _list_folders(path) for file in _list_files(folder)]
         if not found and not any(_find_lakes(name)):
             raise FileRefusedError("the folder has no files that can be read", file=shown(path), advice=_READABLE)
         yield from found
@@ -169,13 +173,13 @@ def _files(name: str) -> Iterator[str]:
         raise FileRefusedError(str(error).rstrip("."), advice=advice) from None
 
 
-def _files_in(folder: Path) -> list[str]:
+def _list_files(folder: Path) -> list[str]:
     return sorted(str(entry) for entry in _entries(folder) if entry.is_file() and format_of(entry.name))
 
 
-def _folders_in(folder: Path) -> list[Path]:
+def _list_folders(folder: Path) -> list[Path]:
     """Return the folders in a folder that have files that can be read, apart from lake tables."""
-    inner = (entry for entry in _entries(folder) if entry.is_dir() and _files_in(entry))
+    inner = (entry for entry in _entries(folder) if entry.is_dir() and _list_files(entry))
     return sorted(subfolder for subfolder in inner if not Folder(subfolder).find_format())
 
 
@@ -187,12 +191,14 @@ def _entries(folder: Path) -> list[Path]:
         return []
 
 
-def _closed_folders(names: Sequence[str]) -> Iterator[str]:
+def _report_closed_folders(names: Sequence[str]) -> Iterator[str]:
     """Yield a remark for each named folder whose own folders have files that are not opened."""
     for folder in (Path(name) for name in names if not is_remote(name)):
-        if folder.is_dir() and _files_in(folder):
+        if folder.is_dir() and _list_files(folder):
             inner = [
-                str(subfolder) for subfolder in _folders_in(folder) if str(subfolder) not in map(str, map(Path, names))
+                str(subfolder)
+                for subfolder in _list_folders(folder)
+                if str(subfolder) not in map(str, map(Path, names))
             ]
             if inner:
                 yield f"the files in {', '.join(inner[:5])} are not opened. Name such folders, too, to include them"
@@ -208,7 +214,7 @@ def _format(file: str) -> FileFormat:
     return SOURCES[FORMATS[found].source]
 
 
-def _table_name(files: Sequence[str]) -> str:
+def _name_table(files: Sequence[str]) -> str:
     """Return the name of a table: what the names of its files have in common, else the name of their folder."""
     names = [table_name(file) for file in files]
     if len(names) == 1:
@@ -227,12 +233,12 @@ def _find_common_name(names: Sequence[str]) -> str:
     return common if len(common) > 2 else ""
 
 
-def _pattern(file: str) -> str:
+def _escape_path(file: str) -> str:
     """Return a file as a source names it: absolute, and without characters that would make it a pattern."""
     return file if is_remote(file) else _SPECIAL.sub(lambda found: f"[{found[0]}]", str(Path(file).absolute()))
 
 
-def _unique(name: str, taken: Iterable[str]) -> str:
+def _make_unique(name: str, taken: Iterable[str]) -> str:
     names = {taken_name.casefold() for taken_name in taken}
     chosen = name
     number = 1

@@ -45,10 +45,10 @@ def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHea
             path = unpacked(Path(file), Path(folder))
             check_format(path, written, file)
             if written == "parquet":
-                return _of_parquet(path)
+                return _read_parquet_head(path)
             if FORMATS[written].objects:
-                return _of_objects(path, written, settings)
-            return _of_rows(SourceFile(path, file), written, settings, Path(folder))
+                return _read_objects_head(path, written, settings)
+            return _read_rows_head(SourceFile(path, file), written, settings, Path(folder))
     except (FileRefusedError, DatabaseError, OSError):
         return None
 
@@ -67,26 +67,26 @@ def read_sheet_heads(file: str, settings: FileSettings) -> dict[str, FileHead | 
     return {sheet: read_head(file, "xlsx", replace(settings, sheet=sheet)) for sheet in sheets if len(sheets) > 1}
 
 
-def _of_parquet(path: Path) -> FileHead:
+def _read_parquet_head(path: Path) -> FileHead:
     from app_framework.database.engine.duckdb import MEMORY, Engine  # importing DuckDB takes a tenth of a second
 
     with closing(Engine(MEMORY)) as engine, closing(engine.cursor()) as cursor:
         rows = f"FROM read_parquet({literal_path(path)}, hive_partitioning = false)"
         first = cursor.rows(f"SELECT CAST(COLUMNS(*) AS VARCHAR) {rows} LIMIT {FIRST_ROWS}")
         return FileHead(
-            frozenset(_folded(column.name) for column in cursor.describe(rows)), repr(first) if first else ""
+            frozenset(_fold_name(column.name) for column in cursor.describe(rows)), repr(first) if first else ""
         )
 
 
-def _of_objects(path: Path, written: FileFormat, settings: FileSettings) -> FileHead | None:
+def _read_objects_head(path: Path, written: FileFormat, settings: FileSettings) -> FileHead | None:
     with closing(resolve_name(FORMATS[written].objects)(path, settings, "", ())) as objects:
         first = [record for record in islice(objects, OBJECTS) if isinstance(record, Mapping)]
-    columns = frozenset(map(_folded, {name for record in first for name in record}))
+    columns = frozenset(map(_fold_name, {name for record in first for name in record}))
     percentages = _find_percentages(cell for record in first for cell in record.items())
     return FileHead(columns, repr(first[:FIRST_ROWS]), percentages) if columns else None
 
 
-def _of_rows(source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path) -> FileHead | None:
+def _read_rows_head(source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path) -> FileHead | None:
     for part, given in file_parts([source], written, settings, folder, is_one_of_several=True):
         cells, form, own, _ = as_csv(part, written, given, folder)
         layout = csv_layout(cells.path, form, own)
@@ -96,15 +96,15 @@ def _of_rows(source: SourceFile, written: FileFormat, settings: FileSettings, fo
         percentages = _find_percentages(
             cell for row_cells in first for cell in zip(layout.names, row_cells, strict=False)
         )
-        return FileHead(frozenset(map(_folded, names)), repr(first[:FIRST_ROWS]) if first else "", percentages)
+        return FileHead(frozenset(map(_fold_name, names)), repr(first[:FIRST_ROWS]) if first else "", percentages)
     return None
 
 
 def _find_percentages(cells: Iterable[tuple[str, object]]) -> frozenset[str]:
     return frozenset(
-        map(_folded, {name for name, cell in cells if isinstance(cell, str) and cell.rstrip()[-1:] == "%"})
+        map(_fold_name, {name for name, cell in cells if isinstance(cell, str) and cell.rstrip()[-1:] == "%"})
     )
 
 
-def _folded(name: str) -> str:
+def _fold_name(name: str) -> str:
     return column_name(name).casefold()

@@ -23,7 +23,7 @@ def find_hierarchies(reader: Reader, table: TableProfile, levels: Sequence[Colum
 
     One level is above another if each member below has exactly one above, and if it has at most half as many members.
     """
-    above = _levels_above(reader, table, levels[:LEVELS_MAX])
+    above = _find_levels_above(reader, table, levels[:LEVELS_MAX])
     found: list[Hierarchy] = []
     used: set[str] = set()
     for finest in sorted(levels, key=lambda level: -level.column.distinct):
@@ -38,7 +38,9 @@ def find_hierarchies(reader: Reader, table: TableProfile, levels: Sequence[Colum
     return sorted(found, key=lambda hierarchy: min(order.index(level.column.name) for level in hierarchy))
 
 
-def _levels_above(reader: Reader, table: TableProfile, levels: Sequence[ColumnRole]) -> Mapping[str, list[ColumnRole]]:
+def _find_levels_above(
+    reader: Reader, table: TableProfile, levels: Sequence[ColumnRole]
+) -> Mapping[str, list[ColumnRole]]:
     """Return the levels above each level. A sample rejects most pairs, and all rows confirm the others."""
     groups = [level for level in levels if level.role is Use.LEVEL and level.column.distinct > 1]
     above: dict[str, list[ColumnRole]] = {}
@@ -50,13 +52,15 @@ def _levels_above(reader: Reader, table: TableProfile, levels: Sequence[ColumnRo
         some = sample(table.name, table.rows)
         for source in dict.fromkeys((some, quote(table.name))):
             if coarse:
-                determined = _determined(reader, source, column, (group.column for group in coarse))
+                determined = _find_determined_columns(reader, source, column, (group.column for group in coarse))
                 coarse = [group for group in coarse if group.column.name in determined]
         above[column.name] = coarse
     return above
 
 
-def _determined(reader: Reader, source: str, fine: ColumnProfile, coarse: Iterable[ColumnProfile]) -> set[str]:
+def _find_determined_columns(
+    reader: Reader, source: str, fine: ColumnProfile, coarse: Iterable[ColumnProfile]
+) -> set[str]:
     """Return the columns that have a single value, or none, for each value of `fine`."""
     names = [column.name for column in coarse]
     single = ", ".join(

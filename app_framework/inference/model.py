@@ -127,12 +127,14 @@ class TableRoles:
         """Return the expression of the dates or local times for which the column `text` stands."""
         column = role.column
         if role.reason == SPREADSHEET_DATE:
-            return f"TIMESTAMP '1899-12-30' + to_seconds(round(CAST({_operand(text)} AS DOUBLE) * 86400))"
+            return f"TIMESTAMP '1899-12-30' + to_seconds(round(CAST({_write_operand(text)} AS DOUBLE) * 86400))"
         if column.date_format:
-            digits = f"CAST(CAST({_operand(text)} AS BIGINT) AS VARCHAR)"
-            return f"strptime({_operand(text) if column.type.family == 'text' else digits}, '{column.date_format}')"
+            digits = f"CAST(CAST({_write_operand(text)} AS BIGINT) AS VARCHAR)"
+            return (
+                f"strptime({_write_operand(text) if column.type.family == 'text' else digits}, '{column.date_format}')"
+            )
         if zone := self.zones.get(column.name):
-            return f"timezone({literal(write_duckdb_zone(zone))}, {_operand(text)})"
+            return f"timezone({literal(write_duckdb_zone(zone))}, {_write_operand(text)})"
         return text
 
     def having(self, *roles: Use) -> list[ColumnRole]:
@@ -180,14 +182,14 @@ class ReferredTable:
 def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTable] = ()) -> InferredCube:
     """Return the fields that an analyst would look at first. `add_columns` adds all others."""
     builder = _Builder(base)
-    hierarchies = find_hierarchies(reader, base.profile, _levels(base))
+    hierarchies = find_hierarchies(reader, base.profile, _list_level_columns(base))
     periods = list(builder.periods()) or list(builder.referred_dates(referred))[:1]
     dimensions = [*periods, *map(builder.levels, hierarchies), *map(builder.referred, referred)]
     dimensions += (
-        replace(builder.levels((column_role,)), caption=f"{_caption(column_role.column)} values")
+        replace(builder.levels((column_role,)), caption=f"{_write_caption(column_role.column)} values")
         for column_role in base.whole_dates
     )
-    opening = _opening(dimensions)
+    opening = _choose_opening_dimension(dimensions)
     dimensions.sort(key=lambda dimension: (dimension is not opening, _ORDER.index(dimension.role)))
     cube = builder.cube
     for dimension in dimensions:
@@ -211,7 +213,7 @@ def lead_with_amount(cube: InferredCube) -> InferredCube:
     return cube
 
 
-def _levels(base: TableRoles) -> list[ColumnRole]:
+def _list_level_columns(base: TableRoles) -> list[ColumnRole]:
     ids = [column_role for column_role in base.having(Use.ID) if column_role.column.distinct <= ID_MEMBERS_MAX]
     return [*base.having(Use.LEVEL, Use.FLAG), *ids]
 
@@ -248,7 +250,7 @@ class _Span:
         return cls(years + 1, 12 * years + last.month - first.month + 1, (last - first).days + 1)
 
 
-def _opening(dimensions: Sequence[_Dimension]) -> _Dimension | None:
+def _choose_opening_dimension(dimensions: Sequence[_Dimension]) -> _Dimension | None:
     """Return the dimension of the first view: periods, then texts that can be opened, then any short list."""
     periods = [
         dimension for dimension in dimensions if dimension.role is Use.DATE and dimension.members in PERIODS_OPENED
@@ -287,7 +289,7 @@ class _Builder:
         if calendar:
             levels = [part for part in parts if calendar[part.part] is part]
             names = [self.names.name_column(level.column.name) for level in levels]
-            document = {name: _level(level.column) for name, level in zip(names, levels, strict=True)}
+            document = {name: _declare_level(level.column) for name, level in zip(names, levels, strict=True)}
             reasons: dict[Path, str] = {
                 ("levels", name): level.reason for name, level in zip(names, levels, strict=True)
             }
@@ -326,27 +328,31 @@ class _Builder:
         document: dict[str, object] = {"date": text, "levels": levels}
         members = next((count for count in (span.years, span.months, span.days) if count > 1), 24)
         if span.years == 2 and "month" in parts:  # two rows show little
-            level = {"expression": f"date_trunc('month', {_operand(text)})", "caption": "Month", "format": "%Y-%m"}
+            level = {
+                "expression": f"date_trunc('month', {_write_operand(text)})",
+                "caption": "Month",
+                "format": "%Y-%m",
+            }
             months = {"levels": {self._name(f"{column.name}_months"): level}}
-            document = {"hierarchies": {f"{_caption(column)} by month": months, _caption(column): document}}
+            document = {"hierarchies": {f"{_write_caption(column)} by month": months, _write_caption(column): document}}
             members = span.months
         return _Dimension(
-            _caption(column), document, {(): f"a date, by {parts[-1]}"}, Use.DATE, members, is_deep=len(parts) > 1
+            _write_caption(column), document, {(): f"a date, by {parts[-1]}"}, Use.DATE, members, is_deep=len(parts) > 1
         )
 
     def _other_part(self, part: ColumnRole) -> _Dimension:
         """Return the dimension of a second year, or of the hours of a time."""
         column = part.column
         name = column.name
-        level = _level(column)
+        level = _declare_level(column)
         members = column.distinct
         if part.part in ("clock", "time"):
             text = f"{quote(name)} // 100" if part.part == "clock" else f"hour({quote(name)})"
             name = f"{name}_hour"
-            level = {"expression": text, "caption": f"Hour of {_inside(column)}"}
+            level = {"expression": text, "caption": f"Hour of {_write_inner_caption(column)}"}
             members = 24
         document: dict[str, object] = {"levels": {self._name(name, owner=column.name): level}}
-        return _Dimension(_caption(column), document, {(): part.reason}, Use.PART, members, is_text=False)
+        return _Dimension(_write_caption(column), document, {(): part.reason}, Use.PART, members, is_text=False)
 
     def levels(self, hierarchy: Hierarchy) -> _Dimension:
         """Return the dimension with one hierarchy."""
@@ -355,13 +361,20 @@ class _Builder:
         if others:
             reason = f"each {_shown(hierarchy[-1].column.name)} has one {_shown(hierarchy[-2].column.name)}"
         levels = {
-            self.names.name_column(column_role.column.name): _level(column_role.column) for column_role in hierarchy
+            self.names.name_column(column_role.column.name): _declare_level(column_role.column)
+            for column_role in hierarchy
         }
         is_text = first.kind == "text"
         role = hierarchy[0].role
         members = first.distinct
         return _Dimension(
-            _caption(first), {"levels": levels}, {(): reason}, role, members, is_deep=bool(others), is_text=is_text
+            _write_caption(first),
+            {"levels": levels},
+            {(): reason},
+            role,
+            members,
+            is_deep=bool(others),
+            is_text=is_text,
         )
 
     def referred(self, referred: ReferredTable) -> _Dimension:
@@ -384,7 +397,9 @@ class _Builder:
 
     def add_measures(self) -> None:
         """Add the number of rows, then an amount and a mean, then all others."""
-        is_taken = any(_caption(column_role.column).casefold() == "rows" for column_role in self._base.roles.values())
+        is_taken = any(
+            _write_caption(column_role.column).casefold() == "rows" for column_role in self._base.roles.values()
+        )
         rows = {"count": "*", "caption": "Number of rows" if is_taken else "Rows", "format": "#,##0"}
         self._measure(self._rows, rows, "the rows")
         sums = sorted(
@@ -396,31 +411,34 @@ class _Builder:
         first = [*sums[:1], *means[:2]]
         for column_role in [*first, *(role for role in self._base.having(Use.SUM, Use.MEAN) if role not in first)]:
             column = column_role.column
-            text = _caption(column_role.column)
+            text = _write_caption(column_role.column)
             if column_role.role is Use.SUM:
                 document = {"sum": column_text(column.name), "caption": text, "format": _format(column_role)}
                 self._measure(self.names.name_column(column.name), document, column_role.reason)
             else:
                 document = {
                     "avg": column_text(column.name),
-                    "caption": f"Average {'of ' * _is_average(column)}{_inside(column)}",
+                    "caption": f"Average {'of ' * _is_average(column)}{_write_inner_caption(column)}",
                     "format": _format(column_role),
                 }
                 self._measure(self._name(f"avg_{column.name}"), document, column_role.reason)
         for column_role in self._base.having(Use.ID):
             column = column_role.column
             if not column.is_unique:
-                text = f"Distinct count of {_inside(column)}"
+                text = f"Distinct count of {_write_inner_caption(column)}"
                 document = {"count_distinct": column_text(column.name), "caption": text, "format": "#,##0"}
                 self._measure(self._name(f"distinct_{column.name}"), document, column_role.reason)
         for role in self._base.roles.values():
             if role.is_averaged:
-                hidden = {"avg": column_text(role.column.name), "caption": f"Average {_inside(role.column)}"}
+                hidden = {
+                    "avg": column_text(role.column.name),
+                    "caption": f"Average {_write_inner_caption(role.column)}",
+                }
                 self._measure(self._name(f"avg_{role.column.name}"), {**hidden, "visible": False}, role.reason)
 
     def add_vector(self, column: ColumnProfile) -> None:
         """Add the sum of a column of vectors. It is hidden, because people look at its statistics."""
-        document = {"sum": column_text(column.name), "caption": _caption(column), "visible": False}
+        document = {"sum": column_text(column.name), "caption": _write_caption(column), "visible": False}
         self._measure(self.names.name_column(column.name), document, "vectors, summed element by element")
 
     def _measure(self, name: str, document: dict[str, Any], reason: str) -> None:
@@ -428,7 +446,7 @@ class _Builder:
         self.cube.reasons["measures", name] = reason
 
 
-def _caption(column: ColumnProfile) -> str:
+def _write_caption(column: ColumnProfile) -> str:
     return caption(column.label)
 
 
@@ -436,21 +454,21 @@ def _is_average(column: ColumnProfile) -> bool:
     return column.words[:1] in (("average",), ("avg",), ("mean",))
 
 
-def _operand(text: str) -> str:
+def _write_operand(text: str) -> str:
     """Return a column as a part of an expression, where names of keywords need quotes."""
     names = text.split(".")
     return ".".join(map(quote, names)) if all(name.isidentifier() for name in names) else text
 
 
-def _inside(column: ColumnProfile) -> str:
+def _write_inner_caption(column: ColumnProfile) -> str:
     """Return the caption of a column for the middle of another one. A name that is written with a capital keeps it."""
-    text = _caption(column)
+    text = _write_caption(column)
     return text if column.label[:1].isupper() or text[1:] != text[1:].lower() else text.lower()
 
 
-def _level(column: ColumnProfile) -> dict[str, str]:
+def _declare_level(column: ColumnProfile) -> dict[str, str]:
     """Return a level with the values of a column as its members."""
-    return {"column": column_text(column.name), "caption": _caption(column)}
+    return {"column": column_text(column.name), "caption": _write_caption(column)}
 
 
 def _shown(name: str) -> str:
@@ -471,4 +489,6 @@ def _format(measure: ColumnRole) -> str:
         return "#,##0." + "0" * (2 if is_exact else digits)
     if measure.role is Use.SUM:
         return "#,##0" if column.kind == "integer" or middle >= 100 else "#,##0.00"
-    return "#,##0" if middle >= 1000 else "0.0" if middle >= 10 else "0.00"
+    if middle >= 1000:
+        return "#,##0"
+    return "0.0" if middle >= 10 else "0.00"

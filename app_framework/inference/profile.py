@@ -109,7 +109,7 @@ def sample(table: str, rows: int) -> str:
 def profile_table(reader: Reader, schema: TableSchema) -> TableProfile:
     """Read all rows of a table once, and a sample of them for details."""
     rows = int(str(reader.rows(f"SELECT count(*) FROM {quote(schema.name)}")[0][0]))
-    labels = _without_prefix(list(schema.columns))
+    labels = _strip_shared_prefix(list(schema.columns))
     columns = {
         name: ColumnProfile(name, column.type, _KINDS.get(column.type.family, "other"), labels[name], rows, 0, 0)
         for name, column in schema.columns.items()
@@ -117,12 +117,12 @@ def profile_table(reader: Reader, schema: TableSchema) -> TableProfile:
     plain = [column for column in columns.values() if column.kind != "other"]
     if rows and plain:
         for first in range(0, len(plain), COLUMNS_AT_ONCE):
-            counted = _with_counts(reader, schema.name, plain[first : first + COLUMNS_AT_ONCE])
-            columns |= {column.name: column for column in _with_details(reader, schema.name, counted)}
+            counted = _add_counts(reader, schema.name, plain[first : first + COLUMNS_AT_ONCE])
+            columns |= {column.name: column for column in _add_details(reader, schema.name, counted)}
     return TableProfile(schema.name, rows, columns)
 
 
-def _without_prefix(names: Sequence[str]) -> Mapping[str, str]:
+def _strip_shared_prefix(names: Sequence[str]) -> Mapping[str, str]:
     """Return each name without its first word if all share it, such as `l_` in `l_quantity` and `l_tax`."""
     words = [split_name(name) for name in names]
     prefix = words[0][0] if len(words) > 2 and all(len(word) > 1 and word[0] == words[0][0] for word in words) else ""
@@ -132,7 +132,7 @@ def _without_prefix(names: Sequence[str]) -> Mapping[str, str]:
     return {name: first.sub("", name, count=1) or name for name in names}
 
 
-def _with_counts(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -> list[ColumnProfile]:
+def _add_counts(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -> list[ColumnProfile]:
     """Return the columns with the number of their values and different values, and with the outermost ones."""
     rows = columns[0].rows
     aggregates: list[str] = []
@@ -161,9 +161,9 @@ def _bound(value: object) -> float | str | None:
     return value if isinstance(value, float | None) else str(value)
 
 
-def _with_details(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -> Iterator[ColumnProfile]:
+def _add_details(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -> Iterator[ColumnProfile]:
     """Yield the columns with what a sample shows of their values."""
-    aggregates = {column.name: _details(column) for column in columns if column.filled}
+    aggregates = {column.name: _write_details(column) for column in columns if column.filled}
     queries = [sql for details in aggregates.values() for sql in details]
     found = iter(reader.rows(f"SELECT {', '.join(queries) or 'NULL'} FROM {sample(table, columns[0].rows)}")[0])
     for column in columns:
@@ -171,17 +171,17 @@ def _with_details(reader: Reader, table: str, columns: Sequence[ColumnProfile]) 
         if not results:
             yield column
         elif column.is_number:
-            yield _number_date(reader, table, _number(column, results))
+            yield _detect_number_date(reader, table, _number(column, results))
         elif column.kind == "date":
             grains: tuple[Grain, ...] = ("year", "month", "day")
             yield replace(column, grain=next((g for g, fits in zip(grains, results, strict=True) if fits), "hour"))
         else:
             length, spaces, numbers = (float(str(result)) for result in results[:3])
             odd = str(results[3]) if NUMBERS_MIN < numbers < 1 else ""
-            yield _text_date(reader, table, replace(column, length=length, spaces=spaces, odd_text=odd))
+            yield _detect_text_date(reader, table, replace(column, length=length, spaces=spaces, odd_text=odd))
 
 
-def _details(column: ColumnProfile) -> list[str]:
+def _write_details(column: ColumnProfile) -> list[str]:
     """Return the SQL of the details of a column."""
     name = quote(column.name)
     if column.is_number:
@@ -225,13 +225,13 @@ def _number(column: ColumnProfile, results: Sequence[object]) -> ColumnProfile:
     )
 
 
-def _text_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:
+def _detect_text_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:
     """Return a column of texts as one of dates if all of its values are dates in one format only."""
     formats = [form for form in DATE_FORMATS if _is_date(column.low, form) and _is_date(column.high, form)]
-    return _as_date(reader, table, column, f"CAST({quote(column.name)} AS VARCHAR)", formats)
+    return _convert_to_date(reader, table, column, f"CAST({quote(column.name)} AS VARCHAR)", formats)
 
 
-def _number_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:
+def _detect_number_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:
     """Return a column of numbers such as 20240105 as one of dates. Months such as 202401 need a name that says so."""
     low, high = column.range
     is_named = has_word(column.words, PERIODS)
@@ -242,10 +242,12 @@ def _number_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnPro
     is_day = 1900_01_01 <= low <= high <= 2100_12_31
     is_month = is_named and 1900_01 <= low <= high <= 2100_12
     text = f"CAST(TRY_CAST({quote(column.name)} AS BIGINT) AS VARCHAR)"
-    return _as_date(reader, table, column, text, ["%Y%m%d"] * is_day + ["%Y%m"] * is_month)
+    return _convert_to_date(reader, table, column, text, ["%Y%m%d"] * is_day + ["%Y%m"] * is_month)
 
 
-def _as_date(reader: Reader, table: str, column: ColumnProfile, text: str, formats: Sequence[str]) -> ColumnProfile:
+def _convert_to_date(
+    reader: Reader, table: str, column: ColumnProfile, text: str, formats: Sequence[str]
+) -> ColumnProfile:
     """Return a column as one of dates if exactly one of the formats fits all of its texts."""
     if not formats:
         return column

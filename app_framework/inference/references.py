@@ -99,12 +99,14 @@ def find_references(
     found: list[FoundReference] = []
     for candidate in sorted(candidates, key=lambda candidate: candidate.evidence):
         is_plausible = not (candidate.obstacle or candidate.doubt or _find_rival(candidate, [*given, *found]))
-        if is_plausible and (share := _share(reader, candidate)) >= candidate.found_min:
+        if is_plausible and (share := _measure_share(reader, candidate)) >= candidate.found_min:
             found.append(_reference(candidate.source, (candidate.column,), candidate.target, (candidate.key,), share))
     for (start, goal), (source, target) in pairs.items():
         is_possible = source.profile.rows > target.profile.rows and not any(map(_is_key, _keys(target)))
         if is_possible and start not in reach_tables([*given, *found], goal):
-            found += (link for link in _together(reader, source, target) if (link.found or 0) >= FOUND_MIN)
+            found += (
+                link for link in _find_composite_reference(reader, source, target) if (link.found or 0) >= FOUND_MIN
+            )
     order = [*pairs]
     found.sort(key=lambda link: order.index((link.reference.source, link.reference.target)))
     return [*given, *_named(found)]
@@ -133,7 +135,7 @@ def list_rejected(
             filter(None, (_reject(reader, candidate, references, len(tables)) for candidate in candidates)), None
         )
         if (found is None or not found.can_be_declared) and other not in in_cube:
-            for link in _together(reader, *pair):
+            for link in _find_composite_reference(reader, *pair):
                 if (link.found or 0) < FOUND_MIN:
                     found = RejectedReference(link.reference, _describe_share(link.found or 0), True)
         rejected += [found] if found else []
@@ -151,7 +153,7 @@ def _reject(
     reference = _reference(candidate.source, (candidate.column,), candidate.target, (candidate.key,), 0).reference
     if candidate.obstacle:
         return RejectedReference(reference, candidate.obstacle, False)
-    share = _share(reader, candidate)
+    share = _measure_share(reader, candidate)
     if candidate.evidence is _Evidence.TEXTS and share < FOUND_MIN:
         return None
     reason = _describe_share(share) if share < candidate.found_min else candidate.doubt or rival
@@ -357,7 +359,7 @@ def _keys(table: TableRoles) -> list[ColumnProfile]:
     return [column for column in _list_columns(table) if table.roles[column.name].role not in _NO_KEYS]
 
 
-def _share(reader: Reader, candidate: _Candidate) -> float:
+def _measure_share(reader: Reader, candidate: _Candidate) -> float:
     """Return the share of a column's values that a key has."""
     source = candidate.source
     column = candidate.column
@@ -369,7 +371,7 @@ def _share(reader: Reader, candidate: _Candidate) -> float:
     return share if isinstance(share, float) else 0.0
 
 
-def _together(reader: Reader, source: TableRoles, target: TableRoles) -> Iterator[FoundReference]:
+def _find_composite_reference(reader: Reader, source: TableRoles, target: TableRoles) -> Iterator[FoundReference]:
     """Yield the reference by the fewest columns with equal names that are unique together in the target."""
     partners = {"".join(column.words): column for column in _keys(source)}
     shared = [key for key in _keys(target) if "".join(key.words) in partners]
@@ -383,11 +385,13 @@ def _together(reader: Reader, source: TableRoles, target: TableRoles) -> Iterato
             groups = f"FROM {quote(target.profile.name)} WHERE {complete} GROUP BY {names([key.name for key in keys])}"
             if not reader.rows(f"SELECT 1 {groups} HAVING count(*) > 1 LIMIT 1"):
                 columns = tuple(partners["".join(key.words)] for key in keys)
-                yield _reference(source, columns, target, keys, _share_together(reader, source, columns, target, keys))
+                yield _reference(
+                    source, columns, target, keys, _measure_composite_share(reader, source, columns, target, keys)
+                )
                 return
 
 
-def _share_together(
+def _measure_composite_share(
     reader: Reader,
     source: TableRoles,
     columns: Sequence[ColumnProfile],
@@ -417,13 +421,13 @@ def _named(references: Sequence[FoundReference]) -> list[FoundReference]:
     """Return the references with names of their own where several lead from one table to the same other one."""
     ends = Counter((link.reference.source, link.reference.target) for link in references)
     return [
-        replace(link, reference=replace(link.reference, name=_role_name(link.reference)))
+        replace(link, reference=replace(link.reference, name=_name_role(link.reference)))
         if ends[link.reference.source, link.reference.target] > 1
         else link
         for link in references
     ]
 
 
-def _role_name(reference: Reference) -> str:
+def _name_role(reference: Reference) -> str:
     """Return a name such as `dest_airports`."""
     return re.sub(r"\W+", "_", "_".join((*reference.source_columns, reference.target)))

@@ -73,11 +73,11 @@ _CODE = re.compile(r"\w{3,}(key|num|code|nummer)|\w{4,}id")
 def find_roles(reader: Reader, table: TableProfile) -> dict[str, ColumnRole]:
     """Return the role of each column of a table."""
     first = next(iter(table.columns), None)
-    roles = {name: _role(column, table, is_first=name == first) for name, column in table.columns.items()}
-    return roles | {role.column.name: role for role in _prices(reader, table, roles.values())}
+    roles = {name: _choose_role(column, table, is_first=name == first) for name, column in table.columns.items()}
+    return roles | {role.column.name: role for role in _classify_prices(reader, table, roles.values())}
 
 
-def _role(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
+def _choose_role(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
     missing = 1 - column.filled / column.rows if column.rows else 1.0
     if column.kind == "other":
         return ColumnRole(column, Use.OMITTED, f"values of type {column.type.name}")
@@ -129,7 +129,7 @@ def _text(column: ColumnProfile) -> ColumnRole:
 def _number(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
     if _is_spreadsheet_date(column):
         return ColumnRole(column, Use.ID, SPREADSHEET_DATE)
-    if column.kind == "integer" and (code := _code(column, table, is_first=is_first)):
+    if column.kind == "integer" and (code := _detect_code(column, table, is_first=is_first)):
         return code
     if set(column.words) & w.PLACES:
         return ColumnRole(column, Use.OMITTED, "coordinates cannot be averaged")
@@ -161,7 +161,7 @@ def _is_spreadsheet_date(column: ColumnProfile) -> bool:
     return is_named and not has_word(words, w.TOTALS | w.RATES | w.CODES)
 
 
-def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole | None:
+def _detect_code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole | None:
     """Return the role of whole numbers that are no amounts."""
     words = column.words
     last = next((word for word in reversed(words) if not word.isdecimal()), "")
@@ -193,7 +193,7 @@ def _code(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> Colu
     return None
 
 
-def _prices(reader: Reader, table: TableProfile, roles: Iterable[ColumnRole]) -> Iterable[ColumnRole]:
+def _classify_prices(reader: Reader, table: TableProfile, roles: Iterable[ColumnRole]) -> Iterable[ColumnRole]:
     """Yield the roles of prices beside a quantity: a price that grows with it is that of the whole line."""
     numbers = [column_role for column_role in roles if column_role.role in (Use.SUM, Use.MEAN)]
     counts = [

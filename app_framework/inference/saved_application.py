@@ -113,14 +113,14 @@ def declaration(table: Table, folder: Path | None = None) -> dict[str, object]:
         folder: the folder of the configuration, to which paths are relative; None to leave them as they are.
     """
     assert table.source is not None
-    files = [file if folder is None or is_remote(file) else _relative(file, folder) for file in table.source.files]
+    files = [file if folder is None or is_remote(file) else _make_relative(file, folder) for file in table.source.files]
     settings = {name.replace("_", "-"): value for name, value in table.source.settings.chosen().items()}
     columns = {"columns": dict(table.columns)} if table.columns else {}
     key = {"key": list(table.key)} if table.key else {}
     return {"source": {table.source.format: files[0] if len(files) == 1 else files, **settings}, **columns, **key}
 
 
-def _relative(file: str, folder: Path) -> str:
+def _make_relative(file: str, folder: Path) -> str:
     """Return the path of a file from a folder, or its absolute path if it is on another drive."""
     try:
         return Path(os.path.relpath(file, folder.resolve())).as_posix()

@@ -165,7 +165,7 @@ class CellSet(JsonAnswer):
             rows_each: the number of rows per piece.
             for_spreadsheet: whether text that begins like a formula gets an apostrophe; see `spreadsheet_value`.
         """
-        keep = spreadsheet_value if for_spreadsheet else _unchanged
+        keep = spreadsheet_value if for_spreadsheet else _keep_value
         yield csv_text([[*(keep(column.name) for column in self.columns), "grouping"]])
         levels = sum(column.role == "level" for column in self.columns)
         for start in range(0, len(self), rows_each):
@@ -252,11 +252,11 @@ def shown_in(zone: tzinfo, value: object) -> object:
 def with_utc(rows: list[Row], positions: Sequence[int]) -> list[Row]:
     """Return the rows with the time zone added to times that the engine returned as UTC without a zone."""
     for at in positions:
-        rows = [(*row[:at], _zoned(row[at]), *row[at + 1 :]) for row in rows]
+        rows = [(*row[:at], _attach_utc(row[at]), *row[at + 1 :]) for row in rows]
     return rows
 
 
-def _zoned(value: object) -> object:
+def _attach_utc(value: object) -> object:
     return value.replace(tzinfo=UTC) if isinstance(value, datetime) else value
 
 
@@ -276,7 +276,7 @@ def spreadsheet_value(value: object) -> object:
     return f"'{value}" if isinstance(value, str) and value.startswith(FORMULA_SIGNS) else value
 
 
-def _unchanged(value: object) -> object:
+def _keep_value(value: object) -> object:
     return value
 
 

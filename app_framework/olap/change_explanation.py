@@ -72,13 +72,13 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
         read = manager.read(cube, change_query.query_of(period))
         if problems := await run_off_loop(partial(manager._route_query(cube, read).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
-    change_query = await _pinned(manager, cube, change_query)
+    change_query = await _pin_periods(manager, cube, change_query)
     measure = await _describe_measure(manager, cube, change_query, described)
     if not measure["type"].startswith(NUMERIC) or measure["type"].endswith("[]"):
         text = f"measure {change_query.measure!r} is {measure['type']}; only a number has a change to explain."
         raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
     explainer = _Explainer(manager, cube, change_query, measure["kind"])
-    asked = [(level, False) for level in change_query.levels] or _other_levels(described, change_query)
+    asked = [(level, False) for level in change_query.levels] or _find_other_levels(described, change_query)
     with localcontext(prec=80):  # decimals have up to 38 digits, and Python would round their differences to 28
         before, after = await explainer.totals()
         change = _difference(before, after)
@@ -109,7 +109,7 @@ async def _describe_measure(
     return {"type": cells.columns[-1].type, "kind": kind}
 
 
-async def _pinned(manager: Manager, cube: str, change_query: ChangeQuery) -> ChangeQuery:
+async def _pin_periods(manager: Manager, cube: str, change_query: ChangeQuery) -> ChangeQuery:
     """Return a query with dates in its relative periods, so that its queries agree also around midnight."""
 
     async def pinned(where: Mapping[str, Any]) -> Any:
@@ -258,7 +258,7 @@ class _Explainer:
         return cells
 
 
-def _other_levels(described: Mapping[str, Any], change_query: ChangeQuery) -> Iterator[tuple[str, bool]]:
+def _find_other_levels(described: Mapping[str, Any], change_query: ChangeQuery) -> Iterator[tuple[str, bool]]:
     """Yield the visible levels of the hierarchies that the periods do not filter, and that can be added up.
 
     Each comes with whether the periods filter its dimension.
@@ -272,9 +272,9 @@ def _other_levels(described: Mapping[str, Any], change_query: ChangeQuery) -> It
     )
     for dimension in described["dimensions"]:
         parts = [level["full_name"] for hierarchy in dimension["hierarchies"] for level in hierarchy["levels"]]
-        is_filtered = any(not periods.isdisjoint(_names_of(name)) for name in parts)
+        is_filtered = any(not periods.isdisjoint(_list_level_names(name)) for name in parts)
         for hierarchy in dimension["hierarchies"]:
-            names = {name for level in hierarchy["levels"] for name in _names_of(level["full_name"])}
+            names = {name for level in hierarchy["levels"] for name in _list_level_names(level["full_name"])}
             if hierarchy["visible"] and not hierarchy["slicing"] and names.isdisjoint(periods):
                 fixed = {
                     name for name, filter_ in change_query.where.items() if not isinstance(filter_, list | Mapping)
@@ -282,14 +282,14 @@ def _other_levels(described: Mapping[str, Any], change_query: ChangeQuery) -> It
                 yield from (
                     (level["name"] if names_of_all[level["name"]] == 1 else level["full_name"], is_filtered)
                     for level in hierarchy["levels"]
-                    if level["visible"] and fixed.isdisjoint(_names_of(level["full_name"]))
+                    if level["visible"] and fixed.isdisjoint(_list_level_names(level["full_name"]))
                 )
 
 
-def _names_of(full_name: str) -> set[str]:
+def _list_level_names(full_name: str) -> set[str]:
     """Return the names under which queries know a level.
 
-    >>> sorted(_names_of("Time.Calendar.year"))
+    >>> sorted(_list_level_names("Time.Calendar.year"))
     ['Calendar.year', 'Time.Calendar.year', 'year']
     """
     steps = full_name.split(".")

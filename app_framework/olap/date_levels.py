@@ -170,14 +170,19 @@ class DateLevels:
         if part is not None and part[1]:
             others = (other for other in self.model.levels if not self.model._is_spare(other))
             found += [self._as_dates(other) for other in others if self._read_date(other) == part[1]]
-        return min(filter(None, found), key=_coarseness, default=None)
+        return min(filter(None, found), key=_rank_unit, default=None)
 
     def _as_dates(self, level: Level) -> DayLevels | None:
         if level.type.family not in _TIMES:
             return None
         text = self._spelling(level)
         truncated = _TRUNCATED.search(text)
-        unit = truncated["unit"] if truncated else "month" if _OF_MONTH.search(text) else "day"
+        if truncated:
+            unit = truncated["unit"]
+        elif _OF_MONTH.search(text):
+            unit = "month"
+        else:
+            unit = "day"
         unit = "day" if unit in ("hour", "minute", "second") else unit
         return DayLevels((level,), unit) if unit in _UNITS and "time_bucket" not in text else None
 
@@ -218,5 +223,5 @@ class DateLevels:
         return " ".join(text.lower().split()).replace(" (", "(")
 
 
-def _coarseness(levels: DayLevels) -> int:
+def _rank_unit(levels: DayLevels) -> int:
     return _UNITS.index(levels.unit)

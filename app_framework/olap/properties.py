@@ -25,20 +25,25 @@ _TEXT = {"type": "string"}
 _ABOUT = {"caption": _TEXT, "description": _TEXT}
 
 
-def _object(texts: Mapping[str, str], keys: Mapping[str, Any], **more: object) -> dict[str, object]:
+def _build_object_schema(texts: Mapping[str, str], keys: Mapping[str, Any], **more: object) -> dict[str, object]:
     texts = {**descriptions.COMMON, **texts}
     properties = {key: {**schema, "description": texts.get(key, "")} for key, schema in keys.items()}
     return {"type": "object", "properties": properties, "additionalProperties": False, **more}
 
 
-def _mapping(values: object) -> dict[str, object]:
+def _build_mapping_schema(values: object) -> dict[str, object]:
     return {"type": "object", "additionalProperties": values}
 
 
 _VISIBLE = {"type": "boolean"}
-_ORDER = {"anyOf": [{"type": "array"}, _object(descriptions.ORDER, {"by": _TEXT, "descending": {"type": "boolean"}})]}
+_ORDER = {
+    "anyOf": [
+        {"type": "array"},
+        _build_object_schema(descriptions.ORDER, {"by": _TEXT, "descending": {"type": "boolean"}}),
+    ]
+}
 _SEEN = {"order": _ORDER, "format": _TEXT, "visible": _VISIBLE, **_ABOUT}
-_MEASURED = _object(
+_MEASURED = _build_object_schema(
     descriptions.LEVEL,
     {"of": _TEXT, "per": {"type": ["string", "array"], "items": _TEXT}, **_SEEN},
     required=["of", "per"],
@@ -46,28 +51,39 @@ _MEASURED = _object(
 _LEVEL = {
     "anyOf": [
         _TEXT,
-        _object(descriptions.LEVEL, {"column": _TEXT, "expression": _TEXT, "part": {"enum": [*PARTS]}, **_SEEN}),
+        _build_object_schema(
+            descriptions.LEVEL, {"column": _TEXT, "expression": _TEXT, "part": {"enum": [*PARTS]}, **_SEEN}
+        ),
         _MEASURED,
     ]
 }
-_LEVELS = {"anyOf": [_TEXT, {"type": "array", "items": {"anyOf": [_TEXT, _mapping(_LEVEL)]}}, _mapping(_LEVEL)]}
+_LEVELS = {
+    "anyOf": [
+        _TEXT,
+        {"type": "array", "items": {"anyOf": [_TEXT, _build_mapping_schema(_LEVEL)]}},
+        _build_mapping_schema(_LEVEL),
+    ]
+}
 _HIERARCHY = {
     "anyOf": [
         _LEVELS["anyOf"][1],
-        _object(descriptions.HIERARCHY, {
+        _build_object_schema(descriptions.HIERARCHY, {
             "levels": _LEVELS, "date": _TEXT, "slicing": {"type": "boolean"}, "default": {}, "folder": _TEXT,
             "visible": _VISIBLE, **_ABOUT,
         }),
-        _object(descriptions.TREE, {
+        _build_object_schema(descriptions.TREE, {
             "tree": _TEXT, "parent": _TEXT, "levels": {"type": ["integer", "array"], "items": _TEXT}, "name": _TEXT,
             "key": _TEXT, "sign": _TEXT, "order": _ORDER["anyOf"][1], "folder": _TEXT, "visible": _VISIBLE, **_ABOUT,
         }, required=["tree", "parent", "levels"]),
     ]
 }  # fmt: skip
 _DIMENSION = {
-    "anyOf": [*_HIERARCHY["anyOf"], _object(descriptions.DIMENSION, {"hierarchies": _mapping(_HIERARCHY), **_ABOUT})]
+    "anyOf": [
+        *_HIERARCHY["anyOf"],
+        _build_object_schema(descriptions.DIMENSION, {"hierarchies": _build_mapping_schema(_HIERARCHY), **_ABOUT}),
+    ]
 }
-DIMENSIONS = _mapping(_DIMENSION)
+DIMENSIONS = _build_mapping_schema(_DIMENSION)
 """The JSON schema of dimensions by name."""
 _SHOWN = {"format": _TEXT, "folder": _TEXT, "visible": _VISIBLE, **_ABOUT}
 _FACTORS = {"type": "array", "items": _TEXT, "minItems": 2}
@@ -97,15 +113,17 @@ def _options() -> dict[str, object]:
 
 
 _OPTIONS = _options()
-_MEASURE = _object(descriptions.MEASURE, {**_KINDS, **_OPTIONS, SIGNS: _TEXT, **_SHOWN}, minProperties=1)
+_MEASURE = _build_object_schema(descriptions.MEASURE, {**_KINDS, **_OPTIONS, SIGNS: _TEXT, **_SHOWN}, minProperties=1)
 
 
 def measure_schema(*, over_rows: bool = True) -> dict[str, object]:
     """Return the JSON schema of measures by name. Without `over_rows`, it has only measures computed from others."""
     if over_rows:
-        return _mapping(_MEASURE)
+        return _build_mapping_schema(_MEASURE)
     kinds = {name: schema for name, schema in _KINDS.items() if name not in AGGREGATIONS}
-    return _mapping(_object(descriptions.MEASURE, {**kinds, **_OPTIONS, **_SHOWN}, minProperties=1))
+    return _build_mapping_schema(
+        _build_object_schema(descriptions.MEASURE, {**kinds, **_OPTIONS, **_SHOWN}, minProperties=1)
+    )
 
 
 _AGGREGATES = {
@@ -114,16 +132,20 @@ _AGGREGATES = {
 _CUBE = {
     "anyOf": [
         {"const": "auto"},
-        _object(descriptions.CUBE, {
+        _build_object_schema(descriptions.CUBE, {
             "auto": {"type": "boolean"}, "dimensions": DIMENSIONS, "measures": measure_schema(),
             "aggregates": _AGGREGATES, "calendars": {"type": "array", "items": _TEXT},
-            "aliases": _mapping({"type": ["string", "array"], "items": _TEXT}), "time-zone": _TEXT,
+            "aliases": _build_mapping_schema({"type": ["string", "array"], "items": _TEXT}), "time-zone": _TEXT,
             "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
         }),
     ]
 }  # fmt: skip
-_SCHEMA = _object(descriptions.SCHEMA, {"base": _TEXT, "cubes": _mapping(_CUBE), **_ABOUT}, required=["base"])
-_CATALOG = _object(descriptions.CATALOG, {"cubes": {"anyOf": [{"const": "all"}, {"type": "array", "items": _TEXT}]}})
+_SCHEMA = _build_object_schema(
+    descriptions.SCHEMA, {"base": _TEXT, "cubes": _build_mapping_schema(_CUBE), **_ABOUT}, required=["base"]
+)
+_CATALOG = _build_object_schema(
+    descriptions.CATALOG, {"cubes": {"anyOf": [{"const": "all"}, {"type": "array", "items": _TEXT}]}}
+)
 
 
 class ManagerProperties(ConfigProperties):
@@ -207,10 +229,10 @@ class OlapProperties(ConfigProperties, prefix=""):
     `app_framework.olap.model.reader` reads the contents of schemas and catalogs, and collects their errors.
     """
 
-    schemas: Annotated[dict[str, object], WithJsonSchema(_mapping(_SCHEMA))] = Field(
+    schemas: Annotated[dict[str, object], WithJsonSchema(_build_mapping_schema(_SCHEMA))] = Field(
         default_factory=dict, description="Schemas by name: a base table and the cubes over it."
     )
-    catalogs: Annotated[dict[str, object], WithJsonSchema(_mapping(_CATALOG))] = Field(
+    catalogs: Annotated[dict[str, object], WithJsonSchema(_build_mapping_schema(_CATALOG))] = Field(
         default_factory=dict,
         description="Catalogs by name: `{cubes: all}` or a list. Without any, one catalog has all cubes.",
     )

@@ -35,7 +35,7 @@ def table_origins(properties: DatabaseProperties, tables: Iterable[Table]) -> Or
 def tables_behind(model: CubeModel, origins: Origins) -> set[str]:
     """Return the tables that queries of a cube can reach, and the other tables with the same rows."""
     joined = {join.table.name for join in model.joins.joins.values()}
-    return _with_copies(joined | list_looked_up(model.measures.values()), origins)
+    return _add_copies(joined | list_looked_up(model.measures.values()), origins)
 
 
 def unruled_cubes(
@@ -59,7 +59,7 @@ def unruled_cubes(
     described = {model.joins.joins[path].table.name for level in model.levels for path in level.joins}
     described |= list_looked_up(model.measures.values())
     for other in others:
-        shared = tables_behind(other, origins) & facts or _with_copies({other.joins.base.name}, origins) & described
+        shared = tables_behind(other, origins) & facts or _add_copies({other.joins.base.name}, origins) & described
         if shared:
             table = min(shared)
             copy = "" if table in tables_behind(other, {}) else "a table with the same source as "
@@ -77,6 +77,6 @@ def list_looked_up(measures: Iterable[Measure]) -> set[str]:
     return {calculation.table for calculation in calculations if isinstance(calculation, Lookup)}
 
 
-def _with_copies(tables: set[str], origins: Origins) -> set[str]:
+def _add_copies(tables: set[str], origins: Origins) -> set[str]:
     places = {place for table in tables for place in origins.get(table, ())}
     return tables | {table for table, own in origins.items() if not places.isdisjoint(own)}

@@ -106,7 +106,7 @@ class RelativeDates:
             found[fiscal.name, fiscal.period] = self._recall_days(fiscal) or self._count(
                 fiscal, await self._cube.query(fiscal.probe)
             )
-        return _with_found(pinned, found)
+        return _fill_fiscal_periods(pinned, found)
 
     def pin_sync(self, query: CubeQuery) -> CubeQuery:
         """Return the query like `pin`, and block this thread until then."""
@@ -123,14 +123,14 @@ class RelativeDates:
             found[fiscal.name, fiscal.period] = self._recall_days(fiscal) or self._count(
                 fiscal, self._cube.query_sync(fiscal.probe)
             )
-        return _with_found(pinned, found)
+        return _fill_fiscal_periods(pinned, found)
 
     def expand(self, query: CubeQuery) -> Expansion:
         """Replace the relative periods of a query. Those without a date count from today, which suffices for checks."""
         if not has_periods(query):
             return Expansion(query)
         expander = _Expander(self._date_levels(query), self.today(query))
-        expanded = _with_filters(query, expander.expand)
+        expanded = _replace_filters(query, expander.expand)
         return Expansion(expanded, tuple(expander.periods), tuple(expander.problems))
 
     def read_levels(self) -> DateLevels:
@@ -138,22 +138,24 @@ class RelativeDates:
         return self._date_levels(CubeQuery([_ROWS]))
 
     def _date_levels(self, query: CubeQuery) -> DateLevels:
-        return DateLevels(self._model_for(query._copy_with(define=_defined_levels(query))))
+        return DateLevels(self._model_for(query._copy_with(define=_find_defined_levels(query))))
 
     def _pinned(self, query: CubeQuery, latest: Mapping[str, date | None]) -> CubeQuery:
         today = self.today(query)
 
         def pinned(name: str, body: object) -> object:
-            period = _valid_period(body)
+            period = _read_valid_period(body)
             if period is None or isinstance(period.as_of, date):
                 return body
             return replace(period, as_of=(latest.get(name) if period.as_of == LATEST else None) or today)
 
-        return _with_filters(query, lambda _, filters: {name: pinned(name, body) for name, body in filters.items()})
+        return _replace_filters(query, lambda _, filters: {name: pinned(name, body) for name, body in filters.items()})
 
     def _probes(self, query: CubeQuery) -> dict[str, tuple[DayLevels, CubeQuery]]:
         """Return the queries for the last day with data, by the names of the filters that count from it."""
-        periods = [(name, _valid_period(body)) for _, filters in _filters(query) for name, body in filters.items()]
+        periods = [
+            (name, _read_valid_period(body)) for _, filters in _iterate_filters(query) for name, body in filters.items()
+        ]
         names = {name: period for name, period in periods if period is not None and period.as_of == LATEST}
         if not names or len(names) > PERIODS_MAX:
             return {}
@@ -169,9 +171,9 @@ class RelativeDates:
         """Return the fiscal periods of a pinned query whose days are not known yet."""
         periods = [
             (f"{place}.{name}", name, period)
-            for place, filters in _filters(query)
+            for place, filters in _iterate_filters(query)
             for name, body in filters.items()
-            if (period := _valid_period(body)) and period.is_fiscal and not period.found
+            if (period := _read_valid_period(body)) and period.is_fiscal and not period.found
         ]
         found = []
         if len(periods) <= PERIODS_MAX:
@@ -210,7 +212,7 @@ class RelativeDates:
             for hierarchy in dates.model.hierarchies
             if hierarchy.slicing and hierarchy.levels
         ]
-        define = {**(_defined_levels(query) if levels.levels[0].computed else {}), _ROWS: {"count": "*"}}
+        define = {**(_find_defined_levels(query) if levels.levels[0].computed else {}), _ROWS: {"count": "*"}}
         probe = replace(_count_rows(query, [*(name for name in slicing if name not in own), *own]), define=define)
         level = levels.levels[0]
         if level.type.family not in ("timestamp", "zoned") or level.derived:
@@ -245,7 +247,7 @@ class RelativeDates:
         for row in cells.rows:
             members = row[-1 - len(levels.levels) : -1]
             with suppress(OverflowError):  # the last days of the calendar do not exist in every zone
-                days.append(levels.read_day([_in_zone(member, zone) for member in members]))
+                days.append(levels.read_day([_convert_to_zone(member, zone) for member in members]))
         found = cells.versions, max((day for day in days if day and not is_placeholder(day)), default=None)
         return self._latest.keep(key, found) if is_cacheable(cells) else found
 
@@ -335,21 +337,21 @@ def _count_rows(query: CubeQuery, levels: Sequence[str]) -> CubeQuery:
     )
 
 
-def _with_found(query: CubeQuery, found: Mapping[tuple[str, RelativePeriod], Span]) -> CubeQuery:
+def _fill_fiscal_periods(query: CubeQuery, found: Mapping[tuple[str, RelativePeriod], Span]) -> CubeQuery:
     """Return a query in which fiscal periods have their days."""
 
     def filled(name: str, body: object) -> object:
-        period = _valid_period(body)
+        period = _read_valid_period(body)
         return replace(period, found=found[name, period]) if period and (name, period) in found else body
 
     if not found:
         return query
-    return _with_filters(query, lambda _, filters: {name: filled(name, body) for name, body in filters.items()})
+    return _replace_filters(query, lambda _, filters: {name: filled(name, body) for name, body in filters.items()})
 
 
 def has_periods(query: CubeQuery) -> bool:
     """Return whether a filter of a query is a relative period."""
-    return any(is_period(body) for _, filters in _filters(query) for body in filters.values())
+    return any(is_period(body) for _, filters in _iterate_filters(query) for body in filters.values())
 
 
 def dates_of(cube: Queryable) -> RelativeDates | None:
@@ -376,15 +378,15 @@ def resolve_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:
     return plain.query
 
 
-def _filters(query: CubeQuery) -> Iterator[tuple[str, Filters]]:
+def _iterate_filters(query: CubeQuery) -> Iterator[tuple[str, Filters]]:
     """Yield each mapping of levels to filters in a query, with its field."""
-    yield from _filters_in("", {"where": query.where, "any": query.any})
+    yield from _iterate_nested_filters("", {"where": query.where, "any": query.any})
     for name, body in query.definitions.items():
         if "filter" in body:
-            yield from _filters_in(f"define.{name}.", body)
+            yield from _iterate_nested_filters(f"define.{name}.", body)
 
 
-def _filters_in(place: str, body: Mapping[str, object]) -> Iterator[tuple[str, Filters]]:
+def _iterate_nested_filters(place: str, body: Mapping[str, object]) -> Iterator[tuple[str, Filters]]:
     where = body.get("where")
     alternatives = body.get("any")
     if isinstance(where, Mapping):
@@ -394,10 +396,12 @@ def _filters_in(place: str, body: Mapping[str, object]) -> Iterator[tuple[str, F
             yield f"{place}any[{position}]", alternative
 
 
-def _with_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -> CubeQuery:
+def _replace_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -> CubeQuery:
     """Return a query in which `change` has replaced each mapping of filters that has a relative period."""
     changed = {
-        field: change(field, filters) for field, filters in _filters(query) if any(map(is_period, filters.values()))
+        field: change(field, filters)
+        for field, filters in _iterate_filters(query)
+        if any(map(is_period, filters.values()))
     }
 
     def written(field: str, before: object) -> object:
@@ -419,15 +423,15 @@ def _with_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -
     return query._copy_with(where=changed.get("where", query.where), any=alternatives, define=MappingProxyType(define))
 
 
-def _defined_levels(query: CubeQuery) -> Mapping[str, Mapping[str, object]]:
+def _find_defined_levels(query: CubeQuery) -> Mapping[str, Mapping[str, object]]:
     return {name: body for name, body in query.definitions.items() if "expression" in body}
 
 
-def _valid_period(body: object) -> RelativePeriod | None:
+def _read_valid_period(body: object) -> RelativePeriod | None:
     with suppress(FilterShapeError):  # `expand` reports it
         return read_period(body) if is_period(body) else None
     return None
 
 
-def _in_zone(member: object, zone: tzinfo) -> object:
+def _convert_to_zone(member: object, zone: tzinfo) -> object:
     return member.astimezone(zone) if isinstance(member, datetime) and member.tzinfo else member

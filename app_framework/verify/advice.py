@@ -33,21 +33,21 @@ DAYS_MIN, ONCE_MIN, CHANGE_MAX = 4, 0.98, 0.25
 
 def advise(raw: RawRows) -> Iterator[str]:
     """Yield advice on the model of a cube whose rows are loaded."""
-    yield from _missing_matches(raw)
+    yield from _report_missing_matches(raw)
     statement = NaiveStatement(raw, {})
     levels = [level for level in raw.model.levels.values() if not level.reason]
     members = {level: found for level in levels if len(found := raw.members(level, 2)) > 1}
-    snapshots = [*_daily(raw, [level for level in members if not any(map(raw.model.is_time, level.reads))])]
+    snapshots = [*_find_daily_levels(raw, [level for level in members if not any(map(raw.model.is_time, level.reads))])]
     for measure in raw.model.measures.values():
         try:
-            yield from _mean_of_means(statement, measure)
-            yield from _never_filtered(raw, measure, members)
-            yield from _summed_snapshot(raw, measure, snapshots)
+            yield from _report_mean_of_means(statement, measure)
+            yield from _report_never_filtered(raw, measure, members)
+            yield from _report_summed_snapshot(raw, measure, snapshots)
         except NotVerifiedError:
             continue  # there is no naive result that could show something
 
 
-def _missing_matches(raw: RawRows) -> Iterator[str]:
+def _report_missing_matches(raw: RawRows) -> Iterator[str]:
     """Yield the references that do not find a row for some of the rows."""
     columns = raw.columns
     if not isinstance(columns, NaiveColumns):
@@ -65,7 +65,7 @@ def _missing_matches(raw: RawRows) -> Iterator[str]:
             )
 
 
-def _mean_of_means(statement: NaiveStatement, measure: MeasureDefinition) -> Iterator[str]:
+def _report_mean_of_means(statement: NaiveStatement, measure: MeasureDefinition) -> Iterator[str]:
     """Yield a measure that averages means or ratios, so that small groups weigh as much as large ones."""
     if measure.options.get("aggregate") not in MEANS:
         return
@@ -77,7 +77,7 @@ def _mean_of_means(statement: NaiveStatement, measure: MeasureDefinition) -> Ite
         )
 
 
-def _never_filtered(
+def _report_never_filtered(
     raw: RawRows, measure: MeasureDefinition, members: Mapping[NaiveLevel, Sequence[object]]
 ) -> Iterator[str]:
     """Yield a measure that has the same value at the most frequent members of every level."""
@@ -87,7 +87,9 @@ def _never_filtered(
         yield f"{measure.name} is {whole} for every member: no level and no filter changes it."
 
 
-def _daily(raw: RawRows, items: Sequence[NaiveLevel]) -> Iterator[tuple[NaiveLevel, tuple[NaiveLevel, ...]]]:
+def _find_daily_levels(
+    raw: RawRows, items: Sequence[NaiveLevel]
+) -> Iterator[tuple[NaiveLevel, tuple[NaiveLevel, ...]]]:
     """Yield a date with the levels of which every item has one row a day."""
     for day in [level for level in raw.model.levels.values() if level.family in TIMES][:1]:
         groups: list[tuple[NaiveLevel, ...]] = [*((item,) for item in items), *combinations(items, 2)]
@@ -100,7 +102,7 @@ def _daily(raw: RawRows, items: Sequence[NaiveLevel]) -> Iterator[tuple[NaiveLev
                 yield day, group
 
 
-def _summed_snapshot(
+def _report_summed_snapshot(
     raw: RawRows, measure: MeasureDefinition, daily: Sequence[tuple[NaiveLevel, tuple[NaiveLevel, ...]]]
 ) -> Iterator[str]:
     """Yield a sum over days of a value that each item has once a day, and that changes little: a stock or a balance."""

@@ -67,7 +67,7 @@ def cumulative(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell
             timeline.find_last_day(), around, lambda there: _write_window(statement, measure, there, window)
         )
     else:
-        there, last = _on_last_member(statement, measure, level, cell)
+        there, last = _move_to_last_member(statement, measure, level, cell)
         sql = _write_window(statement, measure, there, window)
         sql = f"SELECT ({sql})\nWHERE {last}"
         if statement.measures[measure.argument].kind in COUNTS and _is_added(measure) and window.is_until_here:
@@ -83,7 +83,7 @@ def closing(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -
         return statement.only_where_shown(of, cell, timeline.write_balance(is_opening=measure.kind == "opening"))
     if "per" in measure.options:
         raise NotVerifiedError(f"`{measure.kind}` with `per` along a level without dates has no naive statement")
-    there, last = _on_last_member(statement, measure, level, cell)
+    there, last = _move_to_last_member(statement, measure, level, cell)
     way = _find_way(statement, measure, there, level, past=True, future=False)
     there = way.around.at(there.members)
     sql = f"SELECT {statement.value(of, there)}\nWHERE {last} AND {statement.exists(there, of)}"
@@ -233,7 +233,7 @@ def _write_window(statement: NaiveStatement, measure: MeasureDefinition, cell: C
     return f"SELECT CASE WHEN {statement.has_value(of, way.around.at(cell.members))} THEN {value} END"
 
 
-def _on_last_member(
+def _move_to_last_member(
     statement: NaiveStatement, measure: MeasureDefinition, level: NaiveLevel, cell: Cell
 ) -> tuple[Cell, str]:
     """Return a cell at its last member of a level without dates, and the condition that there is one.

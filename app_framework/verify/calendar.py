@@ -253,7 +253,7 @@ class NaiveCalendars:
             return None
         if level.family in TIMES and self.is_stretch(source, [level]):
             path = [level]
-        day = _day_of(date, is_timed=periods is not None)
+        day = _write_day(date, is_timed=periods is not None)
         name = f"{PREFIX}{level.name}"
         while name in [calendar.table for calendar in self._built.values() if calendar is not None]:
             name += "+"
@@ -320,7 +320,7 @@ class NaiveCalendars:
         name = f"{PREFIX}days {len(self._days) + 1}"
         read = {column for level in (*date.computed, *date.listed, *date.above) for column in level.reads}
         self.fetch_days(read | {column for column in self._model.columns if is_mentioned(date.sql, column)})
-        day = _day_of(date, is_timed=False)
+        day = _write_day(date, is_timed=False)
         dated = f"FROM {ROWS} WHERE isfinite({day})"
         ((first, last, span, count),) = self._run(
             f"SELECT min(d), max(d), max(d) - min(d), count(DISTINCT d) FROM (SELECT {day} AS d {dated})"
@@ -340,7 +340,7 @@ class NaiveCalendars:
                 continue
             if level in date.listed and not self.fetch_table and cast("int", count) <= cast("int", span or -1):
                 raise NotVerifiedError("its calendar table cannot be read, and has days without rows")
-            members[level] = _observed(level, day)
+            members[level] = _write_observed_member(level, day)
         columns = {level.column: sql for level, sql in members.items()}  # two levels may be the same column
         self._create(
             name,
@@ -382,7 +382,7 @@ class NaiveCalendars:
     def _build_times(self, date: _Date, days: str, periods: Sequence[NaivePeriod]) -> str:
         """Build the table with every midnight and the times of all rows, also when periods have moved them."""
         name = f"{PREFIX}times {len(self._built) + 1}"
-        times = f"SELECT DISTINCT {_day_of(date, is_timed=True)} AS {DAY} FROM {ROWS}"
+        times = f"SELECT DISTINCT {_write_day(date, is_timed=True)} AS {DAY} FROM {ROWS}"
         for period in periods:
             moved = f"{period.after(DAY)}, {period.before(DAY)}"
             times = f"SELECT DISTINCT unnest([{DAY}, {moved}]) AS {DAY} FROM ({times})"
@@ -400,7 +400,7 @@ class NaiveCalendars:
         return name
 
 
-def _day_of(date: _Date, *, is_timed: bool) -> str:
+def _write_day(date: _Date, *, is_timed: bool) -> str:
     return f"coalesce(CAST({date.sql} AS {'TIMESTAMP' if is_timed else 'DATE'}), {UNDATED})"
 
 
@@ -410,12 +410,15 @@ def _start_of(level: NaiveLevel, date: _Date, path: Sequence[NaiveLevel]) -> str
     start = f"min({DAY}) OVER (PARTITION BY isfinite({DAY}), {members})"
     if level in date.timed:  # the table does not have all times, so the first one may be later than the beginning
         part = re.fullmatch(rf"(hour|minute)\({DAY}\)", date.computed[level])
-        start = f"date_trunc('{part[1]}', {DAY})" if part else level.column if level.family in TIMES else start
+        if part:
+            start = f"date_trunc('{part[1]}', {DAY})"
+        elif level.family in TIMES:
+            start = level.column
     known = " AND ".join([f"isfinite({DAY})", *(f"{path_level.column} IS NOT NULL" for path_level in path)])
     return f"CASE WHEN {known} THEN {start} WHEN NOT isfinite({DAY}) THEN {DAY} END"
 
 
-def _observed(level: NaiveLevel, day: str) -> str:
+def _write_observed_member(level: NaiveLevel, day: str) -> str:
     """Return the SQL for the member that the rows of a day have, or those of the days before and after it."""
     seen = f"(SELECT DISTINCT {day} AS seen, {level.column} AS member FROM {ROWS} WHERE isfinite({day}))"
     before = f"(SELECT arg_max_null(member, seen) FROM {seen} WHERE seen <= days.{DAY})"

@@ -68,9 +68,9 @@ def compare(
     levels = [raw.model.level(name) for name in names_in(query, "levels")]
     rows = [tuple(map(without_zone, row)) for row in answer.rows]
     details = [i for i, bits in enumerate(answer.grouping) if bits == 0]
-    if levels and (found := _other_cells(raw, query, [rows[i] for i in details], levels)):
+    if levels and (found := _compare_cells(raw, query, [rows[i] for i in details], levels)):
         return found
-    suspects = _suspects(raw, query, rows, details, levels) if whole and levels else []
+    suspects = _find_suspect_rows(raw, query, rows, details, levels) if whole and levels else []
     totals = [i for i, bits in enumerate(answer.grouping) if bits]
     chosen = suspects or chance.sample(details, min(CELLS, len(details)))
     if names_in(query, "all-members") and details:  # cells without rows are not among the suspects
@@ -78,7 +78,7 @@ def compare(
     chosen = [*chosen, *chance.sample(totals, min(CELLS, len(totals)))]
     checked_rows = (suspects or [chance.choice(chosen)]) if is_hurried and chosen else chosen
     for i in checked_rows:
-        if found := _other_number(raw, query, rows[i], answer.grouping[i], levels):
+        if found := _compare_numbers(raw, query, rows[i], answer.grouping[i], levels):
             return found
     return None
 
@@ -106,7 +106,9 @@ def compare_arranged(query: QueryDocument, answer: CellSet, arranged: CellSet) -
         rows = [*known, *(row for row in rows if row[place] is None)]
     rows.sort(key=lambda row: cast("int", row[0]))
     if levels:
-        details = _best(query, [row for row in rows if row[0] == 0], names)[cast("int", query.get("offset", 0)) :]
+        details = _select_top_rows(query, [row for row in rows if row[0] == 0], names)[
+            cast("int", query.get("offset", 0)) :
+        ]
         rows = [*details[: cast("int | None", query.get("limit"))], *(row for row in rows if row[0])]
     found = [(bits, *row) for row, bits in zip(arranged.rows, arranged.grouping, strict=True)]
     if len(found) == len(rows) and all(all(map(same, *pair)) for pair in zip(found, rows, strict=True)):
@@ -127,7 +129,7 @@ def _passes(value: object, wanted: object) -> bool:
     return value != bound if key == "not" else value is not None and COMPARED[key](value, bound)
 
 
-def _best(query: QueryDocument, details: list[Row], names: Sequence[str]) -> list[Row]:
+def _select_top_rows(query: QueryDocument, details: list[Row], names: Sequence[str]) -> list[Row]:
     """Return the first rows of each group if the query has `top`."""
     top = cast("Mapping[str, Any] | None", query.get("top"))
     if top is None:
@@ -139,7 +141,7 @@ def _best(query: QueryDocument, details: list[Row], names: Sequence[str]) -> lis
     return [row for row in details if id(row) in best_ids]
 
 
-def _other_cells(
+def _compare_cells(
     raw: RawRows, query: QueryDocument, rows: Sequence[Row], levels: Sequence[NaiveLevel]
 ) -> Difference | None:
     """Return the difference if a result has other members than the rows."""
@@ -147,7 +149,7 @@ def _other_cells(
     expected = {*raw.run(sql)}
     found = [row[: len(levels)] for row in rows]
     if query.get("all-members"):
-        return _missing_periods(raw, query, found, levels, expected)
+        return _find_missing_periods(raw, query, found, levels, expected)
     if {*found} == expected and len(found) == len(expected):
         return None
     more = {*found} - expected
@@ -155,7 +157,7 @@ def _other_cells(
     return Difference(query, "", {}, _cells(len(found), more), _cells(len(expected), less), sql)
 
 
-def _missing_periods(
+def _find_missing_periods(
     raw: RawRows, query: QueryDocument, found: Sequence[Row], levels: Sequence[NaiveLevel], with_rows: set[Row]
 ) -> Difference | None:
     """Return the difference if a result with `all-members` lacks a cell with rows, or a period between them."""
@@ -179,7 +181,7 @@ def _cells(count: int, only_here: set[Row]) -> str:
     return f"{count:,} cells" + ("" if some is None else f", also {', '.join(map(str, some))}")
 
 
-def _suspects(
+def _find_suspect_rows(
     raw: RawRows, query: QueryDocument, rows: Sequence[Row], details: Sequence[int], levels: Sequence[NaiveLevel]
 ) -> list[int]:
     """Compute all detail rows again, and return the places of some with a difference."""
@@ -198,7 +200,7 @@ def _suspects(
     return found
 
 
-def _other_number(
+def _compare_numbers(
     raw: RawRows, query: QueryDocument, row: Row, bits: int, levels: Sequence[NaiveLevel]
 ) -> Difference | None:
     """Return the difference if a row of a result has another number than the rows."""

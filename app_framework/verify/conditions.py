@@ -53,7 +53,7 @@ def without_end(condition: NaiveCondition, *, past: bool, future: bool) -> Naive
     """Return a range of dates without the end that lies in the past or in the future, None if nothing is left."""
     (level,) = condition.levels
     left = tuple((key, bound) for key, bound in condition.bounds if not (future if key in LATER else past))
-    return _range(level, left) if left else None
+    return _build_range(level, left) if left else None
 
 
 def _condition(model: NaiveTreeModel, name: str, wanted: object) -> NaiveCondition:
@@ -68,21 +68,27 @@ def _condition(model: NaiveTreeModel, name: str, wanted: object) -> NaiveConditi
         return NaiveCondition(
             f"({' OR '.join(f'({path})' for path in paths) or 'false'})", frozenset(read), depth=depth
         )
-    listed = [] if isinstance(wanted, Mapping) else wanted if isinstance(wanted, list | tuple) else [wanted]
+    listed: list[object] | tuple[object, ...]
+    if isinstance(wanted, Mapping):
+        listed = []
+    elif isinstance(wanted, list | tuple):
+        listed = wanted
+    else:
+        listed = [wanted]
     is_one = len({*listed}) == 1 and listed[0] is not None
     if tree := model.find_tree(name):
         # A row is at or below a node if the node is anywhere on its path.
         levels = model.hierarchies[tree]
-        tests = [_of_level(level, wanted).sql for level in levels]
+        tests = [_build_level_condition(level, wanted).sql for level in levels]
         link = " AND " if isinstance(wanted, Mapping) and "not" in wanted else " OR "
         depth = f"CASE {' '.join(f'WHEN {test} THEN {i}' for i, test in enumerate(tests, 1))} END" if is_one else ""
         return NaiveCondition(f"({link.join(tests)})", frozenset(levels), depth=depth)
     level = model.level(name)
-    found = _of_level(level, wanted)
+    found = _build_level_condition(level, wanted)
     return replace(found, depth=str(len(model.path(level)))) if is_one and level.hierarchy in model.trees else found
 
 
-def _of_level(level: NaiveLevel, wanted: object) -> NaiveCondition:
+def _build_level_condition(level: NaiveLevel, wanted: object) -> NaiveCondition:
     if level.reason:
         raise NotVerifiedError(level.reason)
     column = level.column
@@ -90,25 +96,25 @@ def _of_level(level: NaiveLevel, wanted: object) -> NaiveCondition:
         members = wanted if isinstance(wanted, list | tuple) else [wanted]
         is_dated = bool(level.family in TIMES and members and None not in members)
         bounds = (("from", min(members)), ("to", max(members))) if is_dated else ()
-        return NaiveCondition(_any_of(column, members), frozenset([level]), bounds)
+        return NaiveCondition(_write_any_of(column, members), frozenset([level]), bounds)
     if "not" in wanted:
         left_out = wanted["not"]
-        sql = f"NOT {_any_of(column, left_out if isinstance(left_out, list | tuple) else [left_out], known=True)}"
+        sql = f"NOT {_write_any_of(column, left_out if isinstance(left_out, list | tuple) else [left_out], known=True)}"
         return NaiveCondition(sql, frozenset([level]))
     if "prefix" in wanted:
         return NaiveCondition(f"starts_with({column}, {written(wanted['prefix'])})", frozenset([level]))
     if level.unordered:
         raise NotVerifiedError(f"a range of {level.name}: {level.unordered}")
-    return _range(level, tuple(wanted.items()))
+    return _build_range(level, tuple(wanted.items()))
 
 
-def _range(level: NaiveLevel, bounds: tuple[tuple[str, object], ...]) -> NaiveCondition:
+def _build_range(level: NaiveLevel, bounds: tuple[tuple[str, object], ...]) -> NaiveCondition:
     sql = " AND ".join(f"{level.column} {BOUNDS[key]} {written(bound)}" for key, bound in bounds if bound is not None)
     # An end that is null is none, but a row without a member is not in any range.
     return NaiveCondition(sql or f"{level.column} IS NOT NULL", frozenset([level]), bounds)
 
 
-def _any_of(column: str, members: Iterable[object], *, known: bool = False) -> str:
+def _write_any_of(column: str, members: Iterable[object], *, known: bool = False) -> str:
     """Return the condition that a row has one of some members. With `known`, it is never null, so it can be negated."""
     members = list(members)
     listed = [written(member) for member in members if member is not None]

@@ -186,7 +186,7 @@ class Timeline:
             )
             days = f"SELECT DISTINCT {START}, {_columns(self.levels)} FROM {self._table}"
             alias = statement.new_alias()
-            there = around.at(_members_in(alias, [*accounts, *self.levels]))
+            there = around.at(_refer_to_members(alias, [*accounts, *self.levels]))
             table = f"(FROM ({ends}) JOIN ({days}) USING ({START})) AS {alias}"
             return f"SELECT sum(value) FROM (SELECT {statement.value(of, there)} AS value FROM {table})"
         following = f"lead({START}) OVER (PARTITION BY {account_columns} ORDER BY {START})"
@@ -238,9 +238,9 @@ class Timeline:
         every = f"SELECT DISTINCT {_columns(levels)} FROM {self._table} WHERE {' AND '.join(within)}"
         period_alias = statement.new_alias()
         both = statement.new_alias()
-        found = " OR ".join(statement.find_elsewhere(of, around.at(_members_in(period_alias, levels))))
+        found = " OR ".join(statement.find_elsewhere(of, around.at(_refer_to_members(period_alias, levels))))
         table = f"(FROM {with_rows} UNION FROM ({every}) AS {period_alias} WHERE {found}) AS {both}"
-        return table, cell.at(_members_in(both, levels))
+        return table, cell.at(_refer_to_members(both, levels))
 
     def _start_of(self, cell: Cell) -> str:
         """Return the beginning of a cell that shows the level of the measure."""
@@ -384,7 +384,7 @@ class Timeline:
             }
             return f"SELECT ({write(around.at(members))})\nFROM {step} AS found(one)"
         alias = self._statement.new_alias()
-        return f"SELECT ({write(around.at(_members_in(alias, self.levels)))})\nFROM ({found}) AS {alias}"
+        return f"SELECT ({write(around.at(_refer_to_members(alias, self.levels)))})\nFROM ({found}) AS {alias}"
 
     def _write_over(self, days: str, comment: str) -> str:
         """Write the inner measure over other days, instead of all members and filters of time."""
@@ -434,7 +434,7 @@ def open_ranges(cell: Cell, calendar: NaiveCalendar, *, past: bool, future: bool
     return replace(cell, filters=tuple(filter(None, left)))
 
 
-def _members_in(alias: str, levels: Iterable[NaiveLevel]) -> dict[NaiveLevel, LevelMember]:
+def _refer_to_members(alias: str, levels: Iterable[NaiveLevel]) -> dict[NaiveLevel, LevelMember]:
     return {level: LevelMember(f"{alias}.{level.column}", is_value=False, is_constant=False) for level in levels}
 
 

@@ -71,7 +71,7 @@ class PrivateCopy:
 
         def read(cursor: Cursor, view: DataView) -> tuple[dict[str, ArrowStream], ArrowStream]:
             # Of a cube that shows only some rows to a user, these are the rows.
-            some = partial(_some, cursor, cube.model.joins.at(view.sources).sources, seed)
+            some = partial(_sample_rows, cursor, cube.model.joins.at(view.sources).sources, seed)
             others = {name: some(name, REFERENCED_MAX) for name in tables if name != self._base.name}
             first = some(self._base.name, rows_max, f"% {LATER} <> 0")
             return {self._base.name: first, **others}, some(self._base.name, rows_max // LATER, f"% {LATER} = 0")
@@ -125,7 +125,8 @@ class PrivateCopy:
 
         def read(cursor: Cursor, view: DataView) -> dict[str, ArrowStream]:
             return {
-                name: _arrow(cursor, f"FROM {view.sources.get(name) or quote(name)}") for name in self._database.tables
+                name: _read_arrow(cursor, f"FROM {view.sources.get(name) or quote(name)}")
+                for name in self._database.tables
             }
 
         return self._database.submit_job(lambda cursor: self._database.read(cursor, partial(read, cursor))).result()
@@ -172,14 +173,15 @@ def _vary(definition: CubeDefinition, variant: Variant, raw: RawRows) -> CubeDef
     return replace(definition, dimensions=tuple(dimensions), aggregates=AggregatesDefinition(automatic=False))
 
 
-def _some(
+def _sample_rows(
     cursor: Cursor, sources: Mapping[str, str], seed: int, name: str, rows_max: int, kept: str = ""
 ) -> ArrowStream:
     """Return some rows of a table, the same ones for the same seed."""
     row = f"hash(*COLUMNS(*), {seed})"
     where = f" WHERE {row} {kept}" if kept else ""
-    return _arrow(cursor, f"SELECT * FROM {sources.get(name) or quote(name)}{where} ORDER BY {row} LIMIT {rows_max}")  # noqa: S608
+    sql = f"SELECT * FROM {sources.get(name) or quote(name)}{where} ORDER BY {row} LIMIT {rows_max}"  # noqa: S608
+    return _read_arrow(cursor, sql)
 
 
-def _arrow(cursor: Cursor, sql: str) -> ArrowStream:
+def _read_arrow(cursor: Cursor, sql: str) -> ArrowStream:
     return cast("ArrowStream", cursor.arrow(sql))

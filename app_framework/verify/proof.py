@@ -124,15 +124,15 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
             if "expression" in body:
                 raw.model.define_level(name, str(body["expression"]))
         levels = [raw.model.level(name) for name in query.levels]
-        cell, value = _cell_of(result, levels, coordinates)
-        return _proved(cube, raw, query, cell, value, result)
+        cell, value = _find_cell(result, levels, coordinates)
+        return _build_proof(cube, raw, query, cell, value, result)
     except NotVerifiedError as reason:
         raise NoProofError(f"{query.measures[0]!r} cannot be proved: {reason}.") from None
     finally:
         raw.close()
 
 
-def _proved(
+def _build_proof(
     cube: Queryable,
     raw: RawRows,
     query: CubeQuery,
@@ -161,7 +161,7 @@ def _proved(
         raw.fill(batches, columns, computed, query.time_zone or "UTC")
 
     # The cube selects the rows of a node only if there are too many others, because it may miss some of them.
-    plain = [_without_trees(raw, filters) for filters in (where, coordinates)]
+    plain = [_drop_tree_filters(raw, filters) for filters in (where, coordinates)]
     try:
         fill(*plain)
     except TooLargeError:
@@ -174,8 +174,8 @@ def _proved(
     for name, table in calendars.items():
         raw.copy(f"FROM {named(table)}", raw.folder / name)
     calendars |= _write_trees(raw, " ".join(computed.values()))
-    sql = text.replace("WITH\n", f"WITH\n{_source(computed, calendars, Path())},\n", 1)
-    here = text.replace("WITH\n", f"WITH\n{_source(computed, calendars, raw.folder)},\n", 1)
+    sql = text.replace("WITH\n", f"WITH\n{_write_source_steps(computed, calendars, Path())},\n", 1)
+    here = text.replace("WITH\n", f"WITH\n{_write_source_steps(computed, calendars, raw.folder)},\n", 1)
     again = next(iter(raw.run(here)), (None,))[0]
     if not same(without_zone(value), again):
         statement.check_decided(measure, value, again)
@@ -196,7 +196,7 @@ def _proved(
     return Proof(value, rows, file.read_bytes(), f"{comments}{DIVISION}\n{sql};\n", files)
 
 
-def _without_trees(raw: RawRows, filters: Mapping[str, object]) -> dict[str, object]:
+def _drop_tree_filters(raw: RawRows, filters: Mapping[str, object]) -> dict[str, object]:
     model = raw.model
     return {
         name: condition
@@ -218,7 +218,7 @@ def _write_trees(raw: RawRows, sql: str) -> dict[str, str]:
     return {name: tree.table for name, tree in files.items()}
 
 
-def _source(computed: Mapping[str, str], calendars: Mapping[str, str], folder: Path) -> str:
+def _write_source_steps(computed: Mapping[str, str], calendars: Mapping[str, str], folder: Path) -> str:
     """Return the steps that read the files."""
     levels = "".join(f",\n    {sql} AS {name}" for name, sql in computed.items())
     comment = "-- The rows, with the levels that the model computes." if computed else "-- The rows."
@@ -230,7 +230,7 @@ def _source(computed: Mapping[str, str], calendars: Mapping[str, str], folder: P
     return ",\n".join(steps)
 
 
-def _cell_of(
+def _find_cell(
     answer: CellSet, levels: Sequence[NaiveLevel], coordinates: Mapping[str, object]
 ) -> tuple[dict[NaiveLevel, object], object]:
     """Return the cell with some coordinates, and its first measure."""

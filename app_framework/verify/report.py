@@ -112,7 +112,7 @@ def _command(cube: str, query: QueryDocument) -> str:
         words += ["--by", ",".join(levels)]
     words += ["--measure", ",".join(names_in(query, "measures"))]
     for name, wanted in cast("Mapping[str, object]", query.get("where") or {}).items():
-        filters = _filters(name, wanted)
+        filters = _format_filter(name, wanted)
         if filters is None:
             return f"POST /cubes/{cube}/query {in_json}"
         words += [word for condition in filters for word in ("--where", condition)]
@@ -125,17 +125,19 @@ def _command(cube: str, query: QueryDocument) -> str:
     return join_command(words)
 
 
-def _filters(name: str, wanted: object) -> list[str] | None:
+def _format_filter(name: str, wanted: object) -> list[str] | None:
     """Return a filter as the options of the command have it; None if they cannot have it."""
     signs = {"from": ">=", "to": "<=", "above": ">", "below": "<", "not": "!="}
     if not isinstance(wanted, Mapping):
         wanted_members = wanted if isinstance(wanted, list) else [wanted]
-        return [f"{name}={_word(member)}" for member in wanted_members]
+        return [f"{name}={_format_member(member)}" for member in wanted_members]
     if not wanted.keys() <= signs.keys():
         return None
     found = {signs[key]: value if isinstance(value, list) else [value] for key, value in wanted.items()}
-    return [f"{name}{sign}{_word(member)}" for sign, members in found.items() for member in members]
+    return [f"{name}{sign}{_format_member(member)}" for sign, members in found.items() for member in members]
 
 
-def _word(member: object) -> str:
-    return "" if member is None else str(member).lower() if isinstance(member, bool) else str(member)
+def _format_member(member: object) -> str:
+    if member is None:
+        return ""
+    return str(member).lower() if isinstance(member, bool) else str(member)

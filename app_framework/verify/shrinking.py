@@ -14,41 +14,42 @@ if TYPE_CHECKING:
 
 def smaller(raw: RawRows, query: QueryDocument) -> Iterator[QueryDocument]:
     """Yield the queries that lack one part of a query."""
-    yield from _with_simpler_measures(raw, query)
+    yield from _simplify_measures(raw, query)
     listed = cast("list[Mapping[str, object]]", query.get("any") or [])
     where = cast("Mapping[str, object]", query.get("where") or {})
-    yield from (_but(query, **{part: None}) for part in sorted(ARRANGEMENT & query.keys()))
+    yield from (_replace_parts(query, **{part: None}) for part in sorted(ARRANGEMENT & query.keys()))
     if listed:
-        yield _but(query, any=[])
-        yield from (_but(query, any=[], where={**where, **alternative}) for alternative in listed)
+        yield _replace_parts(query, any=[])
+        yield from (_replace_parts(query, any=[], where={**where, **alternative}) for alternative in listed)
     if query.get("all-members"):
         yield {name: part for name, part in query.items() if name != "all-members"}
     totals = query.get("totals", "none")
     yield from (
-        _but(query, totals=less) for less in {"none": (), "grand": ("none",)}.get(str(totals), ("none", "grand"))
+        _replace_parts(query, totals=less)
+        for less in {"none": (), "grand": ("none",)}.get(str(totals), ("none", "grand"))
     )
-    yield from (_but(query, where={key: where[key] for key in where if key != name}) for name in where)
+    yield from (_replace_parts(query, where={key: where[key] for key in where if key != name}) for name in where)
     levels = names_in(query, "levels")
-    yield from (_but(query, levels=[level for level in levels if level != left_out]) for left_out in levels)
+    yield from (_replace_parts(query, levels=[level for level in levels if level != left_out]) for left_out in levels)
     for name, wanted in where.items():
         is_negated = isinstance(wanted, Mapping) and "not" in wanted
         members = cast("Mapping[str, object]", wanted)["not"] if is_negated else wanted
         if isinstance(members, list) and len(members) > 1:
             for member in members:
-                yield _but(query, where={**where, name: {"not": [member]} if is_negated else [member]})
+                yield _replace_parts(query, where={**where, name: {"not": [member]} if is_negated else [member]})
 
 
-def _with_simpler_measures(raw: RawRows, query: QueryDocument) -> Iterator[QueryDocument]:
+def _simplify_measures(raw: RawRows, query: QueryDocument) -> Iterator[QueryDocument]:
     measures = names_in(query, "measures")
     if len(measures) > 1:
-        yield from (_but(query, measures=[name]) for name in measures)
+        yield from (_replace_parts(query, measures=[name]) for name in measures)
         return
     statement = NaiveStatement(raw, query)
     below = statement.below(statement.measures[measures[0]])
-    yield from (_but(query, measures=[name]) for name in below)
+    yield from (_replace_parts(query, measures=[name]) for name in below)
 
 
-def _but(query: QueryDocument, **changed: object) -> QueryDocument:
+def _replace_parts(query: QueryDocument, **changed: object) -> QueryDocument:
     """Return a query with some parts replaced, without parts that are empty or not used."""
     found = {**query, **changed}
     define = cast("Mapping[str, object]", found.get("define") or {})

@@ -148,7 +148,7 @@ class NaiveStatement:
         if word is None:
             raise NotVerifiedError(REFUSED.get(measure.kind, f"`{measure.kind}` has no naive statement"))
         sql = word(self, measure, cell)
-        return self.step(name, sql, _comment(measure, cell)) if cell.is_constant else f"({sql})"
+        return self.step(name, sql, _write_comment(measure, cell)) if cell.is_constant else f"({sql})"
 
     def step(self, name: str, sql: str, comment: str) -> str:
         """Return the result of a step. Equal steps are written once."""
@@ -363,7 +363,7 @@ class NaiveStatement:
 
     def _text(self, answer: str) -> str:
         steps = [
-            f"-- {comment}\n{named(name)} AS (\n{_indented(sql)}\n)" for sql, (name, comment) in self._steps.items()
+            f"-- {comment}\n{named(name)} AS (\n{_indent_step(sql)}\n)" for sql, (name, comment) in self._steps.items()
         ]
         return ("WITH\n" + ",\n".join(steps) + "\n" if steps else "") + answer
 
@@ -404,13 +404,13 @@ def names_in(query: QueryDocument, key: str) -> list[str]:
     return [str(name) for name in found]
 
 
-def _comment(measure: MeasureDefinition, cell: Cell) -> str:
+def _write_comment(measure: MeasureDefinition, cell: Cell) -> str:
     """Return a line that says what a step computes, and where."""
     where = " and ".join(f"{level.name} {member.sql}" for level, member in cell.members.items())
     where = f"at {where}" if where else "in total"
     return re.sub(r"\s+", " ", f"{measure.name}: {measure.kind} {measure.text}, {where}")
 
 
-def _indented(sql: str) -> str:
+def _indent_step(sql: str) -> str:
     """Indent the lines of a step. A line break inside a value or a name is part of it, and stays as it is."""
     return "  " + re.sub(r"""('[^']*'|"[^"]*")|\n""", lambda found: found[1] or "\n  ", sql)

@@ -269,7 +269,7 @@ class Verification:
         except QueryError:  # the language refuses this combination
             return None
         except NotVerifiedError as reason:
-            self._report.not_checked[_described(document)] = str(reason)
+            self._report.not_checked[_describe_calculation(document)] = str(reason)
             return None
         self._report.answers += found is None
         return found
@@ -351,7 +351,7 @@ def _skipping_timeouts() -> Iterator[None]:
         raise NotVerifiedError("the time ran out") from error
 
 
-def _described(document: QueryDocument) -> str:
+def _describe_calculation(document: QueryDocument) -> str:
     """Return the calculation of a query, without its names."""
     define = cast("Mapping[str, Mapping[str, object]]", document.get("define") or {})
     return " and ".join(f"`{' '.join(body)}`" for body in define.values()) or "a filter"

@@ -81,7 +81,7 @@ def filtered(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) 
 
 def at(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
     """Write a measure at one member of some hierarchies, whatever members the cell has."""
-    members = _mapping(measure, "members")
+    members = _get_mapping_option(measure, "members")
     chosen = frozenset(statement.model.find_tree(name) or statement.model.level(name).hierarchy for name in members)
     rolled_up = [level for level in cell.members if level.hierarchy in chosen]
     there = cell.without(rolled_up).without_default(chosen).at_one(chosen, conditions_of(statement.model, members))
@@ -97,7 +97,9 @@ def total(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> 
     hierarchies = {model.hierarchy(name) for name in names} or model.hierarchies.keys() - sliced
     shown = [level for level in cell.members if level.hierarchy in hierarchies]
     if measure.kind.startswith("parent"):  # the finest level of one hierarchy, or the last one of the query
-        own = [level for hierarchy in hierarchies if (level := _finest(statement, cell, hierarchy)) is not None]
+        own = [
+            level for hierarchy in hierarchies if (level := _find_finest_level(statement, cell, hierarchy)) is not None
+        ]
         shown = own if isinstance(wanted, str) else shown[-1:]
     whole = statement.value(measure.argument, statement.ignoring(measure, cell.without(shown)))
     if measure.kind.endswith("share"):
@@ -127,7 +129,7 @@ def siblings(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) 
     if "window" in measure.options:
         raise NotVerifiedError("`siblings` with a window of time")
     compared = _siblings(statement, measure, cell)
-    aggregate = _aggregate(statement, measure)
+    aggregate = _write_aggregate(statement, measure)
     if not compared:  # the cell is alone, and is there even if it has no rows
         alone = "NULL" if measure.options.get("exclude_self") else statement.value(measure.argument, cell)
         return f"SELECT {aggregate} FROM (SELECT {alone} AS value)"
@@ -146,7 +148,7 @@ def per(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> st
     levels = [statement.model.level(name) for name in cast("Sequence[str]", measure.options["per"])]
     table, other = statement.cells(cell, [level for level in levels if level not in cell.members], [measure.argument])
     value = statement.value(measure.argument, other)
-    return f"SELECT {_aggregate(statement, measure)}\nFROM (SELECT {value} AS value FROM {table})"
+    return f"SELECT {_write_aggregate(statement, measure)}\nFROM (SELECT {value} AS value FROM {table})"
 
 
 def extreme_member(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell) -> str:
@@ -175,7 +177,7 @@ def finite(statement: NaiveStatement, name: str, cell: Cell) -> str:
     return f"CASE WHEN isfinite(TRY_CAST({value} AS DOUBLE)) IS NOT FALSE THEN {value} END"
 
 
-def _aggregate(statement: NaiveStatement, measure: MeasureDefinition) -> str:
+def _write_aggregate(statement: NaiveStatement, measure: MeasureDefinition) -> str:
     return aggregated(measure.options["aggregate"], statement.measures[measure.argument].kind)
 
 
@@ -189,16 +191,16 @@ def _siblings(statement: NaiveStatement, measure: MeasureDefinition, cell: Cell)
     """Return the levels in which siblings differ: the finest one of a hierarchy, or all without a hierarchy."""
     if "hierarchy" not in measure.options:
         return [*cell.members]
-    finest = _finest(statement, cell, statement.model.hierarchy(str(measure.options["hierarchy"])))
+    finest = _find_finest_level(statement, cell, statement.model.hierarchy(str(measure.options["hierarchy"])))
     return [] if finest is None else [finest]
 
 
-def _finest(statement: NaiveStatement, cell: Cell, hierarchy: str) -> NaiveLevel | None:
+def _find_finest_level(statement: NaiveStatement, cell: Cell, hierarchy: str) -> NaiveLevel | None:
     shown = [level for level in statement.model.hierarchies[hierarchy] if level in cell.members]
     return shown[-1] if shown else None
 
 
-def _mapping(measure: MeasureDefinition, key: str) -> Mapping[str, object]:
+def _get_mapping_option(measure: MeasureDefinition, key: str) -> Mapping[str, object]:
     return cast("Mapping[str, object]", measure.options[key])
 
 

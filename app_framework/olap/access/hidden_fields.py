@@ -109,7 +109,9 @@ def revealing(model: CubeModel, parts: Set[str], measures: Set[str]) -> dict[str
             measure = model.measures[definition.name]
             used = [f"uses measure {used_name!r}" for used_name in sorted(_named(measure) & hidden)]
             used += [
-                f"uses {kind} {member}" for kind, member in _members_used(model, measure, definition) if member in parts
+                f"uses {kind} {member}"
+                for kind, member in _find_used_members(model, measure, definition)
+                if member in parts
             ]
             used += [f"has the values of measure {same[value]!r}" for value in [_computed(measure)] if value in same]
             if name not in hidden and used:
@@ -154,7 +156,7 @@ def _computed(measure: Measure) -> object:
     return measure.calculation if isinstance(measure, CalculatedMeasure) else measure.name
 
 
-def _members_used(model: CubeModel, measure: Measure, written: MeasureDefinition) -> Iterator[tuple[str, str]]:
+def _find_used_members(model: CubeModel, measure: Measure, written: MeasureDefinition) -> Iterator[tuple[str, str]]:
     """Yield the hierarchies and levels that a measure names, or whose members it may return, with their full names."""
     calculation = measure.calculation if isinstance(measure, CalculatedMeasure) else None
     levels: Iterable[Level] = ()
@@ -172,7 +174,7 @@ def _members_used(model: CubeModel, measure: Measure, written: MeasureDefinition
     elif calculation is not None and not isinstance(
         calculation, FunctionCall | Unfiltered | AtEnd | Earlier
     ):  # no model has the last two
-        levels = _levels(calculation)
+        levels = _list_calculation_levels(calculation)
     for level in levels:
         yield from (("hierarchy", hierarchy_of(level)), ("level", level.full_name))
 
@@ -191,7 +193,7 @@ def hierarchy_of(level: Level) -> str:
     return f"{level.dimension}.{level.hierarchy}"
 
 
-def _levels(
+def _list_calculation_levels(
     calculation: Shift | Cumulative | Closing | DateShift | Filtered | At | Per | ExtremeMember | Lookup,
 ) -> Sequence[Level]:
     if isinstance(calculation, Filtered | At):
@@ -212,12 +214,14 @@ def drillable(model: CubeModel, concealed: Concealed) -> CubeModel:
     hidden -= {
         name for level in visible.levels if is_column_name(level.expression.text) for name in level.expression.names
     }
-    measured = _measured(measure for name, measure in model.measures.items() if find_owner(name) in concealed.measures)
-    hidden |= measured - _measured(visible.measures.values()) - shown
+    measured = _find_measured_columns(
+        measure for name, measure in model.measures.items() if find_owner(name) in concealed.measures
+    )
+    hidden |= measured - _find_measured_columns(visible.measures.values()) - shown
     return replace(visible, joins=without_columns(model.joins, hidden), keeping=MaterializationPolicy(automatic=False))
 
 
-def _measured(measures: Iterable[Measure]) -> set[object]:
+def _find_measured_columns(measures: Iterable[Measure]) -> set[object]:
     """Return the columns that some measures aggregate, each as path and name."""
     return {column for measure in measures if isinstance(measure, AggregateMeasure) for column in measure.columns}
 

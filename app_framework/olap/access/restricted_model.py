@@ -67,7 +67,7 @@ def rule_problems(
         for rule in own:
             if cube in by_name:
                 try:
-                    hidden |= _names_of(by_name[cube]) - _names_of(
+                    hidden |= _collect_names(by_name[cube]) - _collect_names(
                         readable_model(by_name[cube], rule.widest, rule.path)
                     )
                 except ModelError as error:
@@ -81,7 +81,7 @@ def rule_problems(
     return problems
 
 
-def _names_of(model: CubeModel) -> set[str]:
+def _collect_names(model: CubeModel) -> set[str]:
     return {*model.measures, *(level.full_name for level in model.levels)}
 
 
@@ -107,19 +107,21 @@ def readable_model(
     if problems := reader.problems if checks_hidden else reader.problems[:in_rows]:
         raise ModelError(problems)
     visible = concealed.visible(model) if part.hide else model
-    columns = _named_columns(model, concealed) if part.hide else model.joins
+    columns = _keep_read_columns(model, concealed) if part.hide else model.joins
     assert model.definition is not None, "every model that was built has its definition"
     # Queries that define measures read the definition again.
     definition = replace(
         model.definition,
-        dimensions=tuple(_declared(model.definition.dimensions, visible)),
+        dimensions=tuple(_restrict_dimensions(model.definition.dimensions, visible)),
         measures=tuple(measure for measure in model.definition.measures if measure.name in visible.measures),
     )
     joins = ReadableRows(model.joins, rule, columns, list_unused_columns(visible, part.closed))
     return replace(visible, joins=joins, definition=definition)
 
 
-def _declared(dimensions: Iterable[DimensionDefinition], visible: CubeModel) -> Iterator[DimensionDefinition]:
+def _restrict_dimensions(
+    dimensions: Iterable[DimensionDefinition], visible: CubeModel
+) -> Iterator[DimensionDefinition]:
     """Yield the declarations of dimensions with only the hierarchies and levels of a model."""
     shown = {hierarchy.full_name for hierarchy in visible.hierarchies} | {level.full_name for level in visible.levels}
     for dimension in dimensions:
@@ -160,10 +162,10 @@ def drillable_part(
         measures=concealed.measures | hidden.measures,
         levels=concealed.levels | hidden.levels,
     )
-    return replace(drillable(model, both), joins=_named_columns(model, both))
+    return replace(drillable(model, both), joins=_keep_read_columns(model, both))
 
 
-def _named_columns(model: CubeModel, concealed: Concealed) -> JoinTree:
+def _keep_read_columns(model: CubeModel, concealed: Concealed) -> JoinTree:
     """Return a tree with only the columns that visible levels and measures read, to look up names."""
     left = drillable(model, concealed)
     read = {name for level in left.levels for name in level.expression.names}
@@ -270,7 +272,7 @@ class _PartReader:
             text = f"{name!r} can be computed from {sources}, which stay visible. Hide one of them as well."
             self._refuse("COMPUTABLE", "hide", text, ())
         elif isinstance(measure, AggregateMeasure):
-            tree = _named_columns(model, concealed)
+            tree = _keep_read_columns(model, concealed)
             if all(column in tree.joins[path].table.columns for path, column in measure.columns):
                 sources = " and ".join(repr(column) for _, column in sorted(measure.columns))
                 text = (

@@ -262,7 +262,7 @@ def groups_of_rows(shape: AggregateShape, tree: JoinTree) -> str:
     facts = BaseRows(tree)
     keys = key_expressions([Key(level.full_name, level) for level in shape.levels], facts)
     parts = [f"{part.sql} AS {quote(name)}" for part, name in shape.parts.values()]
-    columns = ", ".join([*_key_columns(shape, keys, facts), *parts])
+    columns = ", ".join([*_write_key_columns(shape, keys, facts), *parts])
     source = facts.source(shape.joins).replace("\n", " ")
     grouping = f"GROUP BY {', '.join(keys)}" if keys else "HAVING count(*) > 0"
     entries = {array_sum.name: array_sum.write_row_entries(keys, source) for array_sum in shape._arrays.values()}
@@ -276,7 +276,7 @@ def groups_of_scan(shape: AggregateShape, facts: RowSource) -> str:
         f"{_keep_narrow(part, facts.part(part)) if isinstance(facts, MergedRows) else part.sql} AS {quote(name)}"
         for part, name in shape.parts.values()
     ]
-    columns = ", ".join([*_key_columns(shape, keys, facts), *parts])
+    columns = ", ".join([*_write_key_columns(shape, keys, facts), *parts])
     return f"SELECT {columns} FROM {facts.source(shape.joins)} GROUP BY {', '.join(keys)}"
 
 
@@ -309,6 +309,6 @@ def list_level_columns(shape: AggregateShape) -> list[str]:
     return [quote(level.full_name) for level in shape.levels]
 
 
-def _key_columns(shape: AggregateShape, keys: list[str], facts: RowSource) -> list[str]:
+def _write_key_columns(shape: AggregateShape, keys: list[str], facts: RowSource) -> list[str]:
     named = [f"{sql} AS {quote(level.full_name)}" for level, sql in zip(shape.levels, keys, strict=True)]
     return named + sort_key_columns([(level.full_name, level) for level in shape.levels], keys, facts, grouped=False)

@@ -73,7 +73,7 @@ class CalculationBuilder:
         self._aggregations = aggregations
         self._reader = reader
         self._database = database
-        self._broken = _level_names(cube) - set(outline.level_names)
+        self._broken = _collect_level_names(cube) - set(outline.level_names)
         self._broken |= {
             name
             for hierarchy in outline.hierarchies
@@ -575,7 +575,7 @@ def _measure(definition: MeasureDefinition, built: tuple[AnyCalculation, DataTyp
     )  # fmt: skip
 
 
-def _level_names(cube: CubeDefinition) -> set[str]:
+def _collect_level_names(cube: CubeDefinition) -> set[str]:
     """Return every name of the levels that the cube declares, including those that could not be built."""
     return {
         name

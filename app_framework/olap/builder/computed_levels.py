@@ -171,7 +171,7 @@ def with_computed(model: CubeModel, dimensions: Sequence[Dimension]) -> CubeMode
         for name, measure in measures.items():
             if not isinstance(measure, CalculatedMeasure):
                 continue
-            calculation = _beside(measure.calculation, level)
+            calculation = _adapt_calculation(measure.calculation, level)
             if calculation is not None:
                 measures[name] = replace(measure, calculation=calculation)
                 continue
@@ -187,7 +187,7 @@ def with_computed(model: CubeModel, dimensions: Sequence[Dimension]) -> CubeMode
     return replace(model, dimensions=(*model.dimensions, *dimensions), measures=left, unavailable=unavailable)
 
 
-def _beside(calculation: AnyCalculation, level: Level) -> AnyCalculation | None:
+def _adapt_calculation(calculation: AnyCalculation, level: Level) -> AnyCalculation | None:
     """Return a calculation in a query with a computed level, None if it would be wrong."""
     assert level.computed is not None
     places = {place_of(operand) for operand in level.computed.of}

@@ -459,7 +459,7 @@ class DimensionBuilder:
             if definition.path not in self.measured:
                 return None
             measured, kind = self.measured[definition.path]
-            value = _value_of(f"{dimension.name}.{hierarchy.name}.{definition.name}", definition, measured, kind)
+            value = _build_row_value(f"{dimension.name}.{hierarchy.name}.{definition.name}", definition, measured, kind)
             if hierarchy.slicing or (definition.order and definition.order.by):
                 why = "a slicing hierarchy" if hierarchy.slicing else "an `order` with `by`"
                 text = f"level {definition.name!r} comes from measure {definition.of!r} and cannot have {why}."
@@ -476,7 +476,7 @@ class DimensionBuilder:
             text = f"a level cannot have members of type {value.type.name}; take a part of it."
             self._reader.add(definition.path, "TYPE_MISMATCH", text)
             return None
-        value = _without_enum(value)
+        value = _cast_enum_to_text(value)
         self._reader.check_format(definition.format, value.type, (*definition.path[:-1], "format"))
         return Level(
             definition.name,
@@ -513,7 +513,7 @@ class DimensionBuilder:
         if key.type.family in ("array", "other"):
             self._reader.add(path, "TYPE_MISMATCH", f"values of type {key.type.name} have no order; take a part of it.")
             return NATURAL
-        key = _without_enum(key)
+        key = _cast_enum_to_text(key)
         constraint = self._one_key(level.name, members, key)
         self._reader.check_constraint(constraint, path, "SEVERAL_SORT_KEYS")
         return LevelOrder(
@@ -563,14 +563,14 @@ def _describe_tree(tree: TreeDefinition, built: BuiltTree | None) -> Tree:
     return Tree(nodes, bool(tree.name), bool(tree.sign), path)
 
 
-def _value_of(full_name: str, level: LevelDefinition, measured: Measured, kind: DataType) -> RowValue:
+def _build_row_value(full_name: str, level: LevelDefinition, measured: Measured, kind: DataType) -> RowValue:
     """Return the members of a level from a measure, which a query joins to its rows."""
     sql = f"{table_of(full_name)}.{MEMBER}"
     joins = frozenset(path for per_level in measured.per for path in per_level.joins)
     return RowValue(Expression(level.text, sql, sql, frozenset()), sql, kind, joins)
 
 
-def _without_enum(value: RowValue) -> RowValue:
+def _cast_enum_to_text(value: RowValue) -> RowValue:
     """Return an ENUM value as text, because the engine sorts ENUM as declared, and results sort text by code point."""
     if not value.type.sql.upper().startswith("ENUM"):
         return value

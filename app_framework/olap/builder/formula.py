@@ -86,7 +86,9 @@ class FormulaBuilder:
         if definition.kind == LOOKUP:
             return self._calculations.lookup(definition)
         if definition.kind == PYTHON:
-            used = [self._named(definition, ("of", i), str(name)) for i, name in enumerate(_listed(definition))]
+            used = [
+                self._named(definition, ("of", i), str(name)) for i, name in enumerate(_list_input_measures(definition))
+            ]
             built = self._calculations.applied(definition)
             return None if None in used else built
         of = self._named(definition, (FORMS[definition.kind].measure,), definition.argument)
@@ -186,6 +188,6 @@ class FormulaBuilder:
         return f"FROM (SELECT {', '.join(columns)})" if columns else ""
 
 
-def _listed(definition: MeasureDefinition) -> Sequence[object]:
+def _list_input_measures(definition: MeasureDefinition) -> Sequence[object]:
     """Return the measures that a function receives."""
     return cast("Sequence[object]", definition.options["of"])

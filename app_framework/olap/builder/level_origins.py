@@ -36,7 +36,7 @@ class OriginFinder:
         known: dict[ConfigurationPath, tuple[Measured, DataType]] = {}
         while waiting := [level for path, level in measured.items() if path not in known]:
             model, is_right = self.draft(known)
-            new = {level.path: origin for level in waiting if (origin := _origin(model, level)) is not None}
+            new = {level.path: origin for level in waiting if (origin := _find_origin(model, level)) is not None}
             if not new:
                 for level in waiting:
                     self._refuse(model, level, {other.name for other in measured.values()}, is_right)
@@ -73,7 +73,7 @@ class OriginFinder:
             self.reader.add(path, "MEASURED_LEVEL", text)
 
 
-def _origin(model: CubeModel, level: LevelDefinition) -> tuple[Measured, DataType] | None:
+def _find_origin(model: CubeModel, level: LevelDefinition) -> tuple[Measured, DataType] | None:
     """Return the origin of a level and the type of its members, None if the model lacks the measure or a level."""
     measure = model.measures.get(level.of)
     per = [model.find_levels(name) for name in level.per]

@@ -63,7 +63,9 @@ class LookupBuilder:
             self._reader.add((*path, "by"), "INVALID_SHAPE", "only one column of a lookup can be `latest`.")
             return None
         lookup = Lookup(table.name, found.name, known_keys, known, "".join(latest))
-        constraint = _one_row(lookup, table, [column.name for _, column in known_keys], {*map(str, fixed)})
+        constraint = _build_unique_constraint(
+            lookup, table, [column.name for _, column in known_keys], {*map(str, fixed)}
+        )
         if constraint is not None:
             self._reader.check_constraint(constraint, definition.path, "NOT_UNIQUE")
             lookup = replace(lookup, constraint=constraint)
@@ -123,7 +125,9 @@ class LookupBuilder:
         return f"{quote(name)} = CAST({literal(member_text(member))} AS {column.type.sql})"
 
 
-def _one_row(lookup: Lookup, table: TableSchema, columns: list[str], fixed: set[str]) -> ModelConstraint | None:
+def _build_unique_constraint(
+    lookup: Lookup, table: TableSchema, columns: list[str], fixed: set[str]
+) -> ModelConstraint | None:
     """Return the constraint that rows differ in the columns of a lookup, None if the table's key guarantees it."""
     if table.key and {*table.key} <= {*columns, *fixed}:
         return None

@@ -20,7 +20,7 @@ from app_framework.olap.model.expressions import ExpressionReader
 
 def build_function(definition: MeasureDefinition, reader: ExpressionReader) -> tuple[FunctionCall, DataType] | None:
     """Return the function of a measure and the type of its results. Problems are added to `reader`."""
-    function = definition.function or _imported(definition, reader)
+    function = definition.function or _import_function(definition, reader)
     text = str(definition.options["type"])
     kind = None
     try:
@@ -30,10 +30,10 @@ def build_function(definition: MeasureDefinition, reader: ExpressionReader) -> t
     if function is None or kind is None:
         return None
     uses = tuple(cast("Sequence[str]", definition.options["of"]))
-    return FunctionCall(definition.argument, uses, _digest(function), function, _number_of(function)), kind
+    return FunctionCall(definition.argument, uses, _hash_code(function), function, _identify_function(function)), kind
 
 
-def _imported(definition: MeasureDefinition, reader: ExpressionReader) -> Callable[..., object] | None:
+def _import_function(definition: MeasureDefinition, reader: ExpressionReader) -> Callable[..., object] | None:
     """Return the function at an import path. The path comes from the model, never from a client."""
     module_name, _, names = definition.argument.partition(":")
     try:
@@ -63,7 +63,7 @@ _numbers: WeakKeyDictionary[Callable[..., object], int] = WeakKeyDictionary()
 _next_number = itertools.count(1)
 
 
-def _digest(function: Callable[..., object]) -> str:
+def _hash_code(function: Callable[..., object]) -> str:
     """Return a hash of the code of a function, which is the same on all nodes that have it."""
     # Later versions of this format depend on the number of references to the constants of the code.
     code = marshal.dumps(_normalize_code(getattr(function, "__code__", None)), 2)
@@ -82,7 +82,7 @@ def _normalize_code(constant: Any) -> Any:
     return ("slice", constant.start, constant.stop, constant.step) if isinstance(constant, slice) else constant
 
 
-def _number_of(function: Callable[..., object]) -> int:
+def _identify_function(function: Callable[..., object]) -> int:
     """Return a number for each function that holds values, so that cached results of another one are not reused.
 
     The values of closures, methods, callable objects and defaults have no general hash.

@@ -84,7 +84,7 @@ class DefinedMeasures:
             return known
         model, problems = self._extended(query.definitions, zone)
         if problems:
-            refused = self.model, tuple(_query_problem(problem, self.model.unavailable) for problem in problems)
+            refused = self.model, tuple(_convert_problem(problem, self.model.unavailable) for problem in problems)
             return self._models.keep(key, refused) if has_long_definitions(query.define) else refused
         return self._models.keep(key, (model, ()))
 
@@ -188,7 +188,7 @@ def define_aliases(model: CubeModel, query: CubeQuery) -> CubeQuery:
     return query._copy_with(define={**query.define, **formulas}) if formulas else query
 
 
-def _query_problem(problem: ModelProblem, unavailable: Mapping[str, str]) -> QueryProblem:
+def _convert_problem(problem: ModelProblem, unavailable: Mapping[str, str]) -> QueryProblem:
     """Return a problem of a model as one of the query, with the reason if it names something unavailable."""
     code = problem.code if problem.code in (UNKNOWN_LEVEL, UNKNOWN_MEASURE) else INVALID_QUERY
     return QueryProblem(code, problem.where, unavailable.get(problem.word, problem.message), problem.near)

@@ -83,7 +83,7 @@ class TreeBuilder:
             return None
         descending = bool(tree.order and tree.order.descending)
         members = VARCHAR if name else key.type
-        place, places = _without_null(order, descending=descending) if order else ("", _TINYINT)
+        place, places = _replace_null(order, descending=descending) if order else ("", _TINYINT)
         flat = FlatTree(
             len(self.hierarchy.levels), table.reference.target_columns, key.sql, as_key,
             name.sql if name else "", place, sign.sql if sign else "", by_member=descending and not order,
@@ -193,7 +193,7 @@ class TreeBuilder:
         return None
 
 
-def _without_null(order: RowValue, *, descending: bool) -> tuple[str, DataType]:
+def _replace_null(order: RowValue, *, descending: bool) -> tuple[str, DataType]:
     """Return a sort key and its type, with the last value instead of null, which is left for a parent's own rows."""
     kind = order.type
     sql = order.sql
@@ -203,7 +203,7 @@ def _without_null(order: RowValue, *, descending: bool) -> tuple[str, DataType]:
     if kind.family == "integer" and kind.integer_range[1] < 2**63:
         return f"coalesce(CAST({sql} AS BIGINT), {'-' * descending}{2**63 - 1})", BIGINT
     if kind.family == "uuid":
-        return _without_null(replace(order, sql=f"CAST({sql} AS VARCHAR)", type=VARCHAR), descending=descending)
+        return _replace_null(replace(order, sql=f"CAST({sql} AS VARCHAR)", type=VARCHAR), descending=descending)
     number = sql if kind.numeric or kind.family == "boolean" else f"epoch({sql})"
     return f"coalesce(CAST({number} AS DOUBLE), {'-' * descending}1e308)", DOUBLE
 

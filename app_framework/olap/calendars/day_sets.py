@@ -138,7 +138,10 @@ def write_shifted_times(calendar: Calendar, move: DateShift, days: str) -> str:
     same = _match_positions(calendar, move, is_single=False)
     time = f"CAST(CAST(t.{TIME} AS DATE) + s.since_midnight AS {calendar.clock[-1].type.sql})"
     targets = f"SELECT DISTINCT ON ({DATE}) * FROM ({placed})"
-    return f"SELECT {TIME} FROM {days} UNION SELECT {time} FROM ({targets}) AS t JOIN ({placed}) AS s ON {_all(same)}"
+    return (
+        f"SELECT {TIME} FROM {days} UNION SELECT {time} FROM ({targets}) AS t"
+        f" JOIN ({placed}) AS s ON {_join_conditions(same)}"
+    )
 
 
 def chain_pairs(outer: str, inner: str, apart: Sequence[str], carried: Sequence[str]) -> str:
@@ -254,13 +257,16 @@ def write_last_days(
     if not last.carried:
         there = [f"w.{PLACE} = d.{PLACE}", *(f"w.{account[2:]} IS NOT DISTINCT FROM {account}" for account in accounts)]
         join_accounts = (
-            f" JOIN (SELECT DISTINCT {', '.join(accounts)} FROM {valued} AS v) AS v ON {_all(same)}" if accounts else ""
+            f" JOIN (SELECT DISTINCT {', '.join(accounts)} FROM {valued} AS v) AS v ON {_join_conditions(same)}"
+            if accounts
+            else ""
         )
         # Rows without a date are the last ones only if the cell has no others.
         choices = f"max(w.{PLACE}) FILTER ({dated}), max(d.{PLACE}) FILTER ({dated}), max(w.{PLACE}), max(d.{PLACE})"
         columns = ", ".join([*keys, *shown, f"coalesce({choices}) AS {PLACE}"])
         return (
-            f"SELECT {columns}\nFROM {days} AS d{join_accounts} LEFT JOIN {valued} AS w ON {_all(there)} GROUP BY ALL"
+            f"SELECT {columns}\nFROM {days} AS d{join_accounts}"
+            f" LEFT JOIN {valued} AS w ON {_join_conditions(there)} GROUP BY ALL"
         )
     end = f"coalesce(max(d.{PLACE}) FILTER ({dated}), max(d.{PLACE}))"
     end = f"min(d.{PLACE}) FILTER ({dated}) - 1" if last.before else end
@@ -272,9 +278,9 @@ def write_last_days(
     valid = [f"v.{PLACE} <= d.{PLACE}", f"d.{PLACE} < v.{_UNTIL}", *same]
     return (
         f"SELECT {', '.join([*keys, *shown, f'max(v.{PLACE}) AS {PLACE}'])}\nFROM ({ends}) AS d"
-        f"\nJOIN (SELECT *, {until} FROM {valued} AS v) AS v ON {_all(valid)} GROUP BY ALL"
+        f"\nJOIN (SELECT *, {until} FROM {valued} AS v) AS v ON {_join_conditions(valid)} GROUP BY ALL"
     )
 
 
-def _all(conditions: Sequence[str]) -> str:
+def _join_conditions(conditions: Sequence[str]) -> str:
     return " AND ".join(conditions) or "true"

@@ -418,7 +418,7 @@ class ContinuousQueries:
         for known, task in followed.messages:
             if known.before is effect.before and known.version == effect.version:
                 return task
-        task = asyncio.create_task(_message_of(effect))
+        task = asyncio.create_task(_build_message(effect))
         followed.messages.append((effect, task))
         return task
 
@@ -432,7 +432,7 @@ class ContinuousQueries:
         return f"<ContinuousQueries {self.questions} queries of {len(self._sources)} cubes>"
 
 
-async def _message_of(effect: SendAnswer) -> AnswerMessage:
+async def _build_message(effect: SendAnswer) -> AnswerMessage:
     """Find the difference between two results. If most rows differ, send the whole result."""
     if effect.before is effect.after:
         return AnswerMessage(effect.after, effect.version, fresh=False)

@@ -181,19 +181,19 @@ def step(watch: Watch, event: Event, now_s: float) -> tuple[Watch, tuple[Effect,
     """Return the next state of a watch, and the effects to carry out."""
     skipped: tuple[Effect, ...] = ()
     if isinstance(event, FollowerEvent):
-        watch = _changed_by_follower(watch, event)
+        watch = _apply_follower_event(watch, event)
     elif isinstance(event, Committed):
-        before, watch = watch, _with_news(watch, event.news)
+        before, watch = watch, _record_commit(watch, event.news)
         skipped = (Skip(),) if watch.version > before.version else ()
     elif isinstance(event, Answered | Untouched | Failed):
         skipped = (Skip(),) if isinstance(event, Untouched) else ()
-        watch = _after_run(watch, event, now_s)
-    watch, runs = _with_run(watch, now_s)
-    watch, messages = _with_messages(watch)
+        watch = _finish_run(watch, event, now_s)
+    watch, runs = _schedule_run(watch, now_s)
+    watch, messages = _send_messages(watch)
     return watch, (*skipped, *runs, *messages)
 
 
-def _changed_by_follower(watch: Watch, event: FollowerEvent) -> Watch:
+def _apply_follower_event(watch: Watch, event: FollowerEvent) -> Watch:
     followers = dict(watch.followers)
     known = followers.get(event.follower)
     if isinstance(event, Subscribed):
@@ -209,14 +209,14 @@ def _changed_by_follower(watch: Watch, event: FollowerEvent) -> Watch:
     return replace(watch, followers=MappingProxyType(followers))
 
 
-def _with_news(watch: Watch, news: CommitNews) -> Watch:
+def _record_commit(watch: Watch, news: CommitNews) -> Watch:
     """Record a commit, unless the result already includes it."""
     if news.tables is not None and news.version <= watch.version:
         return watch
-    return _without_irrelevant_news(replace(watch, news=news.after(watch.news)))
+    return _drop_irrelevant_news(replace(watch, news=news.after(watch.news)))
 
 
-def _without_irrelevant_news(watch: Watch) -> Watch:
+def _drop_irrelevant_news(watch: Watch) -> Watch:
     """If the commits changed only tables that the query does not read, mark the result as true for their version."""
     pending = watch.news
     if watch.running or watch.answer is None or watch.failure is not None or pending is None:
@@ -226,7 +226,7 @@ def _without_irrelevant_news(watch: Watch) -> Watch:
     return replace(watch, version=pending.version, news=None)
 
 
-def _after_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float) -> Watch:
+def _finish_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float) -> Watch:
     watch = replace(watch, running=False, next_s=now_s + watch.pace_s)
     if isinstance(event, Failed):
         if not event.passing:
@@ -239,10 +239,10 @@ def _after_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float)
     # The result may include commits that arrived while the query was running.
     if pending is not None and pending.tables is not None and pending.version <= event.version:
         pending = None
-    return _without_irrelevant_news(replace(watch, version=event.version, news=pending, failure=None, failures=0))
+    return _drop_irrelevant_news(replace(watch, version=event.version, news=pending, failure=None, failures=0))
 
 
-def _with_run(watch: Watch, now_s: float) -> tuple[Watch, tuple[Effect, ...]]:
+def _schedule_run(watch: Watch, now_s: float) -> tuple[Watch, tuple[Effect, ...]]:
     """Run the query if there is a reason and no run is active, or wake up later."""
     failed = watch.failures > 0
     first = watch.answer is None and watch.failure is None
@@ -256,7 +256,7 @@ def _with_run(watch: Watch, now_s: float) -> tuple[Watch, tuple[Effect, ...]]:
     return replace(watch, running=True, news=None), (run,)
 
 
-def _with_messages(watch: Watch) -> tuple[Watch, tuple[Effect, ...]]:
+def _send_messages(watch: Watch) -> tuple[Watch, tuple[Effect, ...]]:
     """Send each follower that can receive a message what it does not know yet."""
     followers = dict(watch.followers)
     effects = list[Effect]()
@@ -308,7 +308,7 @@ def settled(before: CellSet, after: CellSet) -> CellSet:
         return after
     known = dict(zip(_keys(before), before.rows, strict=True))
     rows = [
-        old if (old := known.get(key)) is not None and _alike(old, row, NOISE) else row
+        old if (old := known.get(key)) is not None and _are_alike(old, row, NOISE) else row
         for key, row in zip(_keys(after), after.rows, strict=True)
     ]
     same = len(rows) == len(before.rows) and all(a is b for a, b in zip(rows, before.rows, strict=True))
@@ -345,9 +345,9 @@ def changes_between(before: CellSet, after: CellSet) -> CellChanges | None:
     unchanged: list[tuple[int, int]] = []
     for place, (key, row) in enumerate(zip(_keys(after), after.rows, strict=True)):
         was = old.get(key)
-        if was is not None and _alike(before.rows[was], row, 0.0):
+        if was is not None and _are_alike(before.rows[was], row, 0.0):
             unchanged.append((was, place))
-    unchanged = _in_both_orders(unchanged)
+    unchanged = _select_ascending_pairs(unchanged)
     changes = _without(unchanged, before, after)
     return changes if len(changes) * 2 <= max(len(after), 2) else None
 
@@ -376,7 +376,7 @@ def _member(value: object) -> object:
     return type(value) if isinstance(value, float) and math.isnan(value) else value
 
 
-def _alike(old: Row, row: Row, noise: float) -> bool:
+def _are_alike(old: Row, row: Row, noise: float) -> bool:
     return old is row or old == row or all(_same(a, b, noise) for a, b in zip(old, row, strict=True))
 
 
@@ -386,10 +386,10 @@ def _same(a: object, b: object, noise: float) -> bool:
     return a == b
 
 
-def _in_both_orders(pairs: list[tuple[int, int]]) -> list[tuple[int, int]]:
+def _select_ascending_pairs(pairs: list[tuple[int, int]]) -> list[tuple[int, int]]:
     """Return the largest selection of the pairs that ascends in both numbers. The pairs already ascend in the second.
 
-    >>> _in_both_orders([(2, 0), (0, 1), (1, 2)])
+    >>> _select_ascending_pairs([(2, 0), (0, 1), (1, 2)])
     [(0, 1), (1, 2)]
     """
     if all(a[0] < b[0] for a, b in pairwise(pairs)):

@@ -50,14 +50,14 @@ class ArrowCellSet(CellSet):
 
         super().__init__(cube, columns, rows=[], versions=versions, elapsed_ms=elapsed_ms)
         self._rows = None
-        schema = _schema(columns)
-        self.table = pa.table(_arrays(cast("pa.Table", table), schema, grouped), schema=schema)
+        schema = _build_schema(columns)
+        self.table = pa.table(_convert_columns(cast("pa.Table", table), schema, grouped), schema=schema)
 
     @property
     def data(self) -> Sequence[list[object]]:
         """The cells by column."""
         if self._data is None:
-            self._data = [_python_values(self.table.column(i)) for i in range(len(self.columns))]
+            self._data = [_convert_to_python(self.table.column(i)) for i in range(len(self.columns))]
         return self._data
 
     @property
@@ -71,7 +71,7 @@ class ArrowCellSet(CellSet):
         return int(self.table.num_rows)
 
 
-def _python_values(column: pa.ChunkedArray) -> list[object]:
+def _convert_to_python(column: pa.ChunkedArray) -> list[object]:
     import pyarrow as pa
 
     zone = column.type.tz if pa.types.is_timestamp(column.type) else None
@@ -86,8 +86,8 @@ def to_table(cell_set: CellSet) -> pa.Table:
     import pyarrow as pa
 
     if isinstance(cell_set, ArrowCellSet):
-        return cell_set.table.replace_schema_metadata(_metadata(cell_set))
-    schema = _schema(cell_set.columns).with_metadata(_metadata(cell_set))
+        return cell_set.table.replace_schema_metadata(_build_metadata(cell_set))
+    schema = _build_schema(cell_set.columns).with_metadata(_build_metadata(cell_set))
     columns = [*cell_set.data, cell_set.grouping]
     return pa.table(
         [pa.array(values, field.type) for values, field in zip(columns, schema, strict=True)], schema=schema
@@ -114,11 +114,11 @@ def read_ipc(file: IO[bytes], limit: UnpackedLimit | None = None) -> ArrowStream
         file.seek(0)
         if not is_file:
             stream = pa.ipc.open_stream(file)
-            return _checked(stream.schema, stream, limit)
+            return _check_batches(stream.schema, stream, limit)
         reader = pa.ipc.open_file(file)
     except (pa.ArrowException, OSError) as error:
         raise ValueError(str(error)) from error
-    return _checked(reader.schema, (reader.get_batch(place) for place in range(reader.num_record_batches)), limit)
+    return _check_batches(reader.schema, (reader.get_batch(place) for place in range(reader.num_record_batches)), limit)
 
 
 def read_parquet(file: IO[bytes], limit: UnpackedLimit | None = None) -> ArrowStream:
@@ -137,17 +137,17 @@ def read_parquet(file: IO[bytes], limit: UnpackedLimit | None = None) -> ArrowSt
     try:
         parquet = pq.ParquetFile(file)
         if limit is None:
-            return _checked(parquet.schema_arrow, parquet.iter_batches(BATCH_ROWS_MAX), None)
+            return _check_batches(parquet.schema_arrow, parquet.iter_batches(BATCH_ROWS_MAX), None)
         check_footer(parquet.metadata, file.seek(0, io.SEEK_END))
         check_chunks(parquet, limit)
         rows = batch_rows(parquet, limit)
         parquet = pq.ParquetFile(file, read_dictionary=repeated_texts(parquet))
-        return _checked(parquet.schema_arrow, parquet.iter_batches(rows), limit)
+        return _check_batches(parquet.schema_arrow, parquet.iter_batches(rows), limit)
     except (pa.ArrowException, OSError) as error:
         raise ValueError(str(error)) from error
 
 
-def _checked(schema: pa.Schema, batches: Iterable[pa.RecordBatch], limit: UnpackedLimit | None) -> ArrowStream:
+def _check_batches(schema: pa.Schema, batches: Iterable[pa.RecordBatch], limit: UnpackedLimit | None) -> ArrowStream:
     """Return batches after checking their offsets, texts and sizes, because clients sent them."""
     import pyarrow as pa
 
@@ -186,10 +186,10 @@ def cell_pieces(cells: CellStream) -> Iterator[bytes]:
     """Yield the bytes of an Arrow IPC stream while the rows are still being read."""
     import pyarrow as pa
 
-    schema = _schema(cells.columns).with_metadata(_metadata(cells))
+    schema = _build_schema(cells.columns).with_metadata(_build_metadata(cells))
     batches = (cast("pa.RecordBatch", batch) for batch in cells)
-    return _ipc_pieces(
-        schema, (pa.record_batch(_arrays(batch, schema, cells.grouped), schema=schema) for batch in batches)
+    return _encode_ipc_stream(
+        schema, (pa.record_batch(_convert_columns(batch, schema, cells.grouped), schema=schema) for batch in batches)
     )
 
 
@@ -199,7 +199,7 @@ def replace_metadata(stream: bytes, key: str, value: str) -> bytes:
 
     reader = pa.ipc.open_stream(stream)
     schema = reader.schema.with_metadata({**reader.schema.metadata, key.encode(): value.encode()})
-    return b"".join(_ipc_pieces(schema, iter(reader)))
+    return b"".join(_encode_ipc_stream(schema, iter(reader)))
 
 
 class FunctionResultError(ValueError):
@@ -228,11 +228,11 @@ def apply_function(cells: ArrowTable, function: Callable[..., object], kind: Dat
     for grouping in pc.unique(table.column(1)):
         part = table.filter(pc.equal(table.column(1), grouping))
         results = function(*(column.combine_chunks() for column in part.columns[2:]))
-        pieces.append(pa.table({"row": part.column(0), "value": _result(results, part.num_rows, wanted)}))
+        pieces.append(pa.table({"row": part.column(0), "value": _convert_results(results, part.num_rows, wanted)}))
     return cast("ArrowStream", pa.concat_tables(pieces))
 
 
-def _result(results: object, count: int, wanted: pa.DataType) -> pa.Array:
+def _convert_results(results: object, count: int, wanted: pa.DataType) -> pa.Array:
     import pyarrow as pa
 
     if isinstance(results, pa.ChunkedArray):
@@ -243,26 +243,28 @@ def _result(results: object, count: int, wanted: pa.DataType) -> pa.Array:
         array = results if isinstance(results, pa.Array) else pa.array(results)
         if len(array) != count:
             raise FunctionResultError(f"returned {len(array)} results for {count} cells")
-        if _value_kind(array.type) not in ("null", _value_kind(wanted)):
+        if _classify_type(array.type) not in ("null", _classify_type(wanted)):
             raise FunctionResultError(f"returned {array.type}, not {wanted}")
         return array.cast(wanted)
     except (pa.ArrowException, TypeError, OverflowError) as error:
         raise FunctionResultError(f"returned what is not {wanted}: {str(error).partition(chr(10))[0]}") from error
 
 
-def _value_kind(kind: pa.DataType) -> str:
+def _classify_type(kind: pa.DataType) -> str:
     """Return the kind of the values of a type. Casts must not turn text into numbers, or numbers into text."""
     import pyarrow as pa
 
     if pa.types.is_dictionary(kind):
-        return _value_kind(kind.value_type)
+        return _classify_type(kind.value_type)
     if pa.types.is_list(kind) or pa.types.is_large_list(kind) or pa.types.is_fixed_size_list(kind):
-        return f"list of {_value_kind(kind.value_type)}"
+        return f"list of {_classify_type(kind.value_type)}"
     if pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind):
         return "number"
     if pa.types.is_string(kind) or pa.types.is_large_string(kind) or pa.types.is_string_view(kind):
         return "text"
-    return "date" if pa.types.is_date(kind) else "time" if pa.types.is_timestamp(kind) else str(kind)
+    if pa.types.is_date(kind):
+        return "date"
+    return "time" if pa.types.is_timestamp(kind) else str(kind)
 
 
 def row_pieces(rows: RowSet) -> Iterator[bytes]:
@@ -276,7 +278,7 @@ def row_pieces(rows: RowSet) -> Iterator[bytes]:
     if rows.partial:
         metadata |= {"partial": "true", "missing": json.dumps(rows.missing, default=value_text)}
     schema = pa.schema(fields, metadata=metadata)
-    yield from _ipc_pieces(schema, (_cast(batch, schema) for batch in rows.record_batches()))
+    yield from _encode_ipc_stream(schema, (_cast_batch(batch, schema) for batch in rows.record_batches()))
 
 
 def write_ipc(rows: object) -> bytes:
@@ -284,7 +286,7 @@ def write_ipc(rows: object) -> bytes:
     import pyarrow as pa
 
     table = pa.table(rows)
-    return b"".join(_ipc_pieces(table.schema, iter(table.to_batches())))
+    return b"".join(_encode_ipc_stream(table.schema, iter(table.to_batches())))
 
 
 def read_table(data: bytes) -> ArrowTable:
@@ -408,14 +410,14 @@ def cell_stream(cells: CellSet) -> CellStream:
     return stream
 
 
-def _schema(columns: Sequence[CellColumn]) -> pa.Schema:
+def _build_schema(columns: Sequence[CellColumn]) -> pa.Schema:
     import pyarrow as pa
 
     fields = [pa.field(column.name, arrow_type(column.type)) for column in columns]
     return pa.schema([*fields, pa.field(GROUPING, pa.int64())])
 
 
-def _metadata(cells: CellSet | CellStream) -> dict[str, str]:
+def _build_metadata(cells: CellSet | CellStream) -> dict[str, str]:
     metadata = {"cube": cells.cube, "versions": json.dumps(cells.versions), "partial": json.dumps(cells.partial)}
     if cells.partial:
         metadata["missing"] = json.dumps(cells.missing, default=value_text)
@@ -426,7 +428,7 @@ def _metadata(cells: CellSet | CellStream) -> dict[str, str]:
     return metadata
 
 
-def _arrays(cells: pa.Table | pa.RecordBatch, schema: pa.Schema, grouped: bool) -> list[pa.Array]:
+def _convert_columns(cells: pa.Table | pa.RecordBatch, schema: pa.Schema, grouped: bool) -> list[pa.Array]:
     """Return the engine's columns in the types of the result. The grouping bits are zero if there are no totals."""
     import pyarrow as pa
 
@@ -435,7 +437,7 @@ def _arrays(cells: pa.Table | pa.RecordBatch, schema: pa.Schema, grouped: bool) 
     return [*(cells.column(i).cast(schema.field(i).type) for i in places), bits.cast(pa.int64())]
 
 
-def _cast(batch: object, schema: pa.Schema) -> pa.RecordBatch:
+def _cast_batch(batch: object, schema: pa.Schema) -> pa.RecordBatch:
     """Return a batch of the engine in the types of the result."""
     import pyarrow as pa
 
@@ -443,7 +445,7 @@ def _cast(batch: object, schema: pa.Schema) -> pa.RecordBatch:
     return pa.record_batch([cells.column(i).cast(field.type) for i, field in enumerate(schema)], schema=schema)
 
 
-def _ipc_pieces(schema: pa.Schema, batches: Iterable[pa.RecordBatch]) -> Iterator[bytes]:
+def _encode_ipc_stream(schema: pa.Schema, batches: Iterable[pa.RecordBatch]) -> Iterator[bytes]:
     """Yield the bytes of an IPC stream as soon as they are known: the schema, each batch, the end."""
     import pyarrow as pa
 

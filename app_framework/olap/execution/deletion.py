@@ -50,7 +50,7 @@ def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
     parts: list[str] = []
     listed: dict[str, In] = {}
     for name, body in where.items():
-        predicate = _predicate(table, str(name), body, problems)
+        predicate = _read_predicate(table, str(name), body, problems)
         if predicate is not None:
             parts.append(writer.write(predicate))
             if isinstance(predicate.filter, In):
@@ -79,7 +79,7 @@ def _list_keys(table: TableSchema, listed: Mapping[str, In]) -> list[tuple[objec
     return [*product(*values)]
 
 
-def _predicate(table: TableSchema, name: str, body: object, problems: list[QueryProblem]) -> Predicate | None:
+def _read_predicate(table: TableSchema, name: str, body: object, problems: list[QueryProblem]) -> Predicate | None:
     field = f"where.{name}"
     column = table.columns.get(name)
     try:
@@ -92,13 +92,13 @@ def _predicate(table: TableSchema, name: str, body: object, problems: list[Query
         problems.append(QueryProblem(INVALID_QUERY, field, text, near_matches(name, table.columns)))
         return None
     try:
-        return Predicate(_level(table, column), _typed(filter_, column))
+        return Predicate(_build_level(table, column), _convert_members(filter_, column))
     except (MemberError, FilterShapeError) as error:
         problems.append(QueryProblem(INVALID_QUERY, field, f"{str(error).rstrip('.')}."))
         return None
 
 
-def _typed(filter_: Filter, column: Column) -> In | NotIn | Between | StartsWith:
+def _convert_members(filter_: Filter, column: Column) -> In | NotIn | Between | StartsWith:
     """Return the filter with members converted to the type of the column."""
     if isinstance(filter_, AtPath):
         raise FilterShapeError("a path filters a hierarchy; a column has none")
@@ -115,7 +115,7 @@ def _member(value: object, column: Column) -> object:
     return None if value is None else parse_member(value, column.type)
 
 
-def _level(table: TableSchema, column: Column) -> Level:
+def _build_level(table: TableSchema, column: Column) -> Level:
     """Return a column of the table as a level, because conditions are written over levels."""
     sql = f"{quote(table.name)}.{quote(column.name)}"
     expression = Expression(column.name, sql, sql, frozenset())

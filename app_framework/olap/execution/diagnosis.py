@@ -38,16 +38,16 @@ def diagnose(
         return error
     if TOO_MANY_MEMBERS in error.reason:
         return QueryError.of([QueryProblem(INVALID_QUERY, "all-members", f"{TOO_MANY_MEMBERS}; filter them.")])
-    if (failed := _failure(cursor, plan.only(), aggregating)) is not None:
+    if (failed := _find_failure(cursor, plan.only(), aggregating)) is not None:
         return QueryError.of([QueryProblem(INVALID_QUERY, "levels", f"a level cannot be computed: {failed.reason}")])
     for position, measure in enumerate(plan.computed):
-        if (failed := _failure(cursor, plan.only(measure), aggregating)) is not None:
+        if (failed := _find_failure(cursor, plan.only(measure), aggregating)) is not None:
             field = f"measures[{position}]" if position < len(plan.measures) else f"having.{measure.name}"
             return MeasureOverflowError(measure.name, field, failed.reason)
-    return _without_values(error, plan)
+    return _hide_values(error, plan)
 
 
-def _failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> EngineError | None:
+def _find_failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> EngineError | None:
     try:
         with running_functions(cursor, plan, ROWS_MAX) as run, aggregating(cursor) as aggregate:
             statement = write_sql(plan, run_functions=run, aggregate=aggregate)
@@ -56,10 +56,10 @@ def _failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> Engin
     except EngineError as error:
         if error.kind == "interrupted":  # the time is over, which is not an error in the query
             raise
-        return _without_values(error, plan)
+        return _hide_values(error, plan)
     return None
 
 
-def _without_values(error: EngineError, plan: QueryPlan) -> EngineError:
+def _hide_values(error: EngineError, plan: QueryPlan) -> EngineError:
     """Return the error without its reason if that may quote the value of a row that the user must not read."""
     return error if plan.tree.rule is None else EngineError(error.path, "a value does not fit its type", error.kind)

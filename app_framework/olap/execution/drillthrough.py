@@ -212,7 +212,7 @@ def plan_rows(model: CubeModel, drillthrough: Drillthrough, known: Sequence[Quer
         QueryError: the drillthrough has errors; all of them are reported.
     """
     problems = ProblemList(known)
-    columns = _row_columns(model, drillthrough.columns, problems)
+    columns = _resolve_columns(model, drillthrough.columns, problems)
     order = tuple(_list_sort_keys(model, drillthrough.query.orders, problems))
     cell = plan_cell(model, drillthrough.coordinates, drillthrough.query, problems)
     read = (*columns, *(key.column for key in order))
@@ -248,13 +248,13 @@ def _write(plan: RowPlan, select: str, joins: Sequence[Join]) -> Statement:
     return Statement("\n".join(lines), tuple(where.parameters), grouped=False)
 
 
-def _row_columns(model: CubeModel, names: Sequence[str], problems: list[QueryProblem]) -> tuple[RowColumn, ...]:
+def _resolve_columns(model: CubeModel, names: Sequence[str], problems: list[QueryProblem]) -> tuple[RowColumn, ...]:
     tree = model.joins
     if not names:
         if not tree.base.columns:
             text = "you may read no column of the base table. List columns of joined tables, or levels by full name."
             problems.append(QueryProblem(INVALID_QUERY, "columns", text))
-        return tuple(_column(tree, name, (name,)) for name in tree.base.columns)
+        return tuple(_resolve_column(tree, name, (name,)) for name in tree.base.columns)
     found = (_find_column(model, name, f"columns[{position}]", problems) for position, name in enumerate(names))
     return tuple(filter(None, found))
 
@@ -262,7 +262,7 @@ def _row_columns(model: CubeModel, names: Sequence[str], problems: list[QueryPro
 def _find_column(model: CubeModel, name: str, field: str, problems: list[QueryProblem]) -> RowColumn | None:
     """Return a column of a table, a level or a share. If there is none of that name, add a problem."""
     try:
-        return _column(model.joins, name, _steps(name))
+        return _resolve_column(model.joins, name, _split_path(name))
     except UnresolvedNameError as error:
         levels = [level for level in model.find_levels(name) if not level.derived]
         for level in levels:
@@ -341,15 +341,15 @@ def _find_share(model: CubeModel, name: str) -> RowColumn | None:
     return RowColumn(name, measure.joins, f"CAST({counted} AS BIGINT)", measure.type)
 
 
-def _column(tree: JoinTree, name: str, steps: tuple[str, ...]) -> RowColumn:
+def _resolve_column(tree: JoinTree, name: str, steps: tuple[str, ...]) -> RowColumn:
     join, column = tree.column(steps)
     return RowColumn(name, frozenset({join.path}), f"{quote(join.alias)}.{quote(column.name)}", column.type)
 
 
-def _steps(text: str) -> tuple[str, ...]:
+def _split_path(text: str) -> tuple[str, ...]:
     """Return the parts of a dotted path. A part that contains a dot is in double quotes.
 
-    >>> _steps('orders."a.b"')
+    >>> _split_path('orders."a.b"')
     ('orders', 'a.b')
     """
     if _STEPS.fullmatch(text) is None:
@@ -474,7 +474,7 @@ class RowSet:
             if column.type.startswith(_TEXT_TYPES) or column.type.endswith("[]")
         ]
         for rows in self.pieces():
-            yield write(_as_text(rows, as_text))
+            yield write(_convert_to_text(rows, as_text))
 
     def head(self) -> dict[str, object]:
         """Return the JSON document of the result without its rows."""
@@ -505,7 +505,7 @@ class RowSet:
         return f"<RowSet of cube {self.cube!r}: {self.count:,} rows, {len(self.columns)} columns>"
 
 
-def _as_text(rows: list[Row], positions: Sequence[int]) -> list[Row]:
+def _convert_to_text(rows: list[Row], positions: Sequence[int]) -> list[Row]:
     """Return the rows with the values at some positions converted to text."""
     for at in positions:
         rows = [(*row[:at], value_text(row[at]), *row[at + 1 :]) for row in rows]

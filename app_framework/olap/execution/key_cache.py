@@ -117,7 +117,7 @@ class KeyReader:
         distinct = f"SELECT DISTINCT {names(column.name for column in columns)} FROM {tree.from_clause(())}"
         values = [*(level.sql for level in levels), *filter(None, (key.level.order.key for key in plan.keys))]
         chosen = f"SELECT DISTINCT ON ({', '.join(values)}) {base}.* FROM "
-        name = chosen + _over(tree, f"({distinct})").from_clause(plan.joins), plan.time_zone
+        name = chosen + _replace_base_rows(tree, f"({distinct})").from_clause(plan.joins), plan.time_zone
         used_name = (distinct, plan.time_zone)
         tables = plan.tables
         keys = self._get(name, tables)
@@ -164,7 +164,7 @@ class KeyReader:
         """Yield the tree with keys in the place of its base table."""
         typed = [f"CAST(k{i} AS {column.type.sql}) AS {quote(column.name)}" for i, column in enumerate(columns)]
         with self.cursor.registered("##keys", rows):
-            yield _over(tree, f"(SELECT {', '.join(typed)} FROM {quote('##keys')})")
+            yield _replace_base_rows(tree, f"(SELECT {', '.join(typed)} FROM {quote('##keys')})")
 
 
 class _KeyRows(BaseRows):
@@ -205,6 +205,6 @@ def _list_levels(plan: QueryPlan) -> list[Level]:
     return sorted(levels, key=lambda level: level.full_name)
 
 
-def _over(tree: JoinTree, rows: str) -> JoinTree:
+def _replace_base_rows(tree: JoinTree, rows: str) -> JoinTree:
     """Return a tree with other rows of its base table. They have passed the rule, which is not applied again."""
     return JoinTree.at(tree, {**tree.sources, tree.base.name: rows})

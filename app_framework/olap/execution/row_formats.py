@@ -76,9 +76,9 @@ def read_rows(file: IO[bytes], row_format: RowFormat, table: TableSchema, limit:
             inserted.
     """
     if row_format == "csv":
-        return Insert(table.name, _csv_rows(file, table), texts=True)
+        return Insert(table.name, _read_csv_rows(file, table), texts=True)
     if row_format in ("json", "ndjson"):
-        read_json = _json_rows if row_format == "json" else _ndjson_rows
+        read_json = _read_json_rows if row_format == "json" else _read_ndjson_rows
         if isinstance(file, io.BytesIO) and len(content := file.getvalue()) <= SMALL_BYTES:
             with suppress(RowFormatError):  # the commit raises it, as for a large file
                 return Insert(table.name, [*read_json(io.BytesIO(content[file.tell() :]))])
@@ -114,7 +114,7 @@ _DECODER = json.JSONDecoder(parse_float=Decimal, parse_constant=_refuse_constant
 """A JSON decoder that keeps every digit, because it reads numbers with a fraction as `Decimal`."""
 
 
-def _json_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
+def _read_json_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
     """Yield the rows of a list, or the only row."""
     with _text_of(file) as text:
         document = JsonDocument(text, _DECODER, ROW_VALUES_MAX)
@@ -142,7 +142,7 @@ def _row(value: object) -> IncomingRow:
     return BadRow("a row is an object with the table's columns", repr(value)[:TEXT_SHOWN_MAX])
 
 
-def _ndjson_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
+def _read_ndjson_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
     while line := file.readline(ROW_CHARS_MAX):
         if len(line) == ROW_CHARS_MAX:
             raise RowFormatError("ndjson", f"has a line of more than {ROW_CHARS_MAX:,} bytes")
@@ -151,13 +151,13 @@ def _ndjson_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
         if not line.strip():
             continue
         try:
-            yield _row(_loads(line))
+            yield _row(_decode_json(line))
         except ValueError as error:
             text = line.decode("utf-8", "backslashreplace").rstrip("\n")
             yield BadRow(f"it is not JSON: {error}", text[:TEXT_SHOWN_MAX])
 
 
-def _loads(text: bytes) -> object:
+def _decode_json(text: bytes) -> object:
     decoded = text.decode("utf-8-sig").strip(" \t\r\n")
     try:
         value: object = _DECODER.decode(decoded)
@@ -166,11 +166,11 @@ def _loads(text: bytes) -> object:
     return value
 
 
-def _csv_rows(file: IO[bytes], table: TableSchema) -> Iterator[IncomingRow]:
+def _read_csv_rows(file: IO[bytes], table: TableSchema) -> Iterator[IncomingRow]:
     """Yield the lines below the header, each by its columns (RFC 4180)."""
     with _text_of(file) as text:
         size = _RowSize()
-        yield from _cells(csv.reader(_csv_lines(text, size), strict=True), size, table)
+        yield from _cells(csv.reader(_read_csv_lines(text, size), strict=True), size, table)
 
 
 def _cells(lines: _Lines, size: _RowSize, table: TableSchema) -> Iterator[IncomingRow]:
@@ -210,7 +210,7 @@ class _RowSize:
             raise csv.Error(f"the row has more than {ROW_VALUES_MAX:,} commas")
 
 
-def _csv_lines(text: io.TextIOWrapper, size: _RowSize) -> Iterator[str]:
+def _read_csv_lines(text: io.TextIOWrapper, size: _RowSize) -> Iterator[str]:
     while line := text.readline(ROW_CHARS_MAX):
         size.chars += len(line)
         if size.chars > ROW_VALUES_MAX:

@@ -67,11 +67,11 @@ class UnpackedSize:
 
         kind = array.type
         if pa.types.is_dictionary(kind) and _is_text(kind.value_type):
-            self.add(pc.sum(_lengths(array.dictionary).take(array.indices)).as_py() or 0)
+            self.add(pc.sum(_measure_texts(array.dictionary).take(array.indices)).as_py() or 0)
         elif pa.types.is_dictionary(kind):
             self._add_in_pieces(array)
         elif pa.types.is_string_view(kind) or pa.types.is_binary_view(kind):
-            self.add(pc.sum(_lengths(array)).as_py() or 0)
+            self.add(pc.sum(_measure_texts(array)).as_py() or 0)
         elif pa.types.is_run_end_encoded(kind):
             self.add(len(array) * array.values.nbytes)
         elif _is_list(kind):
@@ -101,7 +101,7 @@ def check_messages(file: IO[bytes], limit: UnpackedLimit) -> None:
     size = UnpackedSize(limit)
     with suppress(pa.ArrowException, OSError, struct.error):
         for message in pa.ipc.MessageReader.open_stream(file):
-            for buffer_size in _buffer_sizes(bytes(message.metadata), message.body):
+            for buffer_size in _read_buffer_sizes(bytes(message.metadata), message.body):
                 size.add(buffer_size)
 
 
@@ -171,7 +171,7 @@ def _is_list(kind: pa.DataType) -> bool:
     return any(test(kind) for test in (*tests, pa.types.is_large_list_view))
 
 
-def _lengths(texts: pa.Array) -> pa.Array:
+def _measure_texts(texts: pa.Array) -> pa.Array:
     """Return the bytes of each text."""
     import pyarrow as pa
     import pyarrow.compute as pc
@@ -187,7 +187,7 @@ def _lengths(texts: pa.Array) -> pa.Array:
     return pc.if_else(texts.is_valid(), lengths, 0)
 
 
-def _buffer_sizes(metadata: bytes, body: pa.Buffer | None) -> Iterator[int]:
+def _read_buffer_sizes(metadata: bytes, body: pa.Buffer | None) -> Iterator[int]:
     """Yield the unpacked size of each buffer of a message, whose description is a FlatBuffers table."""
     if body is None or not body.size:
         return

@@ -116,7 +116,7 @@ class OlapHttpAutoConfiguration:
         return Routes(
             import_later("app_framework.olap.http.routes:router", ("/cubes",)),
             ("cubes", ABOUT_CUBES),
-            (Direct("POST", "/cubes/{cube}/query", _cube_query),),
+            (Direct("POST", "/cubes/{cube}/query", _import_query_handler),),
             access_rules=ACCESS_RULES,
             data_use=DATA_USE,
         )
@@ -142,7 +142,7 @@ class OlapHttpAutoConfiguration:
             message_bytes_max=bounds.max_message_size,
             send_timeout_s=bounds.patience.total_seconds(),
         )
-        streams = CubeStreams(lambda: _find_whole(context), settings, lambda: _follow_limits(context.environment))
+        streams = CubeStreams(lambda: _find_whole(context), settings, lambda: _read_follow_limits(context.environment))
         if metrics is not None:
             streams.show(metrics)
         return streams
@@ -160,30 +160,30 @@ class OlapHttpAutoConfiguration:
     @bean
     def cube_lineage(self, context: ApplicationContext) -> Lineage:
         """The analytic tables of this node behind each cube."""
-        find: Callable[[], Manager] = cache(lambda: context[_manager_type()])
+        find: Callable[[], Manager] = cache(lambda: context[_import_manager_type()])
         return Lineage(
             "cube", "table", lambda cube: find().unrestricted()._tables_behind(cube), lambda: find()._current
         )
 
 
-def _cube_query() -> Callable[[Request, str], Awaitable[Response]]:
+def _import_query_handler() -> Callable[[Request, str], Awaitable[Response]]:
     from app_framework.olap.http.routes import query_directly
 
     return query_directly
 
 
-def _manager_type() -> type[Any]:
+def _import_manager_type() -> type[Any]:
     from app_framework.olap import Manager
 
     return Manager
 
 
 def _find_whole(context: ApplicationContext) -> Manager:
-    manager: Manager = context[_manager_type()]
+    manager: Manager = context[_import_manager_type()]
     return manager.unrestricted()
 
 
-def _follow_limits(environment: Environment) -> FollowLimits:
+def _read_follow_limits(environment: Environment) -> FollowLimits:
     from app_framework.olap.continuous.service import FollowLimits
     from app_framework.olap.properties import OlapProperties
 

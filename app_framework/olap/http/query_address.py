@@ -77,7 +77,7 @@ def type_in(description: Mapping[str, Any], name: str) -> str:
     """Return the type of a level, tree or measure in the description of a cube; an empty text if there is none."""
     if name == BRANCH_LEVEL:
         return "string"
-    for level in _levels(description):
+    for level in _iterate_levels(description):
         if f".{level['full_name']}".endswith(f".{name}") or name in level.get("aliases", ()):
             return str(level["type"])
     for dimension in description["dimensions"]:
@@ -90,7 +90,7 @@ def type_in(description: Mapping[str, Any], name: str) -> str:
     return next((str(measure["type"]) for measure in measures), "")
 
 
-def _levels(description: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+def _iterate_levels(description: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     for dimension in description["dimensions"]:
         for hierarchy in dimension["hierarchies"]:
             yield from hierarchy["levels"]

@@ -105,14 +105,14 @@ CubeName = Annotated[str, Path(description="The name of a cube.")]
 @answers(f"{SCHEMAS}:Catalogs", headers=ETAG)
 async def list_cubes(request: Request, manager: Autowired[Manager]) -> Response:
     """List the cubes of every catalog with their dimensions, hierarchies, levels and measures."""
-    return _description_response(request, _visible(manager.discovery(), access_of(request)))
+    return _respond_with_description(request, _keep_visible_cubes(manager.discovery(), access_of(request)))
 
 
 @router.get("/cubes/{cube}")
 @answers(f"{SCHEMAS}:CubeDescription", "UNKNOWN_CUBE", headers=ETAG)
 async def describe_cube(cube: CubeName, request: Request, manager: Autowired[Manager]) -> Response:
     """Describe the dimensions, hierarchies, levels and measures of a cube."""
-    return _description_response(request, manager.describe(cube))
+    return _respond_with_description(request, manager.describe(cube))
 
 
 @router.get("/cubes/{cube}/rules")
@@ -199,7 +199,7 @@ async def explain_queries(request: Request, manager: Autowired[Manager]) -> Resp
     explained = await while_connected(request, manager.explain_all([cube_request for cube_request, _ in entries]))
     return _json(
         [
-            _problem(explanation).as_json() if isinstance(explanation, Exception) else explanation
+            _convert_error(explanation).as_json() if isinstance(explanation, Exception) else explanation
             for explanation in explained
         ]
     )
@@ -375,9 +375,9 @@ async def _respond_to_query(cube: str, request: Request, manager: Manager, cache
         return await _respond_with_arrow(parsed, request, cache, read)
     if encoded is None:
         compute = partial(_compute, parsed)
-        encoded = await cache.get(_shared_key(tag, query), compute, partial(while_client_stays, request))
+        encoded = await cache.get(_build_shared_key(tag, query), compute, partial(while_client_stays, request))
     read.note(encoded.rows)
-    return _response_of(encoded)
+    return _build_response(encoded)
 
 
 async def _reuse_answer(parsed: ParsedQuery, cache: AnswerCache) -> EncodedAnswer | None:
@@ -410,10 +410,10 @@ async def _respond_uncached(parsed: ParsedQuery, request: Request, read: Audited
     if parsed.media_type == ARROW:
         stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
         read.note(lambda: stream.rows_read)
-        return await _arrow_response(stream)
+        return await _build_arrow_response(stream)
     encoded = await while_connected(request, _compute(parsed))
     read.note(encoded.rows)
-    return _response_of(encoded)
+    return _build_response(encoded)
 
 
 async def _parse_cached(cube: str, request: Request, manager: Manager, cache: QueryCache) -> ParsedQuery:
@@ -457,7 +457,7 @@ async def _respond_with_arrow(parsed: ParsedQuery, request: Request, cache: Answ
     model = read_state(parsed.cube)
     stream = await while_connected(request, parsed.cube.query_stream(parsed.query))
     read.note(lambda: stream.rows_read)
-    response = await _arrow_response(stream)
+    response = await _build_arrow_response(stream)
     if not is_cacheable(stream) or read_state(parsed.cube) != model:
         return response
     tag = parsed.tag_at(stream.versions)
@@ -466,7 +466,7 @@ async def _respond_with_arrow(parsed: ParsedQuery, request: Request, cache: Answ
         encoded = EncodedAnswer(
             bytes(response.body),
             ARROW,
-            _headers(stream),
+            _write_cell_headers(stream),
             tag,
             response=response,
             rows=stream.rows_read,
@@ -485,28 +485,28 @@ async def _read_query(cube: str, request: Request, manager: Manager) -> CubeQuer
     return query
 
 
-async def _arrow_response(cells: CellStream) -> Response:
+async def _build_arrow_response(cells: CellStream) -> Response:
     """Send a complete response in one piece, and any other while its rows are read."""
     pieces = arrow.cell_pieces(cells)
     if not cells.complete:
-        return PulledResponse(pieces, cells.close, media_type=ARROW, headers=_headers(cells))
-    return Response(await asyncio.to_thread(b"".join, pieces), headers=_headers(cells), media_type=ARROW)
+        return PulledResponse(pieces, cells.close, media_type=ARROW, headers=_write_cell_headers(cells))
+    return Response(await asyncio.to_thread(b"".join, pieces), headers=_write_cell_headers(cells), media_type=ARROW)
 
 
 async def rows_response(rows: RowSet, media_type: str, name: str) -> Response:
     """Return rows in one of the forms `FORMS`. A workbook is saved under the name."""
     if media_type == XLSX:
-        headers = {**_row_headers(rows), **_file_name(f"{name}.xlsx")}
+        headers = {**_write_row_headers(rows), **_write_file_name_header(f"{name}.xlsx")}
         return Response(await asyncio.to_thread(workbook_of_rows, rows), headers=headers, media_type=XLSX)
     if media_type in (JSON, JSON_TEXTS):
         written = row_pieces(rows.head(), rows.pieces(), as_texts=media_type == JSON_TEXTS)
         return PulledResponse(written, rows.close, media_type=media_type)
     for_spreadsheet = media_type == SPREADSHEET_CSV
     pieces = arrow.row_pieces(rows) if media_type == ARROW else rows.csv_pieces(for_spreadsheet=for_spreadsheet)
-    return PulledResponse(pieces, rows.close, media_type=media_type, headers=_row_headers(rows))
+    return PulledResponse(pieces, rows.close, media_type=media_type, headers=_write_row_headers(rows))
 
 
-def _row_headers(rows: RowSet) -> dict[str, str]:
+def _write_row_headers(rows: RowSet) -> dict[str, str]:
     headers = {"X-Cube": quote(rows.cube), "X-Versions": json.dumps(rows.versions), "X-Count": str(rows.count)}
     return headers | _write_warning_headers(rows.missing)
 
@@ -523,7 +523,7 @@ def _write_warning_headers(missing: Sequence[Mapping[str, object]]) -> dict[str,
     return {"X-Partial": "true", "X-Missing": text}
 
 
-def _file_name(name: str) -> dict[str, str]:
+def _write_file_name_header(name: str) -> dict[str, str]:
     """Return the header with the name under which a browser saves a response."""
     return {"Content-Disposition": f"attachment; filename*=UTF-8''{quote(name, safe='')}"}
 
@@ -540,11 +540,11 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     media_type = parsed.media_type
     series = parsed.series()
     headers = {
-        **(_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
+        **(_write_cell_headers(cells) if media_type in (CSV, SPREADSHEET_CSV, XLSX) else {}),
         **(tag_headers(tag) if tag else {}),
     }
     if media_type == XLSX:
-        headers |= _file_name(f"{cells.cube}.xlsx")
+        headers |= _write_file_name_header(f"{cells.cube}.xlsx")
         body = await asyncio.to_thread(workbook_of, cells)
         response = Response(body, headers=headers, media_type=XLSX)
         return EncodedAnswer(body, media_type, key=tag, response=response, is_reusable=tag is not None, rows=len(cells))
@@ -569,12 +569,12 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     )
 
 
-def _shared_key(tag: str, query: CubeQuery) -> str:
+def _build_shared_key(tag: str, query: CubeQuery) -> str:
     """Return the key that equal queries share if they also have the same time limit."""
     return f"{tag} within {query.timeout}"
 
 
-def _response_of(answer: EncodedAnswer) -> Response:
+def _build_response(answer: EncodedAnswer) -> Response:
     if answer.response is not None:
         return answer.response
     assert answer.cells is not None, "an answer is encoded, or there to be encoded"
@@ -588,7 +588,7 @@ def _response_of(answer: EncodedAnswer) -> Response:
     return StreamingResponse(pieces, headers=answer.headers, media_type=answer.media_type)
 
 
-def _headers(cells: CellSet | CellStream) -> dict[str, str]:
+def _write_cell_headers(cells: CellSet | CellStream) -> dict[str, str]:
     """Return the headers of a response as Arrow or CSV, which cannot contain more than rows."""
     headers = {
         "X-Cube": quote(cells.cube),
@@ -603,7 +603,7 @@ def _headers(cells: CellSet | CellStream) -> dict[str, str]:
     return headers | _write_warning_headers(cells.missing)
 
 
-def _visible(document: dict[str, Any], access: AccessCheck) -> Mapping[str, object]:
+def _keep_visible_cubes(document: dict[str, Any], access: AccessCheck) -> Mapping[str, object]:
     """Remove the cubes that the sender of the request may not see."""
 
     def cubes(catalog: Mapping[str, Any]) -> list[Mapping[str, object]]:
@@ -612,7 +612,7 @@ def _visible(document: dict[str, Any], access: AccessCheck) -> Mapping[str, obje
     return {**document, "catalogs": [{**catalog, "cubes": cubes(catalog)} for catalog in document["catalogs"]]}
 
 
-def _description_response(request: Request, document: Mapping[str, object]) -> Response:
+def _respond_with_description(request: Request, document: Mapping[str, object]) -> Response:
     body = dumps(document)
     tag = tag_of(body.decode())
     return not_modified(tag) if client_has(request, tag) else Response(body, media_type=JSON, headers=tag_headers(tag))
@@ -643,7 +643,7 @@ async def answer_batch(
     for outcome, (_, read) in zip(outcomes, entries, strict=True):
         if read is not None and isinstance(outcome, CellSet):
             read.note(len(outcome))
-    results = [outcome if isinstance(outcome, CellSet) else _problem(outcome) for outcome in outcomes]
+    results = [outcome if isinstance(outcome, CellSet) else _convert_error(outcome) for outcome in outcomes]
     refused = [result for result in results if isinstance(result, Problem) and result.code == "OVERLOADED"]
     if results and len(refused) == len(results):
         return refused[0].response()
@@ -685,7 +685,7 @@ def _read(
         return error, None
 
 
-def _problem(error: Exception) -> Problem:
+def _convert_error(error: Exception) -> Problem:
     problem = problem_of(error)
     if problem.code == "INTERNAL":
         _logger.error("a query of a batch failed", exc_info=error)

@@ -44,7 +44,7 @@ class Top(TypedDict):
     per: list[str]
 
 
-def _body_of(query: type, example: Mapping[str, Any], **types: Any) -> type[BaseModel]:
+def _build_body_model(query: type, example: Mapping[str, Any], **types: Any) -> type[BaseModel]:
     """Return the model of the JSON from which a query is parsed.
 
     Args:
@@ -76,7 +76,7 @@ def _body_of(query: type, example: Mapping[str, Any], **types: Any) -> type[Base
     )
 
 
-CubeQuery = _body_of(
+CubeQuery = _build_body_model(
     olap.CubeQuery,
     {"measures": ["lines"], "levels": ["year"], "where": {"year": [1993, 1994]}},
     where=Filters,
@@ -86,7 +86,7 @@ CubeQuery = _body_of(
     order=list[Sort],
     top=Top | None,
 )
-Drillthrough = _body_of(
+Drillthrough = _build_body_model(
     olap.Drillthrough,
     {"coordinates": {"year": 1993}, "limit": 100},
     coordinates=dict[str, Scalar],

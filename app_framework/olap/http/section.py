@@ -48,7 +48,7 @@ class CubesSection(StudioSection):
 
     def __init__(self, manager: Callable[[], Manager], pages: CubePages | None = None) -> None:
         self._manager = manager
-        self._pages = pages or CubePages(_discovery_url)
+        self._pages = pages or CubePages(_build_discovery_url)
         self.pages = (StudioPage("Cubes", CUBES_PAGE), StudioPage("Dashboards", DASHBOARDS_PAGE)) if pages else ()
         self._script = "pivot/start.js" if pages else ""
 
@@ -63,20 +63,20 @@ class CubesSection(StudioSection):
         manager = self._manager()
         names = widest_first(manager)
         first_page = self._pages.overview or self._pages.url
-        return [_cube_item(name, manager._outline(name), base_url, first_page(name)) for name in names]
+        return [_build_cube_item(name, manager._outline(name), base_url, first_page(name)) for name in names]
 
 
-def _discovery_url(cube: str) -> str:
+def _build_discovery_url(cube: str) -> str:
     """Return the address of a cube's description, which takes the place of its page without the pivot."""
     return f"/cubes/{quote(cube, safe='')}"
 
 
-def _cube_item(name: str, cube: Mapping[str, Any], base_url: str, url: str) -> StudioItem:
-    dimensions = [_dimension(dimension) for dimension in cube.get("dimensions", ())]
+def _build_cube_item(name: str, cube: Mapping[str, Any], base_url: str, url: str) -> StudioItem:
+    dimensions = [_describe_dimension(dimension) for dimension in cube.get("dimensions", ())]
     measures = [str(measure["name"]) for measure in cube.get("measures", ())]
-    others = list(_data_cubes(cube))
+    others = list(_describe_data_cubes(cube))
     counts = f"{_count(len(dimensions), 'dimension')} · {_count(len(measures), 'measure')}"
-    away = [node for application in cube.get("applications", ()) for node in _away(application)]
+    away = [node for application in cube.get("applications", ()) for node in _describe_missing_nodes(application)]
     warning = f"Away now: {', '.join(away)}" if away else ""
     if "placement" in cube:
         warning = cube["placement"].get("warning", "")
@@ -89,7 +89,7 @@ def _cube_item(name: str, cube: Mapping[str, Any], base_url: str, url: str) -> S
         warning=warning,
         folded="Data cubes of this node" if cube.get("kind") == "data cube" else "",
         parts={"Dimensions": dimensions, "Measures": measures, **({"Data cubes": others} if others else {})},
-        example=_example(name, list(_levels(cube)), measures, base_url),
+        example=_write_example(name, list(_list_level_names(cube)), measures, base_url),
     )
 
 
@@ -105,14 +105,14 @@ def _part(cube: Mapping[str, Any]) -> Iterator[str]:
         yield f"query cube of {', '.join(str(app['name']) for app in cube['applications'])}, {cube['state']}"
 
 
-def _away(application: Mapping[str, Any]) -> Iterator[str]:
+def _describe_missing_nodes(application: Mapping[str, Any]) -> Iterator[str]:
     """Yield the nodes of an application that do not respond."""
     for data_cube in application["data_cubes"]:
         if data_cube["state"] != "active" and not data_cube.get("refused"):
             yield str(data_cube["node"])
 
 
-def _data_cubes(cube: Mapping[str, Any]) -> Iterator[str]:
+def _describe_data_cubes(cube: Mapping[str, Any]) -> Iterator[str]:
     """Yield the state of each data cube, such as ``node1/flights: active, version 7``, and their differences."""
     for application in cube.get("applications", ()):
         for data_cube in application["data_cubes"]:
@@ -127,20 +127,20 @@ def _data_cubes(cube: Mapping[str, Any]) -> Iterator[str]:
     yield from cube.get("differences", ())
 
 
-def _dimension(dimension: Mapping[str, Any]) -> str:
+def _describe_dimension(dimension: Mapping[str, Any]) -> str:
     """Return a dimension as ``Date: year → month``, or with the names of its hierarchies if there are several."""
     hierarchies = dimension.get("hierarchies", ())
     paths = [" → ".join(str(level["name"]) for level in hierarchy.get("levels", ())) for hierarchy in hierarchies]
     return f"{dimension['name']}: {' · '.join(paths)}"
 
 
-def _levels(cube: Mapping[str, Any]) -> Iterator[str]:
+def _list_level_names(cube: Mapping[str, Any]) -> Iterator[str]:
     for dimension in cube.get("dimensions", ()):
         for hierarchy in dimension.get("hierarchies", ()):
             yield from (str(level["name"]) for level in hierarchy.get("levels", ()))
 
 
-def _example(name: str, levels: Sequence[str], measures: Sequence[str], base_url: str) -> str:
+def _write_example(name: str, levels: Sequence[str], measures: Sequence[str], base_url: str) -> str:
     """Return a shell command for a query.
 
     Single quotes in its JSON are escaped, so that they do not end the argument.

@@ -378,7 +378,12 @@ class Encoder:
         body = self._known.get(message)
         if body is None:
             body = self._known[message] = dump_answer(_body(message)).decode()
-        kind = "view" if message.fresh else "changes" if message.changes is not None else "seen"
+        if message.fresh:
+            kind = "view"
+        elif message.changes is not None:
+            kind = "changes"
+        else:
+            kind = "seen"
         return f"{state(kind, id_, revision)[:-1]},{body[1:]}"
 
 

@@ -75,7 +75,7 @@ def _describe_missing(warning: Mapping[str, object]) -> tuple[str, str]:
         f"{level} {', '.join(map(value_text, members))}" for level, members in _members(warning.get("members")).items()
     ]
     text = describe_warning(warning, value_text) if "reason" in warning else "; ".join(named)
-    return f"missing: {warning.get('node')}", _fitting(text, "the list of missing members")
+    return f"missing: {warning.get('node')}", _fit_text(text, "the list of missing members")
 
 
 def workbook_of_rows(rows: RowSet) -> bytes:
@@ -156,7 +156,7 @@ class _Book:
         heads: Sequence[Sequence[str]] | None = None,
     ) -> _Sheet:
         """Add a worksheet. Its columns are as wide as their heads, by default their names, and the first values."""
-        sheet = _Sheet(self._book, self._book.add_worksheet(_sheet_name(name)), columns)
+        sheet = _Sheet(self._book, self._book.add_worksheet(_clean_sheet_name(name)), columns)
         sheet.write_header(heads or [[column.name for column in columns]], first, frozen)
         return sheet
 
@@ -192,7 +192,7 @@ class _Sheet:
         self._book = book
         self._sheet = sheet
         self._columns = columns
-        self._patterns = [_pattern(column) for column in columns]
+        self._patterns = [_convert_format(column) for column in columns]
         self._formats: dict[tuple[str, bool], Any] = {}
         self.line = -1
 
@@ -226,7 +226,7 @@ class _Sheet:
             moment = value.replace(tzinfo=None) if isinstance(value, datetime | time) else value
             sheet.write_datetime(line, at, moment, self._format(pattern, bold=bold))
         else:
-            text = _fitting(value_text(value), f"a text in {self._columns[at].name!r}")
+            text = _fit_text(value_text(value), f"a text in {self._columns[at].name!r}")
             sheet.write_string(line, at, text, self._format("", bold=bold))
 
     def _format(self, pattern: str, *, bold: bool) -> Any:
@@ -236,7 +236,7 @@ class _Sheet:
         return self._formats[pattern, bold]
 
 
-def _fitting(text: str, what: str) -> str:
+def _fit_text(text: str, what: str) -> str:
     """Return a text that fits into a cell.
 
     Raises:
@@ -251,7 +251,7 @@ def _members(value: object) -> Mapping[str, Sequence[object]]:
     return value if isinstance(value, Mapping) else {}
 
 
-def _sheet_name(text: str) -> str:
+def _clean_sheet_name(text: str) -> str:
     """Return a text as spreadsheets accept it for the name of a worksheet."""
     name = re.sub(r"[\[\]:*?/\\']", " ", text).strip() or "cells"
     return (
@@ -274,13 +274,13 @@ def _is_in_calendar(value: date | time) -> bool:
     return isinstance(value, time) or (value.date() if isinstance(value, datetime) else value) >= FIRST_DAY
 
 
-def _pattern(column: CellColumn) -> str:
+def _convert_format(column: CellColumn) -> str:
     """Return the format of a column in the notation of spreadsheets."""
     if (kind := column.type.partition("[")[0]) in _TIMES:
-        return (_time_pattern(column.format) if column.format else "") or _TIMES[kind]
+        return (_convert_time_format(column.format) if column.format else "") or _TIMES[kind]
     if column.format:
         try:
-            return _number_pattern(NumberFormat.parse(column.format))
+            return _convert_number_format(NumberFormat.parse(column.format))
         except FormatError:
             return ""
     if kind.lstrip("u").startswith("int"):
@@ -296,24 +296,26 @@ _TIMES = {
 }
 
 
-def _number_pattern(format_: NumberFormat) -> str:
+def _convert_number_format(format_: NumberFormat) -> str:
     """Return a number format of the model as Excel writes it."""
     whole = "0" * format_.digits_min or "#"
     if format_.grouped:
         whole = whole.rjust(4, "#")
         whole = f"{whole[:-3]},{whole[-3:]}"
     fraction = "0" * format_.scale_min + "#" * (format_.scale_max - format_.scale_min)
-    return f"{_literal(format_.before)}{whole}{'.' if fraction else ''}{fraction}{_literal(format_.after)}"
+    return (
+        f"{_escape_literal(format_.before)}{whole}{'.' if fraction else ''}{fraction}{_escape_literal(format_.after)}"
+    )
 
 
-def _time_pattern(text: str) -> str:
+def _convert_time_format(text: str) -> str:
     """Return a format of dates as Excel writes it; an empty text if Excel does not have a part of it."""
     parts = re.findall(r"%.|[^%]+", text)
     if any(part.startswith("%") and part not in _DATES for part in parts):
         return ""
-    write: Callable[[str], str] = lambda part: _DATES[part] if part.startswith("%") else _literal(part)  # noqa: E731
+    write: Callable[[str], str] = lambda part: _DATES[part] if part.startswith("%") else _escape_literal(part)  # noqa: E731
     return "".join(map(write, parts))
 
 
-def _literal(text: str) -> str:
+def _escape_literal(text: str) -> str:
     return "".join(sign if sign == "%" else f"\\{sign}" for sign in text)

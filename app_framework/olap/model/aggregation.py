@@ -260,7 +260,7 @@ class Aggregations(Mapping[str, Aggregation]):
         return f"<Aggregations {' '.join(self._known)}>"
 
 
-def _addable(argument: DataType) -> bool:
+def _is_addable(argument: DataType) -> bool:
     return argument.numeric or argument.family == "boolean"
 
 
@@ -268,23 +268,23 @@ def _number(argument: Argument) -> str:
     return f"CAST({argument.sql} AS INTEGER)" if argument.type.family == "boolean" else argument.sql
 
 
-def _sum_type(argument: DataType) -> DataType | None:
+def _infer_sum_type(argument: DataType) -> DataType | None:
     if argument.family == "decimal":
         return DataType.parse(f"decimal(38,{argument.scale})")
     if argument.family == "float":
         return DOUBLE
-    return BIGINT if _addable(argument) else None
+    return BIGINT if _is_addable(argument) else None
 
 
 def _same(argument: DataType) -> DataType | None:
     return None if argument.family == "other" else argument
 
 
-def _ordered(argument: DataType) -> DataType | None:
+def _infer_ordered_type(argument: DataType) -> DataType | None:
     return None if argument.family == "array" else _same(argument)
 
 
-def _or_array_of(result: Callable[[DataType], DataType | None]) -> Callable[[DataType], DataType | None]:
+def _extend_to_arrays(result: Callable[[DataType], DataType | None]) -> Callable[[DataType], DataType | None]:
     """Extend a function of result types to arrays, by applying it to the type of their elements."""
 
     def result_of(argument: DataType) -> DataType | None:
@@ -296,15 +296,15 @@ def _or_array_of(result: Callable[[DataType], DataType | None]) -> Callable[[Dat
     return result_of
 
 
-def _double(argument: DataType) -> DataType | None:
-    return DOUBLE if _addable(argument) else None
+def _infer_double(argument: DataType) -> DataType | None:
+    return DOUBLE if _is_addable(argument) else None
 
 
-def _int64(_: DataType) -> DataType:
+def _infer_int64(_: DataType) -> DataType:
     return BIGINT
 
 
-def _sum_of(term: Callable[[Argument], str]) -> Callable[[Sequence[Argument], Sequence[float]], str]:
+def _render_sum(term: Callable[[Argument], str]) -> Callable[[Sequence[Argument], Sequence[float]], str]:
     def render(arguments: Sequence[Argument], _: Sequence[float]) -> str:
         # DuckDB adds integers in 128 bits. The cast makes an overflow of int64 an error.
         total = f"sum({term(arguments[0])})"
@@ -319,19 +319,19 @@ def summand(argument: Argument) -> str:
     return f"CAST({argument.sql} AS {kind.removeprefix('U')})" if kind.startswith("UHUGEINT") else _number(argument)
 
 
-def _as_double(argument: Argument) -> str:
+def _cast_to_double(argument: Argument) -> str:
     return f"CAST({_number(argument)} AS DOUBLE)"
 
 
-def _above(argument: Argument) -> str:
+def _write_positive_part(argument: Argument) -> str:
     return f"CASE WHEN {summand(argument)} < 0 THEN 0 ELSE {summand(argument)} END"
 
 
-def _below(argument: Argument) -> str:
+def _write_negative_part(argument: Argument) -> str:
     return f"CASE WHEN {summand(argument)} > 0 THEN 0 ELSE {summand(argument)} END"
 
 
-def _or_element_wise(
+def _render_element_wise(
     function: str,
     result: Callable[[DataType], DataType | None],
     render: Callable[[Sequence[Argument], Sequence[float]], str],
@@ -351,30 +351,30 @@ def _call(template: str) -> Callable[[Sequence[Argument], Sequence[float]], str]
     return lambda arguments, _: template.format(arguments[0].sql)
 
 
-def _over_number(template: str) -> Callable[[Sequence[Argument], Sequence[float]], str]:
+def _render_over_number(template: str) -> Callable[[Sequence[Argument], Sequence[float]], str]:
     """Render a template over a number. True counts as 1."""
     return lambda arguments, fractions: template.format(_number(arguments[0]), *fractions)
 
 
-def _over_values(template: str) -> Callable[[Sequence[Argument], Sequence[float]], str]:
+def _render_over_values(template: str) -> Callable[[Sequence[Argument], Sequence[float]], str]:
     """Render a template over a comparable value."""
-    return lambda arguments, _: template.format(_comparable(arguments[0]))
+    return lambda arguments, _: template.format(_make_comparable(arguments[0]))
 
 
-def _comparable(argument: Argument) -> str:
+def _make_comparable(argument: Argument) -> str:
     # DuckDB compares ENUM by declaration. Results order text by code point.
     enum = argument.type.sql.upper().startswith("ENUM")
     return f"CAST({argument.sql} AS VARCHAR)" if enum else argument.sql
 
 
-def _at_extreme(function: str) -> Callable[[Sequence[Argument], Sequence[float]], str]:
+def _render_at_extreme(function: str) -> Callable[[Sequence[Argument], Sequence[float]], str]:
     """Render the value of the first or last row. If several rows tie, take the smallest or largest value.
 
     Without this second sort key the result could change from run to run.
     """
 
     def render(arguments: Sequence[Argument], _: Sequence[float]) -> str:
-        value, by = (_comparable(argument) for argument in arguments)
+        value, by = (_make_comparable(argument) for argument in arguments)
         return f"{function}({value}, row({by}, {value})) FILTER (WHERE {value} IS NOT NULL AND {by} IS NOT NULL)"
 
     return render
@@ -406,19 +406,19 @@ def _count_of(term: str) -> StatePart:
 def _total(term: str, kind: DataType) -> StatePart:
     if kind.family == "float":
         return FloatSumPart("sum", f"sum({term})", "sum({0}){where}", term=term)
-    return StatePart("sum", f"sum({term})", "sum({0}){where}", _summed(kind), counted=f"count({term})")
+    return StatePart("sum", f"sum({term})", "sum({0}){where}", _choose_sum_part_type(kind), counted=f"count({term})")
 
 
-def _summed(kind: DataType) -> str:
+def _choose_sum_part_type(kind: DataType) -> str:
     """Return the type of a part of a sum. Integers are summed in 128 bits."""
     if kind.family == "float":
         return "DOUBLE"
     return f"DECIMAL(38,{kind.scale})" if kind.family == "decimal" else "DECIMAL(38,0)"
 
 
-def _values(function: str, value: Argument) -> StatePart:
+def _build_extreme_part(function: str, value: Argument) -> StatePart:
     """Return a part with the smallest or the largest of the values, in their type."""
-    term = _comparable(value)
+    term = _make_comparable(value)
     return ExtremePart(
         function,
         f"{function}({term})",
@@ -431,30 +431,30 @@ def _values(function: str, value: Argument) -> StatePart:
     )
 
 
-def _sum_state(term: Callable[[Argument], str]) -> State:
+def _build_sum_state(term: Callable[[Argument], str]) -> State:
     def state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
         kind = arguments[0].type
         if kind.family == "array":
-            return PartialState((_array_part("sum", arguments[0]),), _LENGTHS, stored=False, element="sum({0})")
+            return PartialState((_build_array_part("sum", arguments[0]),), _LENGTHS, stored=False, element="sum({0})")
         total = _total(term(arguments[0]), kind)
         parts = (total, _count_of(term(arguments[0]))) if total.counted else (total,)
-        return PartialState(parts, "CAST({0} AS BIGINT)" if _sum_type(kind) == BIGINT else "{0}")
+        return PartialState(parts, "CAST({0} AS BIGINT)" if _infer_sum_type(kind) == BIGINT else "{0}")
 
     return state
 
 
-def _avg_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
+def _build_avg_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
     if arguments[0].type.family == "array":
         mean = "CAST(sum({0}[1]) AS DOUBLE) / nullif(sum({0}[2]), 0)"
-        parts = _array_part("sum", arguments[0]), _array_part("count", arguments[0])
+        parts = _build_array_part("sum", arguments[0]), _build_array_part("count", arguments[0])
         return PartialState(parts, _LENGTHS, stored=False, element=mean)
     parts = _total(_number(arguments[0]), arguments[0].type), _count_of(_number(arguments[0]))
     return PartialState(parts, "CAST({0} AS DOUBLE) / nullif({1}, 0)")
 
 
-def _array_part(function: str, array: Argument) -> StatePart:
+def _build_array_part(function: str, array: Argument) -> StatePart:
     """Return a part with one number for each element. The lengths of the arrays are checked when they are merged."""
-    kind = "BIGINT" if function == "count" else _summed(array.type.element)
+    kind = "BIGINT" if function == "count" else _choose_sum_part_type(array.type.element)
     return StatePart("array", lengths(array.sql), "{0}", f"{kind}[]", by_element=function)
 
 
@@ -462,18 +462,18 @@ def _count_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialSt
     return PartialState((_count_of(arguments[0].sql),), _COUNTED)
 
 
-def _extreme_state(function: str) -> State:
-    return lambda arguments, _: PartialState((_values(function, arguments[0]),))
+def _build_extreme_state(function: str) -> State:
+    return lambda arguments, _: PartialState((_build_extreme_part(function, arguments[0]),))
 
 
-def _single_value_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
-    parts = _values("min", arguments[0]), _values("max", arguments[0])
+def _build_single_value_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
+    parts = _build_extreme_part("min", arguments[0]), _build_extreme_part("max", arguments[0])
     return PartialState(parts, "CASE WHEN {0} = {1} THEN {0} END")
 
 
-def _variance_state(answer: str) -> State:
+def _build_variance_state(answer: str) -> State:
     def state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
-        sql = f"var_samp({_as_double(arguments[0])}) EXPORT_STATE"
+        sql = f"var_samp({_cast_to_double(arguments[0])}) EXPORT_STATE"
         read = "to_aggregate_state({0}, 'var_samp', ['DOUBLE'])"
         kind = "STRUCT(count UBIGINT, mean DOUBLE, dsquared DOUBLE)"
         return PartialState((StatePart("variance", sql, "combine_aggr({0}){where}", kind, read),), answer)
@@ -481,13 +481,13 @@ def _variance_state(answer: str) -> State:
     return state
 
 
-def _product_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
-    return PartialState((StatePart("product", f"product({_as_double(arguments[0])})", "product({0}){where}"),))
+def _build_product_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
+    return PartialState((StatePart("product", f"product({_cast_to_double(arguments[0])})", "product({0}){where}"),))
 
 
-def _at_extreme_state(extreme: str) -> State:
+def _build_at_extreme_state(extreme: str) -> State:
     def state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
-        value, by = (_comparable(argument) for argument in arguments)
+        value, by = (_make_comparable(argument) for argument in arguments)
         is_known = f"{value} IS NOT NULL AND {by} IS NOT NULL"
         known = f"FILTER (WHERE {is_known})"
         kind, key_kind = (argument.type for argument in arguments)
@@ -518,21 +518,21 @@ def _at_extreme_state(extreme: str) -> State:
     return state
 
 
-def _distinct_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
+def _build_distinct_state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
     # ENUM members are compared as text, because their numbers may differ between nodes.
-    term = _comparable(arguments[0])
+    term = _make_comparable(arguments[0])
     kind = arguments[0].type
     values = f"list(DISTINCT {term}) FILTER (WHERE {term} IS NOT NULL)"
     part = StatePart("values", values, MERGED_VALUES, f"{sent_type(kind)}[]", received(kind, "{0}", "[]"))
     return PartialState((part,), COUNTED_VALUES, stored=False)
 
 
-def _discrete_quantile(arguments: Sequence[Argument], fractions: Sequence[float]) -> str:
-    return f"quantile_disc({_comparable(arguments[0])}, {exact_fraction(fractions[0])})"
+def _render_discrete_quantile(arguments: Sequence[Argument], fractions: Sequence[float]) -> str:
+    return f"quantile_disc({_make_comparable(arguments[0])}, {exact_fraction(fractions[0])})"
 
 
-def _discrete_quantile_state(arguments: Sequence[Argument], fractions: Sequence[float]) -> PartialState:
-    term = _comparable(arguments[0])
+def _build_discrete_quantile_state(arguments: Sequence[Argument], fractions: Sequence[float]) -> PartialState:
+    term = _make_comparable(arguments[0])
     kind = arguments[0].type
     values = f"list({term}) FILTER (WHERE {term} IS NOT NULL)"
     part = StatePart("all", values, MERGED_VALUES, f"{sent_type(kind)}[]", received(kind, "{0}", "[]"))
@@ -550,7 +550,7 @@ def exact_fraction(fraction: float) -> str:
     return f"{round(Decimal(repr(fraction)), 17).normalize():f}"
 
 
-def _engine_state(
+def _build_engine_state(
     name: str, render: Callable[[Sequence[Argument], Sequence[float]], str], kind: str, imported: str
 ) -> State:
     """Return the state that the engine exports for an aggregation.
@@ -563,7 +563,7 @@ def _engine_state(
     """
 
     def state(arguments: Sequence[Argument], fractions: Sequence[float]) -> PartialState:
-        argument = Argument(_comparable(arguments[0]), arguments[0].type)
+        argument = Argument(_make_comparable(arguments[0]), arguments[0].type)
         read = imported.replace("FRACTION", repr(fractions[0])) if fractions else imported
         part = StatePart(name, f"{render([argument], fractions)} EXPORT_STATE", "combine_aggr({0}){where}", kind, read)
         return PartialState((part,), "finalize({0})", stored=False)
@@ -572,8 +572,8 @@ def _engine_state(
 
 
 _approximate = _call("approx_count_distinct({0})")
-_median = _over_number("median(CAST({0} AS DOUBLE))")
-_quantile = _over_number("quantile_cont(CAST({0} AS DOUBLE), {1})")
+_median = _render_over_number("median(CAST({0} AS DOUBLE))")
+_quantile = _render_over_number("quantile_cont(CAST({0} AS DOUBLE), {1})")
 
 MERGED_VALUES = "flatten(list({0}){where})"
 COUNTED_VALUES = "coalesce(list_unique({0}), 0)"
@@ -593,41 +593,44 @@ COUNTED_ROWS = PartialState((ROWS,), _COUNTED)
 """The state of ``{count: "*"}``."""
 
 SUM = Aggregation(
-    "sum", "mergeable", ("sum",), "numbers", _or_array_of(_sum_type),
-    _or_element_wise("list_sum", _sum_type, _sum_of(summand)), by_element="sum", state=_sum_state(summand),
+    "sum", "mergeable", ("sum",), "numbers", _extend_to_arrays(_infer_sum_type),
+    _render_element_wise("list_sum", _infer_sum_type, _render_sum(summand)), by_element="sum",
+    state=_build_sum_state(summand),
     in_row_formulas=True,
     description="Sum of a column or expression.",
 )  # fmt: skip
 COUNT = Aggregation(
-    "count", "mergeable", ("count",), "anything", _int64, _call("count({0})"), state=_count_state, in_row_formulas=True,
+    "count", "mergeable", ("count",), "anything", _infer_int64, _call("count({0})"),
+    state=_count_state, in_row_formulas=True,
     description='Number of rows with a value in a column. `"*"` counts all rows.',
 )  # fmt: skip
 AVG = Aggregation(
-    "avg", "mergeable", ("sum", "count"), "numbers", _or_array_of(_double),
-    _or_element_wise("list_avg", _double, _over_number("avg({0})")), by_element="avg", state=_avg_state,
+    "avg", "mergeable", ("sum", "count"), "numbers", _extend_to_arrays(_infer_double),
+    _render_element_wise("list_avg", _infer_double, _render_over_number("avg({0})")), by_element="avg",
+    state=_build_avg_state,
     in_row_formulas=True,
     description="Mean of a column or expression.",
 )  # fmt: skip
 MIN = Aggregation(
-    "min", "mergeable", ("min",), "values with an order", _ordered, _over_values("min({0})"),
-    state=_extreme_state("min"), ignores_repetition=True, in_row_formulas=True, changed_by_repetition=False,
+    "min", "mergeable", ("min",), "values with an order", _infer_ordered_type, _render_over_values("min({0})"),
+    state=_build_extreme_state("min"), ignores_repetition=True, in_row_formulas=True, changed_by_repetition=False,
     description="Smallest value of a column or expression.",
 )  # fmt: skip
 MAX = Aggregation(
-    "max", "mergeable", ("max",), "values with an order", _ordered, _over_values("max({0})"),
-    state=_extreme_state("max"), ignores_repetition=True, in_row_formulas=True, changed_by_repetition=False,
+    "max", "mergeable", ("max",), "values with an order", _infer_ordered_type, _render_over_values("max({0})"),
+    state=_build_extreme_state("max"), ignores_repetition=True, in_row_formulas=True, changed_by_repetition=False,
     description="Largest value of a column or expression.",
 )  # fmt: skip
 COUNT_DISTINCT = Aggregation(
-    "count_distinct", "detail-shipping", (), "anything", _int64, _call("count(DISTINCT {0})"),
-    state=_distinct_state, ignores_repetition=True, counts_distinct=True,
+    "count_distinct", "detail-shipping", (), "anything", _infer_int64, _call("count(DISTINCT {0})"),
+    state=_build_distinct_state, ignores_repetition=True, counts_distinct=True,
     in_row_formulas=True, changed_by_repetition=False,
     description="Exact number of different values of a column or expression.",
 )  # fmt: skip
 APPROX_COUNT_DISTINCT = Aggregation(
-    "approx_count_distinct", "sketch", ("hyperloglog",), "anything", _int64, _approximate,
+    "approx_count_distinct", "sketch", ("hyperloglog",), "anything", _infer_int64, _approximate,
     # The state does not depend on the type of the values, so any type can be declared for merging.
-    state=_engine_state(
+    state=_build_engine_state(
         "approx_count_distinct", _approximate, 'STRUCT("precision" UTINYINT, registers UTINYINT[])',
         "to_aggregate_state({0}, 'approx_count_distinct', ['BIGINT'])",
     ),
@@ -635,71 +638,77 @@ APPROX_COUNT_DISTINCT = Aggregation(
     description="Estimated number of different values of a column or expression.",
 )  # fmt: skip
 MEDIAN = Aggregation(
-    "median", "detail-shipping", (), "numbers", _double, _median,
-    state=_engine_state("median", _median, "DOUBLE[]", "to_aggregate_state({0}, 'median', ['DOUBLE'])"),
+    "median", "detail-shipping", (), "numbers", _infer_double, _median,
+    state=_build_engine_state("median", _median, "DOUBLE[]", "to_aggregate_state({0}, 'median', ['DOUBLE'])"),
     in_row_formulas=True,
     description="Median of a column or expression, interpolated between two neighbouring values.",
 )  # fmt: skip
 QUANTILE = Aggregation(
-    "quantile", "detail-shipping", (), "numbers", _double, _quantile,
+    "quantile", "detail-shipping", (), "numbers", _infer_double, _quantile,
     fractions=("q",),
-    state=_engine_state(
+    state=_build_engine_state(
         "quantile", _quantile, "DOUBLE[]",
         "to_aggregate_state({0}, 'quantile_cont', ['DOUBLE', 'DOUBLE'], [NULL, FRACTION])",
     ),
     description="Quantile `q` of a column, interpolated between two neighbouring values.",
 )  # fmt: skip
 QUANTILE_DISC = Aggregation(
-    "quantile_disc", "detail-shipping", (), "values with an order", _ordered, _discrete_quantile,
-    fractions=("q",), state=_discrete_quantile_state,
+    "quantile_disc", "detail-shipping", (), "values with an order", _infer_ordered_type, _render_discrete_quantile,
+    fractions=("q",), state=_build_discrete_quantile_state,
     description="Quantile `q` of a column that is one of its values, like `percentile_disc` in SQL.",
 )  # fmt: skip
 VARIANCE = Aggregation(
-    "variance", "mergeable", ("count", "mean", "m2"), "numbers", _double, _over_number("var_samp(CAST({0} AS DOUBLE))"),
-    state=_variance_state("finalize({0})"), in_row_formulas=True,
+    "variance", "mergeable", ("count", "mean", "m2"), "numbers", _infer_double,
+    _render_over_number("var_samp(CAST({0} AS DOUBLE))"),
+    state=_build_variance_state("finalize({0})"), in_row_formulas=True,
     description="Sample variance of a column or expression.",
 )  # fmt: skip
 STDDEV = Aggregation(
-    "stddev", "mergeable", ("count", "mean", "m2"), "numbers", _double,
-    _over_number("stddev_samp(CAST({0} AS DOUBLE))"), state=_variance_state("sqrt(finalize({0}))"),
+    "stddev", "mergeable", ("count", "mean", "m2"), "numbers", _infer_double,
+    _render_over_number("stddev_samp(CAST({0} AS DOUBLE))"), state=_build_variance_state("sqrt(finalize({0}))"),
     in_row_formulas=True,
     description="Sample standard deviation of a column or expression.",
 )  # fmt: skip
 PRODUCT = Aggregation(
-    "product", "mergeable", ("product",), "numbers", _double, _over_number("product(CAST({0} AS DOUBLE))"),
-    state=_product_state,
+    "product", "mergeable", ("product",), "numbers", _infer_double, _render_over_number("product(CAST({0} AS DOUBLE))"),
+    state=_build_product_state,
     description="Product of all values of a column or expression.",
 )  # fmt: skip
 SUM_PRODUCT = Aggregation(
-    "sum_product", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), factors=2, state=_sum_state(summand),
+    "sum_product", "mergeable", ("sum",), "numbers", _infer_sum_type, _render_sum(summand), factors=2,
+    state=_build_sum_state(summand),
     description="Columns that are multiplied in each row. The products are added up.",
 )  # fmt: skip
 SQUARE_SUM = Aggregation(
-    "square_sum", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(summand), power=2, state=_sum_state(summand),
+    "square_sum", "mergeable", ("sum",), "numbers", _infer_sum_type, _render_sum(summand), power=2,
+    state=_build_sum_state(summand),
     description="Sum of the squares of a column or expression.",
 )  # fmt: skip
 LONG = Aggregation(
-    "long", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_above), state=_sum_state(_above),
+    "long", "mergeable", ("sum",), "numbers", _infer_sum_type, _render_sum(_write_positive_part),
+    state=_build_sum_state(_write_positive_part),
     description="Sum of the values above zero.",
 )  # fmt: skip
 SHORT = Aggregation(
-    "short", "mergeable", ("sum",), "numbers", _sum_type, _sum_of(_below), state=_sum_state(_below),
+    "short", "mergeable", ("sum",), "numbers", _infer_sum_type, _render_sum(_write_negative_part),
+    state=_build_sum_state(_write_negative_part),
     description="Sum of the values below zero.",
 )  # fmt: skip
 SINGLE_VALUE = Aggregation(
     "single_value", "mergeable", ("min", "max"), "values with an order", _same,
-    _over_values("CASE WHEN min({0}) = max({0}) THEN min({0}) END"),
-    state=_single_value_state, ignores_repetition=True, changed_by_repetition=False,
+    _render_over_values("CASE WHEN min({0}) = max({0}) THEN min({0}) END"),
+    state=_build_single_value_state, ignores_repetition=True, changed_by_repetition=False,
     description="Value of a column if all rows have the same one, otherwise null.",
 )  # fmt: skip
 FIRST = Aggregation(
-    "first", "mergeable", ("value", "by"), "values with an order", _same, _at_extreme("arg_min"), columns=("by",),
-    state=_at_extreme_state("min"), changed_by_repetition=False,
+    "first", "mergeable", ("value", "by"), "values with an order", _same, _render_at_extreme("arg_min"),
+    columns=("by",),
+    state=_build_at_extreme_state("min"), changed_by_repetition=False,
     description="Value of a column in the row with the smallest `by`.",
 )  # fmt: skip
 LAST = Aggregation(
-    "last", "mergeable", ("value", "by"), "values with an order", _same, _at_extreme("arg_max"), columns=("by",),
-    state=_at_extreme_state("max"), changed_by_repetition=False,
+    "last", "mergeable", ("value", "by"), "values with an order", _same, _render_at_extreme("arg_max"), columns=("by",),
+    state=_build_at_extreme_state("max"), changed_by_repetition=False,
     description="Value of a column in the row with the largest `by`.",
 )  # fmt: skip
 
@@ -790,7 +799,12 @@ def array_formula(kind: str, of: str, type_: DataType, option: object) -> str:
     >>> array_formula("array_quantile", "pnl", DataType.parse("double[]"), 0.05)
     'array_quantile("pnl", 0.05)'
     """
-    argument = quote(str(option)) if kind == "array_scale" else "" if option is None else f"{option}"
+    if kind == "array_scale":
+        argument = quote(str(option))
+    elif option is None:
+        argument = ""
+    else:
+        argument = f"{option}"
     text = f"{kind}({', '.join([quote(of), *([argument] if argument else [])])})"
     # Integers add up to int64, in an array as everywhere else.
     return f"CAST({text} AS BIGINT)" if kind == "array_sum" and type_.element.family == "integer" else text

@@ -102,7 +102,12 @@ def read_date(text: str) -> str:
     """
     part = read_part(text)
     cast = _AS_DATE.fullmatch(text.strip())
-    name = part[1] if part else cast[1] if cast else text.strip()
+    if part:
+        name = part[1]
+    elif cast:
+        name = cast[1]
+    else:
+        name = text.strip()
     return name.replace('"', "") if re.fullmatch(r'[\w."]+', name) else ""
 
 

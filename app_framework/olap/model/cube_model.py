@@ -179,7 +179,7 @@ def unknown_measure(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
     if model.find_levels(name):
         return f"{text} It is a level: write it in `levels`.", ()
     near = near_matches(name, model.measure_names)
-    return text if near else _with_names(text, model.measure_names), near
+    return text if near else _append_names(text, model.measure_names), near
 
 
 def unknown_level(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
@@ -193,12 +193,12 @@ def unknown_level(model: CubeModel, name: str) -> tuple[str, tuple[str, ...]]:
     near = tuple(level.name for hierarchy in inside for level in hierarchy.levels) or near_matches(
         name, model.level_names
     )
-    return text if near else _with_names(
+    return text if near else _append_names(
         text, [level.name for hierarchy in model.hierarchies for level in hierarchy.levels]
     ), near
 
 
-def _with_names(text: str, known: Sequence[str]) -> str:
+def _append_names(text: str, known: Sequence[str]) -> str:
     more = f" and {len(known) - NAMES_SHOWN:,} more" if len(known) > NAMES_SHOWN else ""
     return f"{text} It has {', '.join(known[:NAMES_SHOWN])}{more}." if known else text
 
@@ -539,7 +539,7 @@ def describe_model(model: CubeModel) -> dict[str, object]:
         "description": model.description,
         "schema": model.schema,
         "base": model.joins.base.name,
-        "dimensions": [_dimension(dimension, model) for dimension in model.dimensions],
+        "dimensions": [_describe_dimension(dimension, model) for dimension in model.dimensions],
         "measures": [_measure(model.measures[name]) | _describe_aliases(model, name) for name in model.measure_names],
         **({"time_zone": model._time_zone} if model._time_zone else {}),
     }
@@ -549,7 +549,7 @@ def _describe_aliases(model: CubeModel, name: str) -> dict[str, object]:
     return {"aliases": [*model._aliases[name]]} if name in model._aliases else {}
 
 
-def _dimension(dimension: Dimension, model: CubeModel) -> dict[str, object]:
+def _describe_dimension(dimension: Dimension, model: CubeModel) -> dict[str, object]:
     return {
         "name": dimension.name,
         "caption": dimension.caption or dimension.name,
@@ -567,12 +567,12 @@ def _hierarchy(hierarchy: Hierarchy, model: CubeModel) -> dict[str, object]:
         "visible": hierarchy.visible,
         "slicing": hierarchy.slicing,
         "default": hierarchy.default,
-        "levels": [_level(level) | _describe_aliases(model, level.name) for level in hierarchy.levels],
+        "levels": [_describe_level(level) | _describe_aliases(model, level.name) for level in hierarchy.levels],
         **({"tree": True} if hierarchy.tree else {}),
     }
 
 
-def _level(level: Level) -> dict[str, object]:
+def _describe_level(level: Level) -> dict[str, object]:
     return {
         "name": level.name,
         "full_name": level.full_name,

@@ -57,9 +57,9 @@ class LevelOrder:
             key: the SQL of its sort key, if the order has one; null for a missing member.
             reverse: sort from the last member to the first.
         """
-        direction = _direction(descending=self.descending != reverse)
+        direction = _write_direction(descending=self.descending != reverse)
         if self.key:
-            return [f"{key}{direction}", f"{member}{_direction(descending=reverse)}"]
+            return [f"{key}{direction}", f"{member}{_write_direction(descending=reverse)}"]
         if self.listed:
             place = f"coalesce(list_position({self.listed}, {member}), {len(self.members) + 1})"
             return [f"CASE WHEN {member} IS NOT NULL THEN {place} END{direction}", f"{member}{direction}"]
@@ -88,7 +88,7 @@ def listed_first(members: Iterable[object], kind: DataType) -> LevelOrder:
     return LevelOrder(listed=f"CAST([{texts}] AS {kind.sql}[])", members=known)
 
 
-def _direction(*, descending: bool) -> str:
+def _write_direction(*, descending: bool) -> str:
     return " DESC NULLS LAST" if descending else " NULLS LAST"
 
 
@@ -325,7 +325,7 @@ class JoinTree:
             for reference in references:
                 if reference.source == table.name and len(found) < TABLES_MAX:
                     found.append(((*path, reference.name), tables[reference.target], reference))
-        aliases = _aliases(base.name, [path for path, _, _ in found])
+        aliases = _assign_aliases(base.name, [path for path, _, _ in found])
         self.joins = {path: Join(path, table, aliases[path], reference) for path, table, reference in found}
 
     @property
@@ -377,7 +377,12 @@ class JoinTree:
         assert join.reference is not None
         parent = self.joins[join.path[:-1]]
         same = join.reference.matches(parent.table, parent.alias, join.table, join.alias)
-        kind = "JOIN" if join.path in self.inner else "ASOF LEFT JOIN" if join.reference.latest else "LEFT JOIN"
+        if join.path in self.inner:
+            kind = "JOIN"
+        elif join.reference.latest:
+            kind = "ASOF LEFT JOIN"
+        else:
+            kind = "LEFT JOIN"
         return f"{kind} {self._named(join)} ON {same}"
 
     def from_referenced(self, root: Path, joins: Iterable[Join]) -> str:
@@ -456,7 +461,7 @@ class JoinTree:
         return f"<JoinTree {self.base.name} {len(self.joins) - 1} references>"
 
 
-def _aliases(base: str, paths: Sequence[Path]) -> dict[Path, str]:
+def _assign_aliases(base: str, paths: Sequence[Path]) -> dict[Path, str]:
     """Name each table by its last reference if that is unique, else by its whole path."""
     last = Counter(path[-1].casefold() for path in paths if path)
     last[base.casefold()] += 1
@@ -577,7 +582,7 @@ def read_by(condition: Condition) -> tuple[Level, ...]:
 def shown(condition: Condition) -> str:
     """Return a condition in the notation of a request. Long ones are cut."""
     if isinstance(condition, Subtrees):
-        return f"{condition.hierarchy} at or below {_clipped(condition.filter.to_json())}"
+        return f"{condition.hierarchy} at or below {_clip_json(condition.filter.to_json())}"
     if isinstance(condition, AnyOf):
         return " or ".join(f"({' and '.join(map(shown, alternative))})" for alternative in condition.alternatives)
     if isinstance(condition, Slice):
@@ -585,11 +590,11 @@ def shown(condition: Condition) -> str:
     if isinstance(condition, FirstMember):
         return f"{condition.level.full_name} = its first member"
     if isinstance(condition, AnyPath):
-        return f"{condition.levels[0].dimension}.{condition.levels[0].hierarchy} under {_clipped(condition.paths)}"
-    return f"{condition.level.full_name}: {_clipped(condition.filter.to_json())}"
+        return f"{condition.levels[0].dimension}.{condition.levels[0].hierarchy} under {_clip_json(condition.paths)}"
+    return f"{condition.level.full_name}: {_clip_json(condition.filter.to_json())}"
 
 
-def _clipped(value: object) -> str:
+def _clip_json(value: object) -> str:
     text = json.dumps(value, ensure_ascii=False, default=str)
     return text if len(text) <= 120 else f"{text[:117]}..."
 
@@ -607,7 +612,7 @@ def filters_of(level: Level, conditions: Iterable[Condition]) -> list[Condition]
 
 def leave_one(filters: Iterable[Condition]) -> bool:
     """Return whether conditions on one level certainly keep at most one member."""
-    listed = [members for condition in filters if (members := _listed(condition)) is not None]
+    listed = [members for condition in filters if (members := _list_members(condition)) is not None]
     return bool(listed) and len(set.intersection(*listed)) <= 1
 
 
@@ -627,12 +632,12 @@ def _chooses(condition: Condition, level: Level) -> bool:
     return chosen.full_name == level.full_name
 
 
-def _listed(condition: Condition) -> set[object] | None:
+def _list_members(condition: Condition) -> set[object] | None:
     """Return the members that a condition lists, None if it selects them in another way."""
     if isinstance(condition, AnyOf):
         return None
     if isinstance(condition, Slice):
-        return _listed(condition.default)
+        return _list_members(condition.default)
     if isinstance(condition, FirstMember):
         return {condition}  # the first member, whatever it is
     if isinstance(condition, AnyPath):

@@ -186,7 +186,7 @@ PERIOD = ValueKind(
 )
 
 
-def _forms() -> dict[str, Form]:
+def _build_forms() -> dict[str, Form]:
     hierarchy = Option("hierarchy", HIERARCHY, True)
     level = Option("level", LEVEL, True)
     hierarchies = Option("hierarchy", HIERARCHIES)
@@ -245,5 +245,5 @@ SIGNS = "signs"
 PYTHON = "python"
 """The key of the calculation by a Python function."""
 
-FORMS: Mapping[str, Form] = MappingProxyType(_forms())
+FORMS: Mapping[str, Form] = MappingProxyType(_build_forms())
 """The notation of each calculated measure by its key."""

@@ -587,7 +587,7 @@ class MeasureReader(ShapeReader):
         if len(self.problems) > earlier or misspelt:
             return None
         argument = given.pop(form.measure)
-        return _path_of(argument) if callable(argument) else str(argument), given
+        return _guess_import_path(argument) if callable(argument) else str(argument), given
 
     def _aggregated(
         self, name: str, document: Mapping[object, object], kind: str, path: ConfigurationPath
@@ -645,7 +645,7 @@ class MeasureReader(ShapeReader):
         return given if len(given) == len(aggregation.options) else None
 
 
-def _path_of(function: Callable[..., object]) -> str:
+def _guess_import_path(function: Callable[..., object]) -> str:
     """Return the import path that a function seems to have, even if it cannot be imported from there."""
     name = getattr(function, "__qualname__", type(function).__qualname__)
     return f"{getattr(function, '__module__', None) or type(function).__module__}:{name}"

@@ -86,7 +86,7 @@ class DistinctBitmaps:
 
         The range of the values is read once, and widened by later rows.
         """
-        if not any(map(_counts, plan.aggregates)):
+        if not any(map(_is_distinct_count, plan.aggregates)):
             return plan
         plan, known = number_texts(plan, rewriter)
         if not self._is_large(plan.tree, rewriter):
@@ -102,19 +102,23 @@ class DistinctBitmaps:
         sparse = [
             measure
             for measure in unknown
-            if _counts(measure)
+            if _is_distinct_count(measure)
             and measure.name not in spans
             and (measure.name in windowed or _pays_to_number(measure, ranges.get(measure.name), plan, rewriter))
         ]
         numbered = self._read_counts(plan.tree, sparse, rewriter)
         if numbered and self._pays(scans, spans | numbered, rewriter, has_windows=bool(windowed)):
             spans |= numbered
-            measures |= {name: _numbered(measures[name], plan.tree) for name in numbered}
-        return plan.measuring({name: _bitmap(measures[name], span) for name, span in spans.items()}) if spans else plan
+            measures |= {name: _count_numbered_values(measures[name], plan.tree) for name in numbered}
+        return (
+            plan.measuring({name: _count_with_bitmap(measures[name], span) for name, span in spans.items()})
+            if spans
+            else plan
+        )
 
     def spans(self, scan: Scan, rewriter: ScanRewriter) -> Mapping[str, Span]:
         """Return the distinct counts of a scan that can use bitmaps, each with its smallest and largest value."""
-        if not any(map(_dense, scan.measures)) or not self._is_large(scan.tree, rewriter):
+        if not any(map(_is_integer_distinct_count, scan.measures)) or not self._is_large(scan.tree, rewriter):
             return {}
         spans = self._read_ranges(scan.tree, scan.measures, rewriter)
         return spans if rewriter.optimizer.has_room_for_bitmaps(_count_bytes(scan, spans, rewriter)) else {}
@@ -142,15 +146,17 @@ class DistinctBitmaps:
         ends = {
             measure.name: [_Statistic(end, measure.arguments[0].sql, measure.joins) for end in ("min", "max")]
             for measure in measures
-            if _dense(measure)
+            if _is_integer_distinct_count(measure)
         }
         values = self._find(tree, [end for pair in ends.values() for end in pair], rewriter)
-        return {name: span for name, (low, high) in ends.items() if (span := _range(values.get(low), values.get(high)))}
+        return {
+            name: span for name, (low, high) in ends.items() if (span := _build_span(values.get(low), values.get(high)))
+        }
 
     def _read_counts(
         self, tree: JoinTree, measures: Iterable[AggregateMeasure], rewriter: ScanRewriter
     ) -> dict[str, Span]:
-        """Return the range of the numbers that `_numbered` gives to the values of each measure."""
+        """Return the range of the numbers that `_count_numbered_values` gives to the values of each measure."""
         counts = {m.name: _Statistic("count", f"DISTINCT {m.arguments[0].sql}", m.joins) for m in measures}
         values = self._find(tree, [*counts.values()], rewriter)
         return {name: (1, last) for name, count in counts.items() if (last := values.get(count))}
@@ -203,21 +209,21 @@ class DistinctBitmaps:
 def _read(run: Run, tree: JoinTree, statistics: Sequence[_Statistic]) -> _Values:
     columns = ", ".join(f"{statistic.function}({statistic.argument})" for statistic in statistics)
     source = tree.from_clause(tree.needed(path for statistic in statistics for path in statistic.joins))
-    return dict(zip(statistics, map(_int, run(f"SELECT {columns}\nFROM {source}", ())[0]), strict=True))
+    return dict(zip(statistics, map(_keep_integer, run(f"SELECT {columns}\nFROM {source}", ())[0]), strict=True))
 
 
-def _counts(measure: AggregateMeasure) -> bool:
+def _is_distinct_count(measure: AggregateMeasure) -> bool:
     return measure.aggregation.counts_distinct
 
 
-def _dense(measure: AggregateMeasure) -> bool:
-    return _counts(measure) and measure.arguments[0].type.family == "integer"
+def _is_integer_distinct_count(measure: AggregateMeasure) -> bool:
+    return _is_distinct_count(measure) and measure.arguments[0].type.family == "integer"
 
 
 def _list_windowed(plan: QueryPlan) -> set[str]:
     """Return the names of the distinct counts whose cells are merged by windows."""
     cuboids = plan.calculations.cuboids.values() if plan.calculations else ()
-    return {key[1] for needs in cuboids for key in needs.merged if _counts(needs.aggregates[key])}
+    return {key[1] for needs in cuboids for key in needs.merged if _is_distinct_count(needs.aggregates[key])}
 
 
 def _pays_to_number(measure: AggregateMeasure, span: Span | None, plan: QueryPlan, rewriter: ScanRewriter) -> bool:
@@ -232,7 +238,7 @@ def _pays_to_number(measure: AggregateMeasure, span: Span | None, plan: QueryPla
     return rows >= NUMBERING_PASSES * all_rows
 
 
-def _numbered(measure: AggregateMeasure, tree: JoinTree) -> AggregateMeasure:
+def _count_numbered_values(measure: AggregateMeasure, tree: JoinTree) -> AggregateMeasure:
     """Return a distinct count over numbers of its values, such as those of texts.
 
     Windows and totals merge bitmaps several times as fast as values, which is worth numbering them in each statement.
@@ -254,7 +260,7 @@ def _find_size(span: Span) -> int:
     return (span[1] - span[0]) // 8 + 32
 
 
-def _bitmap(measure: AggregateMeasure, span: Span) -> AggregateMeasure:
+def _count_with_bitmap(measure: AggregateMeasure, span: Span) -> AggregateMeasure:
     def state(arguments: Sequence[Argument], _: Sequence[float]) -> PartialState:
         bits = f"bitstring_agg({arguments[0].sql}, {span[0]}, {span[1]})"
         part = BitmapPart("bitmap", bits, MERGED_BITS, "BIT", size=_find_size(span))
@@ -267,10 +273,10 @@ def _bitmap(measure: AggregateMeasure, span: Span) -> AggregateMeasure:
     return replace(measure, aggregation=replace(measure.aggregation, render=render, state=state, counts_distinct=False))
 
 
-def _range(low: int | None, high: int | None) -> Span | None:
+def _build_span(low: int | None, high: int | None) -> Span | None:
     """Return the range of the values, None if there are none or if they need more than 64 bits with a sign."""
     return None if low is None or high is None or high >= 2**63 else (low, high)
 
 
-def _int(value: object) -> int | None:
+def _keep_integer(value: object) -> int | None:
     return value if isinstance(value, int) else None

@@ -72,7 +72,7 @@ class TopCells:
         sorted_by = [measures[order.by] for order in plan.order if order.by not in levels]
         cheap = plan.only(*sorted_by)
         if not any(map(_is_costly, cheap.aggregates)):
-            return self.read(_with_own_joins(replace(cheap, order=plan.order)))
+            return self.read(_drop_unused_joins(replace(cheap, order=plan.order)))
         first = plan.order[0]
         count = None if first.by in levels else measures[first.by]
         if first.descending and isinstance(count, AggregateMeasure) and count.aggregation.counts_distinct:
@@ -111,10 +111,10 @@ def _is_costly(measure: AggregateMeasure) -> bool:
 def _rank_by(plan: QueryPlan, measure: AggregateMeasure) -> QueryPlan:
     """Return the plan of the cells with the largest values of a measure, which is their last column."""
     order = (Order(measure.name, descending=True),)
-    return _with_own_joins(replace(plan, aggregates=(measure,), measures=(measure,), order=order))
+    return _drop_unused_joins(replace(plan, aggregates=(measure,), measures=(measure,), order=order))
 
 
-def _with_own_joins(plan: QueryPlan) -> QueryPlan:
+def _drop_unused_joins(plan: QueryPlan) -> QueryPlan:
     """Return a plan without the tables that only its former measures have read."""
     [scan] = list_scans(plan)
     return replace(plan, joins=plan.tree.needed(scan.paths))

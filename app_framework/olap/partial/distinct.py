@@ -74,21 +74,21 @@ def united(
     Raises:
         PartialAnswerError: a node sent neither lists nor bitmaps, or values that do not fit those of other nodes.
     """
-    whole = [_combined(column) for column in columns]
-    numbered = [bool(_token(field)) for field in fields]
-    plain = [_values(c) for c, by_token in zip(whole, numbered, strict=True) if not (by_token or _is_bitmap(c))]
+    whole = [_combine_chunks(column) for column in columns]
+    numbered = [bool(_read_dictionary_token(field)) for field in fields]
+    plain = [_flatten_values(c) for c, by_token in zip(whole, numbered, strict=True) if not (by_token or _is_bitmap(c))]
     if any(numbered):
         if len(plain) + sum(numbered) < len(whole) or any(not pa.types.is_string(array.type) for array in plain):
             raise PartialAnswerError("some nodes sent texts, and others values of another type")
-        return _from_sets(dictionaries.sets(whole, fields))
+        return _encode_sets(dictionaries.sets(whole, fields))
     if all(map(_is_whole, plain)):
-        return _from_sets([_set_of(column, field) for column, field in zip(whole, fields, strict=True)])
+        return _encode_sets([_set_of(column, field) for column, field in zip(whole, fields, strict=True)])
     if len(plain) < len(whole):
         raise PartialAnswerError("some nodes sent bitmaps of integers, and others values of another type")
-    return _numbered(whole, plain)
+    return _number_values(whole, plain)
 
 
-def _from_sets(sets: Sequence[NumberSets]) -> SharedNumbering:
+def _encode_sets(sets: Sequence[NumberSets]) -> SharedNumbering:
     """Return sets of numbers as bitmaps if these are small enough, else as lists."""
     ranges = [found for number_sets in sets if (found := number_sets.range) is not None] or [(0, 0)]
     low, high = aligned(min(low for low, _ in ranges), max(high for _, high in ranges))
@@ -102,7 +102,7 @@ def _from_sets(sets: Sequence[NumberSets]) -> SharedNumbering:
     )
 
 
-def _numbered(columns: Sequence[pa.Array], values: Sequence[pa.Array]) -> SharedNumbering:
+def _number_values(columns: Sequence[pa.Array], values: Sequence[pa.Array]) -> SharedNumbering:
     """Return values of any type as numbers from a common dictionary."""
     if len({str(array.type) for array in values}) > 1:
         raise PartialAnswerError("nodes sent distinct values of different types")
@@ -116,14 +116,18 @@ def _numbered(columns: Sequence[pa.Array], values: Sequence[pa.Array]) -> Shared
     starts = accumulate((len(array) for array in values), initial=0)
     parts = (codes[start : start + len(array)] for start, array in zip(starts, values, strict=False))
     counts = (integers(pc.list_value_length(column).fill_null(0)) for column in columns)
-    return _from_sets([*map(Lists, parts, counts)])
+    return _encode_sets([*map(Lists, parts, counts)])
 
 
 def _set_of(column: pa.Array, field: pa.Field) -> NumberSets:
-    return Bitmaps(matrix_of(column), _low(field)) if _is_bitmap(column) else lists_of(_values(column), column)
+    return (
+        Bitmaps(matrix_of(column), _read_first_bit(field))
+        if _is_bitmap(column)
+        else lists_of(_flatten_values(column), column)
+    )
 
 
-def _low(field: pa.Field) -> int:
+def _read_first_bit(field: pa.Field) -> int:
     """Return the number of the first bit of a node's bitmaps."""
     try:
         low = int((field.metadata or {})[LOW])
@@ -134,12 +138,12 @@ def _low(field: pa.Field) -> int:
     return low
 
 
-def _combined(column: pa.ChunkedArray) -> pa.Array:
+def _combine_chunks(column: pa.ChunkedArray) -> pa.Array:
     whole = column.combine_chunks()
     return pa.concat_arrays(whole.chunks) if isinstance(whole, pa.ChunkedArray) else whole
 
 
-def _values(column: pa.Array) -> pa.Array:
+def _flatten_values(column: pa.Array) -> pa.Array:
     if not pa.types.is_list(column.type):
         raise PartialAnswerError(f"a column of {column.type} cannot contain distinct values")
     values = column.flatten()
@@ -206,7 +210,7 @@ class Lists:
     def bits(self, low: int, size: int) -> Iterator[Bits]:
         """Yield the sets as bitmaps."""
         ends = [*accumulate(self.counts.tolist(), initial=0)]
-        for start, stop in _blocks(self.rows, size):
+        for start, stop in _split_into_blocks(self.rows, size):
             counts = self.counts[start:stop]
             block = np.zeros((len(counts), size * 8), np.uint8)
             values = self.values[ends[start] : ends[stop]]
@@ -274,7 +278,7 @@ class Renumbered:
         count = len(self.numbers)
         places = np.full(size * 8, count)
         places[self.numbers - low] = np.arange(count)
-        for start, stop in _blocks(self.rows, size):
+        for start, stop in _split_into_blocks(self.rows, size):
             old = np.zeros((stop - start, count + 1), np.uint8)
             old[:, :count] = np.unpackbits(self.matrix[start:stop], axis=1, count=count)
             yield np.packbits(np.take(old, places, axis=1), axis=1)
@@ -304,7 +308,7 @@ def matrix_of(column: pa.Array) -> Bits:
     lengths = pc.unique(pc.binary_length(there)).to_pylist()
     if len(lengths) > 1:
         raise PartialAnswerError("the bitmaps of a node differ in length")
-    matrix = _bytes(there, lengths[0] if lengths else 0)
+    matrix = _view_as_matrix(there, lengths[0] if lengths else 0)
     if not column.null_count:
         return matrix
     whole = np.zeros((len(column), matrix.shape[1]), np.uint8)
@@ -365,12 +369,12 @@ def integers(array: pa.Array) -> Numbers:
     return cast("Numbers", array.cast(pa.int64()).to_numpy(zero_copy_only=False))
 
 
-def _blocks(rows: int, size: int) -> Iterator[tuple[int, int]]:
+def _split_into_blocks(rows: int, size: int) -> Iterator[tuple[int, int]]:
     step = max(1, BLOCK_BYTES // (size * 8))
     return ((start, min(start + step, rows)) for start in range(0, rows, step))
 
 
-def _bytes(column: pa.Array, size: int) -> Bits:
+def _view_as_matrix(column: pa.Array, size: int) -> Bits:
     """Return a column of byte strings as a matrix with a row for each, without copying. All have `size` bytes."""
     if not len(column) or not size:
         return np.zeros((len(column), size), np.uint8)
@@ -492,7 +496,7 @@ class KnownDictionaries:
         Raises:
             PartialAnswerError: a column has numbers that are not in its dictionary.
         """
-        tokens = [_token(arrow_field) for arrow_field in fields]
+        tokens = [_read_dictionary_token(arrow_field) for arrow_field in fields]
         texts = {
             token: self._texts_of(token, arrow_field)
             for token, arrow_field in zip(tokens, fields, strict=True)
@@ -504,14 +508,14 @@ class KnownDictionaries:
         sets: list[NumberSets] = []
         for column, token in zip(columns, tokens, strict=True):
             if token:
-                sets.append(_renumbered(column, by_token[token]))
+                sets.append(_renumber_column(column, by_token[token]))
             else:
                 sets.append(Lists(next(numbers), integers(pc.list_value_length(column).fill_null(0))))
         return sets
 
     def _texts_of(self, token: str, of: pa.Field) -> pa.Array:
         """Return all texts of a dictionary, after adding those that were sent with a column."""
-        start, more = _sent(of)
+        start, more = _read_sent_texts(of)
         with self._lock:
             known = self._known.get(token)
             if start > (len(known.texts) if known else 0):
@@ -550,12 +554,12 @@ class KnownDictionaries:
         return numbers
 
 
-def _token(field_: pa.Field) -> str:
+def _read_dictionary_token(field_: pa.Field) -> str:
     """Return the dictionary of a column that has numbers instead of texts, "" for other columns."""
     return str((field_.metadata or {}).get(TOKEN, b""), "ascii", "replace")
 
 
-def _renumbered(column: pa.Array, numbers: Numbers) -> NumberSets:
+def _renumber_column(column: pa.Array, numbers: Numbers) -> NumberSets:
     """Return a node's numbered column with the common numbers."""
     if pa.types.is_binary(column.type):
         matrix = matrix_of(column)
@@ -577,7 +581,7 @@ def _written(texts: pa.Array) -> bytes:
     return bytes(sink.getvalue())
 
 
-def _sent(of: pa.Field) -> tuple[int, pa.Array]:
+def _read_sent_texts(of: pa.Field) -> tuple[int, pa.Array]:
     """Return the texts that were sent with a column, and the number of the first one."""
     try:
         start = int(of.metadata[START])

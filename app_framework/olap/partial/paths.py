@@ -78,8 +78,8 @@ class Paths:
         Raises:
             WrongPathsError: a table has other columns.
         """
-        schema = _schema(levels)
-        fitting = [_fitting(table, schema) for table in tables]
+        schema = _build_schema(levels)
+        fitting = [_fit_to_schema(table, schema) for table in tables]
         table = pa.concat_tables(fitting) if fitting else schema.empty_table()
         return Paths(tuple(levels), _distinct(table))
 
@@ -96,12 +96,12 @@ class Paths:
         if levels == self.levels:
             return self
         if levels not in self._cast:
-            self._cast[levels] = Paths(levels, _fitting(self.table, _schema(levels)))
+            self._cast[levels] = Paths(levels, _fit_to_schema(self.table, _build_schema(levels)))
         return self._cast[levels]
 
     def delta(self, newer: Paths) -> PathsDelta:
         """Return the changes from these paths to newer ones."""
-        counted = _counted([(self.table, LEFT), (newer.table, CAME)])
+        counted = _merge_counts([(self.table, LEFT), (newer.table, CAME)])
         return PathsDelta(_where(counted, CAME), _where(counted, LEFT))
 
     def read_delta(self, came: pa.Table, left: pa.Table) -> PathsDelta:
@@ -110,8 +110,8 @@ class Paths:
         Raises:
             WrongPathsError: the tables have other columns.
         """
-        schema = _schema(self.levels)
-        return PathsDelta(_fitting(came, schema), _fitting(left, schema))
+        schema = _build_schema(self.levels)
+        return PathsDelta(_fit_to_schema(came, schema), _fit_to_schema(left, schema))
 
     def advanced(self, delta: PathsDelta) -> Paths:
         """Return the paths after a change.
@@ -121,7 +121,7 @@ class Paths:
         """
         if not len(delta):
             return self
-        counted = _counted([(self.table, CAME), (delta.left, LEFT), (delta.came, CAME)])
+        counted = _merge_counts([(self.table, CAME), (delta.left, LEFT), (delta.came, CAME)])
         if not pc.all(pc.is_in(counted.column("#n"), pa.array([0, CAME]))).as_py():
             raise WrongPathsError("an added path exists already, or a removed one does not exist")
         return Paths(self.levels, _where(counted, CAME))
@@ -129,7 +129,7 @@ class Paths:
     def held(self, level: str) -> frozenset[object]:
         """Return the members of a level as values of its type."""
         if level not in self._held:
-            self._held[level] = frozenset(_values(self.table.column(level).unique(), self._level(level)))
+            self._held[level] = frozenset(_convert_values(self.table.column(level).unique(), self._level(level)))
         return self._held[level]
 
     def without(self, masks: Mapping[str, frozenset[object]], levels: Collection[str]) -> Paths:
@@ -141,7 +141,8 @@ class Paths:
             return self
         if masked not in self._without:
             hidden = [
-                [member in members for member in _values(self.table.column(at.name), at)] for at, members in masked
+                [member in members for member in _convert_values(self.table.column(at.name), at)]
+                for at, members in masked
             ]
             is_visible = pa.array([not any(path) for path in zip(*hidden, strict=True)], pa.bool_())
             self._without.clear()
@@ -163,7 +164,7 @@ class Paths:
     def members(self, level: str) -> pa.Table:
         """Return the distinct members of a level in its order, null last, with their sort keys."""
         if level not in self._sorted:
-            self._sorted[level] = _in_order(self._level(level), [self.table])
+            self._sorted[level] = _merge_members(self._level(level), [self.table])
         return self._sorted[level]
 
     def _level(self, name: str) -> PathLevel:
@@ -224,9 +225,9 @@ def members_of(
     if not paths:
         return ()
     wanted_level = next(path_level for path_level in paths[0].levels if path_level.name == level)
-    found = [_first(_beginning(node_paths.members(level), wanted_level, prefix), limit) for node_paths in paths]
-    merged = found[0] if len(found) == 1 else _in_order(wanted_level, found)
-    return _values(_first(merged, limit).column(0), wanted_level)
+    found = [_first(_filter_by_prefix(node_paths.members(level), wanted_level, prefix), limit) for node_paths in paths]
+    merged = found[0] if len(found) == 1 else _merge_members(wanted_level, found)
+    return _convert_values(_first(merged, limit).column(0), wanted_level)
 
 
 def together(paths: Sequence[Paths]) -> Paths:
@@ -239,7 +240,7 @@ def together(paths: Sequence[Paths]) -> Paths:
     levels = tuple(level for level in paths[0].levels if all(level in node_paths.levels for node_paths in paths))
     names = [level.name for level in levels]
     keys = [(sort_key(level.name), "max" if level.descending else "min") for level in levels if level.key is not None]
-    columns = _schema(levels).names
+    columns = _build_schema(levels).names
     tables = [node_paths.table.select(columns) for node_paths in paths]
     whole = pa.concat_tables(tables).group_by(names, use_threads=False).aggregate(keys)
     # Arrow puts aggregated columns last. Restore the original order.
@@ -247,7 +248,7 @@ def together(paths: Sequence[Paths]) -> Paths:
     return Paths(levels, table)
 
 
-def _in_order(level: PathLevel, tables: Sequence[pa.Table]) -> pa.Table:
+def _merge_members(level: PathLevel, tables: Sequence[pa.Table]) -> pa.Table:
     """Return the distinct members of a level from several tables, in its order."""
     wanted = [column.name for column in level.columns]
     table = pa.concat_tables([table.select(wanted) for table in tables])
@@ -260,10 +261,10 @@ def _in_order(level: PathLevel, tables: Sequence[pa.Table]) -> pa.Table:
         first = "max" if level.descending else "min"
         table = table.group_by(level.name, use_threads=False).aggregate([(sort_key(level.name), first)])
         table = table.rename_columns(wanted)
-    return table.take(pc.sort_indices(_sortable(level, table), sort_keys=_sort_keys(level)))
+    return table.take(pc.sort_indices(_make_sortable(level, table), sort_keys=_sort_keys(level)))
 
 
-def _sortable(level: PathLevel, table: pa.Table) -> pa.Table:
+def _make_sortable(level: PathLevel, table: pa.Table) -> pa.Table:
     member = table.column(level.name)
     if pa.types.is_boolean(member.type):
         member = member.cast(pa.int8())
@@ -284,7 +285,7 @@ def _sort_keys(level: PathLevel) -> list[tuple[str, str]]:
     return [("key", way), ("member", way)] if level.listed else [("member", way)]
 
 
-def _beginning(members: pa.Table, level: PathLevel, prefix: str | None) -> pa.Table:
+def _filter_by_prefix(members: pa.Table, level: PathLevel, prefix: str | None) -> pa.Table:
     return members if prefix is None else members.filter(pc.starts_with(members.column(level.name), prefix))
 
 
@@ -292,7 +293,7 @@ def _first(members: pa.Table, limit: int | None) -> pa.Table:
     return members if limit is None else members.slice(0, limit)
 
 
-def _values(column: pa.ChunkedArray | pa.Array, level: PathLevel) -> tuple[object, ...]:
+def _convert_values(column: pa.ChunkedArray | pa.Array, level: PathLevel) -> tuple[object, ...]:
     """Return a column as values of the level's type."""
     values = column.to_pylist()
     if level.type.family == "uuid":
@@ -304,11 +305,11 @@ def _values(column: pa.ChunkedArray | pa.Array, level: PathLevel) -> tuple[objec
     return tuple(values)
 
 
-def _schema(levels: Iterable[PathLevel]) -> pa.Schema:
+def _build_schema(levels: Iterable[PathLevel]) -> pa.Schema:
     return pa.schema([column for level in levels for column in level.columns])
 
 
-def _fitting(table: pa.Table, schema: pa.Schema) -> pa.Table:
+def _fit_to_schema(table: pa.Table, schema: pa.Schema) -> pa.Table:
     """Return the columns of a schema from a table, cast to its types."""
     try:
         return table.select(schema.names).cast(schema)
@@ -320,7 +321,7 @@ def _distinct(table: pa.Table) -> pa.Table:
     return table.group_by(table.column_names, use_threads=False).aggregate([])
 
 
-def _counted(tables: Sequence[tuple[pa.Table, int]]) -> pa.Table:
+def _merge_counts(tables: Sequence[tuple[pa.Table, int]]) -> pa.Table:
     """Return the distinct rows, each with the sum of the numbers of the tables that have it."""
     marked = [
         table.append_column("#n", pa.repeat(pa.scalar(number, pa.int8()), table.num_rows)) for table, number in tables
@@ -329,7 +330,7 @@ def _counted(tables: Sequence[tuple[pa.Table, int]]) -> pa.Table:
 
 
 def _fit_counts(table: pa.Table, levels: Sequence[PathLevel]) -> pa.Table:
-    return _fitting(table, _schema(levels)).append_column("#n", table.columns[-1].cast(pa.int64()))
+    return _fit_to_schema(table, _build_schema(levels)).append_column("#n", table.columns[-1].cast(pa.int64()))
 
 
 def _sum_counts(tables: Sequence[pa.Table]) -> pa.Table:

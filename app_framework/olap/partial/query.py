@@ -82,7 +82,7 @@ class Restriction:
     @staticmethod
     def parse(document: object) -> Restriction:
         """Return the restriction in a JSON document."""
-        name, value = _items(document, 2, "a restriction")
+        name, value = _require_items(document, 2, "a restriction")
         try:
             return Restriction(_text(name, "the name of a level"), _read_filter(value))
         except FilterShapeError as error:
@@ -140,19 +140,19 @@ class PartialCuboid:
     @staticmethod
     def parse(document: object) -> PartialCuboid:
         """Return the cuboid in a JSON document."""
-        entries = _mapping(document, "a frame")
-        contexts = tuple(_restrictions(context) for context in _list(entries.get("contexts"), "contexts"))
+        entries = _require_mapping(document, "a frame")
+        contexts = tuple(_parse_restrictions(context) for context in _list(entries.get("contexts"), "contexts"))
         if not contexts or contexts[0]:
             raise PartialQueryError("its first context has conditions")
         cells = tuple(_cell(cell, len(contexts)) for cell in _list(entries.get("cells"), "cells", CELLS_MAX))
         levels = tuple(_text(name, "the name of a level") for name in _list(entries.get("levels"), "levels"))
-        where = _restrictions(entries.get("where"))
+        where = _parse_restrictions(entries.get("where"))
         restrictions = tuple(restriction for restriction in where if restriction.name != ALL_MEMBERS)
-        terms = (_items(term, 2, "an order") for term in _list(entries.get("order", []), "`order`"))
+        terms = (_require_items(term, 2, "an order") for term in _list(entries.get("order", []), "`order`"))
         order = tuple((_text(name, "an order"), bool(descending)) for name, descending in terms)
         if {name for name, _ in order} - {*levels, *(cell.measure for cell in cells)}:
             raise PartialQueryError("it is ordered by something that it does not have")
-        limit = _whole(entries["limit"], "`limit`") if "limit" in entries else None
+        limit = _require_whole_number(entries["limit"], "`limit`") if "limit" in entries else None
         return PartialCuboid(levels, restrictions, contexts, cells, len(restrictions) < len(where), order, limit)
 
 
@@ -201,20 +201,22 @@ class PartialQuery:
             PartialQueryError: the bytes are not a valid partial query.
         """
         try:
-            entries = _mapping(json.loads(data), "it")
+            entries = _require_mapping(json.loads(data), "it")
         except (ValueError, RecursionError) as error:
             raise PartialQueryError(f"it is not JSON: {error}") from error
         cuboids = tuple(PartialCuboid.parse(cuboid) for cuboid in _list(entries.get("frames"), "frames", CUBOIDS_MAX))
-        known = _mapping(entries.get("dictionaries", {}), "`dictionaries`")
+        known = _require_mapping(entries.get("dictionaries", {}), "`dictionaries`")
         version = entries.get("version")
         return PartialQuery(
             cuboids,
             _text(entries.get("branch"), "the branch"),
-            None if version is None else _whole(version, "the version"),
+            None if version is None else _require_whole_number(version, "the version"),
             _seconds(entries.get("timeout_s")),
-            _whole(entries.get("rows_max"), "`rows_max`"),
-            MappingProxyType({token: _whole(length, "the length of a dictionary") for token, length in known.items()}),
-            _mapping(entries.get("define", {}), "`define`"),
+            _require_whole_number(entries.get("rows_max"), "`rows_max`"),
+            MappingProxyType(
+                {token: _require_whole_number(length, "the length of a dictionary") for token, length in known.items()}
+            ),
+            _require_mapping(entries.get("define", {}), "`define`"),
         )
 
 
@@ -227,7 +229,7 @@ def _written(member: object) -> str:
 
 def _read_filter(value: object) -> Filter | AnyRestriction:
     if isinstance(value, dict) and value.keys() == {ANY}:
-        return AnyRestriction(tuple(map(_restrictions, _list(value[ANY], "alternatives"))))
+        return AnyRestriction(tuple(map(_parse_restrictions, _list(value[ANY], "alternatives"))))
     if isinstance(value, list) and len(value) <= MEMBERS_MAX:
         for member in value:
             if isinstance(member, list | dict):
@@ -237,18 +239,18 @@ def _read_filter(value: object) -> Filter | AnyRestriction:
 
 
 def _cell(document: object, contexts: int) -> PartialCell:
-    measure, context = _items(document, 2, "a cell")
-    number = _whole(context, "the context of a cell")
+    measure, context = _require_items(document, 2, "a cell")
+    number = _require_whole_number(context, "the context of a cell")
     if number >= contexts:
         raise PartialQueryError(f"there is no context {number}")
     return PartialCell(_text(measure, "the name of a measure"), number)
 
 
-def _restrictions(document: object) -> tuple[Restriction, ...]:
+def _parse_restrictions(document: object) -> tuple[Restriction, ...]:
     return tuple(map(Restriction.parse, _list(document, "conditions")))
 
 
-def _mapping(document: object, what: str) -> Mapping[str, object]:
+def _require_mapping(document: object, what: str) -> Mapping[str, object]:
     if not isinstance(document, dict):
         raise PartialQueryError(f"{what} is not a mapping")
     return cast("Mapping[str, object]", document)
@@ -262,7 +264,7 @@ def _list(document: object, what: str, most: int = 10_000) -> list[object]:
     return document
 
 
-def _items(document: object, count: int, what: str) -> list[object]:
+def _require_items(document: object, count: int, what: str) -> list[object]:
     if not isinstance(document, list) or len(document) != count:
         raise PartialQueryError(f"{what} is not a list of {count}")
     return document
@@ -274,7 +276,7 @@ def _text(document: object, what: str) -> str:
     return document
 
 
-def _whole(document: object, what: str) -> int:
+def _require_whole_number(document: object, what: str) -> int:
     if not isinstance(document, int) or isinstance(document, bool) or not 0 <= document < 2**63:
         raise PartialQueryError(f"{what} is not a whole number")
     return document
@@ -340,7 +342,7 @@ class PartialAnswer:
             header["rewrites"] = self.rewrites
         text = json.dumps(header).encode()
         text += b" " * (-(_LENGTH.size + len(text)) % ALIGNMENT_BYTES)
-        return _full([_LENGTH.pack(len(text)) + text, *(memoryview(stream) for stream in streams)])
+        return _fill_chunks([_LENGTH.pack(len(text)) + text, *(memoryview(stream) for stream in streams)])
 
     @staticmethod
     def read(chunks: Iterable[Chunk]) -> PartialAnswer:
@@ -351,7 +353,7 @@ class PartialAnswer:
         """
         data = b"".join(chunks)
         try:
-            header, start = _header(data)
+            header, start = _read_header(data)
             tables = []
             for length in cast("list[int]", header["frames"]):
                 tables.append(_table(memoryview(data)[start : start + length]))
@@ -398,7 +400,7 @@ def _table(data: memoryview) -> pa.Table:
     return table
 
 
-def _header(data: bytes) -> tuple[dict[str, object], int]:
+def _read_header(data: bytes) -> tuple[dict[str, object], int]:
     (length,) = _LENGTH.unpack_from(data)
     if length > HEADER_BYTES_MAX:
         raise ValueError(f"its header has {length:,} bytes")
@@ -409,7 +411,7 @@ def _header(data: bytes) -> tuple[dict[str, object], int]:
     return header, start
 
 
-def _full(pieces: Sequence[bytes | memoryview]) -> Iterator[bytes]:
+def _fill_chunks(pieces: Sequence[bytes | memoryview]) -> Iterator[bytes]:
     """Yield the same bytes in full chunks."""
     waiting = bytearray()
     for piece in pieces:

@@ -244,7 +244,7 @@ class ConditionWriter:
         return self._between(level, filter_)
 
     def _in(self, level: Level, members: Sequence[object]) -> str:
-        possible = _possible(level.type, members)
+        possible = _keep_possible_members(level.type, members)
         sql = self._facts.level(level)
         parts = []
         if len(possible) == 1:
@@ -258,7 +258,7 @@ class ConditionWriter:
         return f"({' OR '.join(parts)})" if len(parts) == 2 else parts[0]
 
     def _not_in(self, level: Level, members: Sequence[object]) -> str:
-        possible = _possible(level.type, members)
+        possible = _keep_possible_members(level.type, members)
         sql = self._facts.level(level)
         if among := self._facts.among(level, possible):
             listed = f"NOT {among}"
@@ -297,7 +297,7 @@ class ConditionWriter:
         parts: list[str] = []
         for length, group in groupby(sorted(condition.paths, key=len), key=len):
             levels = condition.levels[:length]
-            paths = [path for path in group if _path_possible(levels, path)]
+            paths = [path for path in group if _is_path_possible(levels, path)]
             if len(paths) > LIST_LONG:
                 parts.append(self._under_many(levels, paths))
             else:
@@ -318,7 +318,7 @@ class ConditionWriter:
 
     def bind(self, value: object) -> str:
         """Bind a value, and return the SQL that stands for it."""
-        self.parameters.append(_bindable(value))
+        self.parameters.append(_make_bindable(value))
         return "CAST(? AS TIMESTAMPTZ)" if isinstance(value, datetime) and value.tzinfo is not None else "?"
 
     def _bind_as(self, kind: DataType, member: object) -> str:
@@ -329,19 +329,19 @@ class ConditionWriter:
     def _array(self, kind: DataType, members: Sequence[object]) -> str:
         # The engine gives all values in a list one type, in which some may lose digits.
         texts = kind.family == "decimal" or kind.sql in _BOUND_AS_TEXT
-        self.parameters.append([member_text(m) if texts and m is not None else _bindable(m) for m in members])
+        self.parameters.append([member_text(m) if texts and m is not None else _make_bindable(m) for m in members])
         # Compare a FLOAT column as DOUBLE, the type in which its members are written. Compare an ENUM as text, because
         # only its own members can be converted to it.
         element = {"float": "DOUBLE", "text": "VARCHAR"}.get(kind.family, kind.sql)
         return f"unnest(CAST(? AS {element}[]))"
 
 
-def _bindable(value: object) -> object:
+def _make_bindable(value: object) -> object:
     """Return a value for binding. A time with a zone is passed as text, which needs no time zone library."""
     return value.isoformat() if isinstance(value, datetime) and value.tzinfo is not None else value
 
 
-def _possible(kind: DataType, members: Sequence[object]) -> list[object]:
+def _keep_possible_members(kind: DataType, members: Sequence[object]) -> list[object]:
     """Return the members, without null, that the level's type can hold. No row has any other."""
     possible = [member for member in members if member is not None and member_fits(kind, member)]
     if kind.family == "decimal":
@@ -349,7 +349,7 @@ def _possible(kind: DataType, members: Sequence[object]) -> list[object]:
     return possible
 
 
-def _path_possible(levels: Sequence[Level], path: Sequence[object]) -> bool:
+def _is_path_possible(levels: Sequence[Level], path: Sequence[object]) -> bool:
     return all(member is None or member_fits(level.type, member) for level, member in zip(levels, path, strict=True))
 
 
@@ -551,7 +551,12 @@ def _aggregate_elements(
     # A level that all groupings roll up is not among the grouped columns.
     grouped = [name for name in names if laid_out or any(name in grouping_set for grouping_set in sets)]
     flags = (f"{2**i} * GROUPING({name})" if name in grouped else f"{2**i}" for i, name in enumerate(names))
-    bits = quote(GROUPING) if laid_out else "0" if details else f"CAST({' + '.join(flags)} AS BIGINT)"
+    if laid_out:
+        bits = quote(GROUPING)
+    elif details:
+        bits = "0"
+    else:
+        bits = f"CAST({' + '.join(flags)} AS BIGINT)"
     columns = [name if name in grouped else f"NULL AS {name}" for name in names]
     columns += [f"{bits} AS {quote(GROUPING)}", PLACE, f"{total} AS {ELEMENT}"]
     totals = select_cells(columns, f"(\n{indented(elements)}\n)", [], group_by)

@@ -106,7 +106,9 @@ def missing_levels(name: str, known: Mapping[str, Measure], levels: tuple[Level,
     """
     calculations = _calculations(name, known, levels)
     return tuple(
-        dict.fromkeys(level for calculation, within in calculations for level in _missing_for(calculation, within))
+        dict.fromkeys(
+            level for calculation, within in calculations for level in _find_missing_levels(calculation, within)
+        )
     )
 
 
@@ -152,13 +154,13 @@ def _calculations(
         within = shown
         if isinstance(measure, CalculatedMeasure):
             yield measure.calculation, shown
-            within = _levels_within(measure.calculation, shown)
+            within = _find_inner_levels(measure.calculation, shown)
         more = [(used, within) for used in uses_of(measure) if (used, within) not in seen]
         left += more
         seen.update(more)
 
 
-def _missing_for(calculation: AnyCalculation, levels: tuple[Level, ...]) -> list[Level]:
+def _find_missing_levels(calculation: AnyCalculation, levels: tuple[Level, ...]) -> list[Level]:
     """Return the levels that a calculation moves along and the query leaves out although it goes down that far."""
     walked = walked_levels(calculation)
     so_fine = any(
@@ -169,7 +171,7 @@ def _missing_for(calculation: AnyCalculation, levels: tuple[Level, ...]) -> list
     return [level for level in walked if level not in levels] if so_fine else []
 
 
-def _levels_within(calculation: AnyCalculation, levels: tuple[Level, ...]) -> tuple[Level, ...]:
+def _find_inner_levels(calculation: AnyCalculation, levels: tuple[Level, ...]) -> tuple[Level, ...]:
     """Return the levels of the cells in which a calculation reads its measure."""
     if isinstance(calculation, At):
         away = {(hierarchy.dimension, hierarchy.name) for hierarchy in calculation.hierarchies}

@@ -39,7 +39,7 @@ def left_behind(
     for condition in filters:
         if all(level.full_name in passed or decides(path, level) for level in read_by(condition)):
             found[condition] = None
-        elif (dates := _dates_below(condition, walk)) is not None:
+        elif (dates := _find_dates_below(condition, walk)) is not None:
             end = None if _looks_ahead(walk) else _move_end(dates, moves)
             found[condition] = (
                 None if end is None else Predicate(read_by(condition)[0], Between(None, end, below=dates.below))
@@ -62,7 +62,7 @@ def _move_end(dates: Between, moves: Sequence[DateShift]) -> object:
     return end
 
 
-def _dates_below(condition: Condition, walk: Walk) -> Between | None:
+def _find_dates_below(condition: Condition, walk: Walk) -> Between | None:
     """Return the dates that a filter on a level below that of a measure selects, None for other filters."""
     if not isinstance(condition, Predicate) or not divides(condition.level, walk.level):
         return None

@@ -30,7 +30,9 @@ def with_moved(cuboid: Cuboid, cells: str, moved: str, counts: Sequence[str]) ->
         counts: the columns of counts, which are 0 without rows.
     """
     values = {column: f"m.{column}" for key in cuboid.keys for column in columns_of(key)}
-    return _missing(cuboid, {quote(GROUPING): f"m.{quote(GROUPING)}", **values}, f"{moved} AS m", cells, counts)
+    return _write_missing_cells(
+        cuboid, {quote(GROUPING): f"m.{quote(GROUPING)}", **values}, f"{moved} AS m", cells, counts
+    )
 
 
 def with_all(
@@ -68,7 +70,7 @@ def with_all(
             for column in columns_of(key)
         }
         source = f"{rough} AS c JOIN {known} AS m ON {' AND '.join(same)}"
-        parts.append(f"{_missing(cuboid, values, source, cells, counts)} AND {few}")
+        parts.append(f"{_write_missing_cells(cuboid, values, source, cells, counts)} AND {few}")
     return "\nUNION BY NAME\n".join(parts)
 
 
@@ -81,7 +83,9 @@ def write_periods(periods: Cuboid, sources: Sequence[tuple[str, int, int]]) -> s
     )
 
 
-def _missing(cuboid: Cuboid, values: Mapping[str, str], source: str, cells: str, counts: Sequence[str]) -> str:
+def _write_missing_cells(
+    cuboid: Cuboid, values: Mapping[str, str], source: str, cells: str, counts: Sequence[str]
+) -> str:
     names = [quote(GROUPING), *(quote(key.name) for key in cuboid.keys)]
     same = [f"f.{name} IS NOT DISTINCT FROM {values[name]}" for name in names]
     columns = [f"{value} AS {name}" for name, value in values.items()]

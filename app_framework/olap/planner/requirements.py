@@ -532,7 +532,7 @@ class CalculationPlan:
         self._require_of(view, cast("Per", read.calculation), shown)
         self.views[view][read.name] = read
         sql = f"CASE WHEN {quote(GROUPING)} & {cuboid.bits(levels)} = 0 THEN {quote(read.name)} END"
-        self.views[view][name] = _as_formula(measure, sql, [read.name])
+        self.views[view][name] = _convert_to_formula(measure, sql, [read.name])
         return True
 
     def _require_read_period(self, view: CuboidView, name: str, measure: CalculatedMeasure) -> bool:
@@ -568,7 +568,7 @@ class CalculationPlan:
             cases.append(
                 f"WHEN {_is_grouping(groupings)} AND {name_found(at_period.name)} THEN {quote(at_period.name)}"
             )
-        self.views[view][name] = _as_formula(measure, f"CASE {' '.join(cases)} ELSE {quote(moved)} END", uses)
+        self.views[view][name] = _convert_to_formula(measure, f"CASE {' '.join(cases)} ELSE {quote(moved)} END", uses)
         return True
 
     def _group_by_compared_path(
@@ -1104,7 +1104,7 @@ def _reads_elsewhere(walk: Walk) -> bool:
     return not isinstance(walk, Shift) or walk.strict
 
 
-def _as_formula(measure: Measure, sql: str, uses: Iterable[str]) -> FormulaMeasure:
+def _convert_to_formula(measure: Measure, sql: str, uses: Iterable[str]) -> FormulaMeasure:
     return FormulaMeasure(
         measure.name, measure.kind, measure.text, measure.type, measure.partial, sql=sql, uses=(*uses,)
     )
@@ -1113,7 +1113,7 @@ def _as_formula(measure: Measure, sql: str, uses: Iterable[str]) -> FormulaMeasu
 def _choose_by_grouping(measure: Measure, parts: Mapping[str, Iterable[int]]) -> FormulaMeasure:
     """Return a measure as the choice among others, given the groupings at which each of them is read."""
     cases = [f"WHEN {_is_grouping(groupings)} THEN {quote(name)}" for name, groupings in parts.items()]
-    return _as_formula(measure, f"CASE {' '.join(cases)} END", parts)
+    return _convert_to_formula(measure, f"CASE {' '.join(cases)} END", parts)
 
 
 def _is_grouping(groupings: Iterable[int]) -> str:

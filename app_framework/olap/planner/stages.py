@@ -381,7 +381,9 @@ class StageWriter:
             columns.append(f"count(*) AS {quote('#rows')}")
         bits = facts.grouping or ("0" if details else f"GROUPING({', '.join(reversed(keys))})")
         columns.append(f"{bits} AS {quote(GROUPING)}")
-        group_by = _grouping_sets(keys, sets) if rolled_up else ", ".join([*keys, *filter(None, [facts.grouping])])
+        group_by = (
+            _write_grouping_sets(keys, sets) if rolled_up else ", ".join([*keys, *filter(None, [facts.grouping])])
+        )
         source, conditions = self._source(cuboid)
         if ends:
             conditions = [*conditions, ends]
@@ -900,7 +902,7 @@ def _part(place: int, column: str) -> str:
     return f"#part {place} {column}"
 
 
-def _grouping_sets(keys: Sequence[str], groupings: Iterable[int]) -> str:
+def _write_grouping_sets(keys: Sequence[str], groupings: Iterable[int]) -> str:
     sets = [", ".join(key for i, key in enumerate(keys) if not grouping >> i & 1) for grouping in groupings]
     return f"GROUPING SETS ({', '.join(f'({grouping_set})' for grouping_set in sets)})"
 

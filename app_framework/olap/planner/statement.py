@@ -324,14 +324,14 @@ def tables_read(plan: QueryPlan) -> frozenset[str]:
 
     Measures that read other cells, and defaults that must be looked up, may read any table of the cube.
     """
-    joins = plan.joins if _rows_decide(plan) else plan.tree.joins.values()
+    joins = plan.joins if _is_decided_by_rows(plan) else plan.tree.joins.values()
     return plan.tables | {join.table.name for join in joins}
 
 
 def may_be_untouched(plan: QueryPlan, changed: frozenset[str]) -> bool:
     """Return whether it is useful to look at the changed rows. Without a filter, every row changes the result."""
     read = changed & tables_read(plan)
-    return not read or (read == {plan.tree.base.name} and bool(plan.conditions) and _rows_decide(plan))
+    return not read or (read == {plan.tree.base.name} and bool(plan.conditions) and _is_decided_by_rows(plan))
 
 
 def write_touched(plan: QueryPlan, rows: Mapping[str, str]) -> Statement:
@@ -348,7 +348,7 @@ def write_touched(plan: QueryPlan, rows: Mapping[str, str]) -> Statement:
     writer = ConditionWriter(BaseRows(plan.tree))
     touched = []
     for table in sorted(tables_read(plan) & rows.keys()):
-        if table == base and _rows_decide(plan):
+        if table == base and _is_decided_by_rows(plan):
             source = plan.tree.at({base: rows[base]}).from_clause(plan.joins)
             conditions = " AND ".join(writer.write(condition) for condition in plan.conditions) or "true"
             touched.append(f"EXISTS (SELECT 1 FROM {source} WHERE {conditions})")
@@ -357,7 +357,7 @@ def write_touched(plan: QueryPlan, rows: Mapping[str, str]) -> Statement:
     return Statement(f"SELECT {' OR '.join(touched) or 'false'}", tuple(writer.parameters), False)
 
 
-def _rows_decide(plan: QueryPlan) -> bool:
+def _is_decided_by_rows(plan: QueryPlan) -> bool:
     """Return whether each row alone determines its cells and whether it passes the filters."""
     return (
         plan.calculations is None

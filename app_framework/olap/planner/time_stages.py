@@ -98,7 +98,7 @@ class TimeStageWriter:
         """Write the first and the last day of the periods of a path, for each member of some slicing levels."""
         calendar = source.calendar
         days = self._write_calendar(source)
-        columns = [_apart(i) for i in range(len(apart))]
+        columns = [_name_apart_column(i) for i in range(len(apart))]
         counted = ""
         if apart and calendar.asked is None:
             names = _name_keys(source.facts)
@@ -115,7 +115,7 @@ class TimeStageWriter:
         calendar = source.calendar
         days = self._write_calendar(source)
         pairs = ""
-        columns = [_apart(i) for i in range(len(apart))]
+        columns = [_name_apart_column(i) for i in range(len(apart))]
         carried: list[str] = []
         for done, move in enumerate(calendar.moves):
             shown = {key.stands_for or key.level for key in keys if key.shifts <= done}
@@ -156,7 +156,10 @@ class TimeStageWriter:
             apart = [key.level for key in shown if _is_apart(key.level, calendar) and is_moved]
             pairs = f"(SELECT {NUMBER}, {NUMBER} AS {READ} FROM {days})"
             pairs = self._write_pairs(source, shown, apart) if is_moved else pairs
-            same = [f"f.{quote(names[level])} IS NOT DISTINCT FROM p.{_apart(i)}" for i, level in enumerate(apart)]
+            same = [
+                f"f.{quote(names[level])} IS NOT DISTINCT FROM p.{_name_apart_column(i)}"
+                for i, level in enumerate(apart)
+            ]
             joins[grouping] = (
                 f"{pairs} AS p JOIN {days} AS t ON t.{NUMBER} = p.{NUMBER} JOIN {days} AS s ON {read[0]}"
                 f"\nJOIN {cells} AS f ON {' AND '.join([*read[1:], *same])}"
@@ -296,7 +299,7 @@ class TimeStageWriter:
             columns += [
                 f"min({rows.read_order(key)}) AS {quote(sort_key(key.name))}" for key in shown if key.level.order.key
             ]
-            columns += [f"r.{_apart(i)} AS {quote(key.name)}" for i, key in enumerate(apart)]
+            columns += [f"r.{_name_apart_column(i)} AS {quote(key.name)}" for i, key in enumerate(apart)]
             predicate = write_cell_days(
                 calendar, [key.level for key in shown], [*map(self.where.over(rows).write, filters)]
             )
@@ -353,7 +356,7 @@ class _CellDays:
         times = [key for key in self.keys if key.level not in own]
         columns = [f"{CalendarRows(self.calendar, {}).read_key(key)} AS {quote(key.name)}" for key in times]
         columns += [f"p.{READ}"] if self.last.whole else []
-        columns += [f"p.{_apart(i)}" for i in range(len(self.apart))]
+        columns += [f"p.{_name_apart_column(i)}" for i in range(len(self.apart))]
         source = f"{days} AS t JOIN {places} AS m ON m.{NUMBER} = t.{NUMBER}"
         if pairs:
             source = (
@@ -366,10 +369,10 @@ class _CellDays:
             cell = ", ".join(self.calendar.column(key.level, "t.") for key in times) or "true"
             predicate += f"\nQUALIFY t.{HAS_FACTS} OR NOT bool_or(t.{HAS_FACTS}) OVER (PARTITION BY {cell})"
         read = f"(SELECT {', '.join([*columns, f'm.{PLACE}'])}\nFROM {source}\nWHERE {predicate})"
-        names = [*(quote(key.name) for key in times), *map(_apart, range(len(self.apart)))]
+        names = [*(quote(key.name) for key in times), *map(_name_apart_column, range(len(self.apart)))]
         accounts = {quote(key.name): quote(f"#own {own.index(key.level)}") for key in self.keys if key.level in own}
         same = [
-            f"d.{_apart(i)} IS NOT DISTINCT FROM v.{quote(f'#own {own.index(level)}')}"
+            f"d.{_name_apart_column(i)} IS NOT DISTINCT FROM v.{quote(f'#own {own.index(level)}')}"
             for i, level in enumerate(self.apart)
         ]
         return write_last_days(self.last, read, valued, {name: f"d.{name}" for name in names}, accounts, same)
@@ -552,5 +555,5 @@ def _at(level: Level, what: str = "") -> str:
     return quote(f"#at {what}{level.full_name}")
 
 
-def _apart(position: int) -> str:
+def _name_apart_column(position: int) -> str:
     return quote(f"#apart {position}")

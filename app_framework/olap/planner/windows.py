@@ -50,7 +50,9 @@ def rank(calculation: Rank, of: Measure, cuboid: Cuboid, groupings: Groupings) -
 
     def ranked(grouping: int) -> str:
         hierarchy = calculation.hierarchy
-        among = partition(cuboid, cuboid.keys) if hierarchy is None else _among_siblings(cuboid, hierarchy, grouping)
+        among = (
+            partition(cuboid, cuboid.keys) if hierarchy is None else _partition_by_siblings(cuboid, hierarchy, grouping)
+        )
         window = f"{among} ORDER BY {value}{direction} NULLS LAST"
         return f"rank() OVER ({window})"
 
@@ -62,7 +64,7 @@ def siblings(calculation: Siblings, of: Measure, kind: DataType, cuboid: Cuboid,
     others = " ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING EXCLUDE CURRENT ROW"
 
     def aggregated(grouping: int) -> str:
-        time = calculation.window and _time_of(calculation.hierarchy, cuboid, grouping)
+        time = calculation.window and _find_time_key(calculation.hierarchy, cuboid, grouping)
         if calculation.window and time:
             partition_keys = (
                 cuboid.path(calculation.hierarchy.levels[0], grouping) if calculation.hierarchy.slicing else ()
@@ -74,9 +76,11 @@ def siblings(calculation: Siblings, of: Measure, kind: DataType, cuboid: Cuboid,
             exclude = " EXCLUDE CURRENT ROW"
         else:
             alone = calculation.window is not None
-            window = partition(cuboid, ()) if alone else _among_siblings(cuboid, calculation.hierarchy, grouping)
+            window = partition(cuboid, ()) if alone else _partition_by_siblings(cuboid, calculation.hierarchy, grouping)
             exclude = others
-        return _over(calculation.aggregation.name, of, f"{window}{exclude if calculation.exclude_self else ''}")
+        return _write_window_call(
+            calculation.aggregation.name, of, f"{window}{exclude if calculation.exclude_self else ''}"
+        )
 
     return f"CAST({by_grouping(groupings, aggregated)} AS {kind.sql})"
 
@@ -89,8 +93,8 @@ def cumulative(calculation: Cumulative, of: Measure, kind: DataType, cuboid: Cub
         there = f"({there} AND {quote(EMPTY)} IS NULL)"
 
     def aggregated(grouping: int) -> str:
-        window = " ".join(_around(calculation, cuboid, grouping, there))
-        return _over(calculation.aggregation.name, of, window, skips_empty=skips_empty)
+        window = " ".join(_write_surrounding_window(calculation, cuboid, grouping, there))
+        return _write_window_call(calculation.aggregation.name, of, window, skips_empty=skips_empty)
 
     value = by_grouping(groupings, aggregated)
     if of.kind in COUNTS and calculation.aggregation.name == "sum":
@@ -118,7 +122,7 @@ def merged_over(
     """
 
     def merged(grouping: int) -> str:
-        return part.merged(columns, window=" ".join(_around(window, cuboid, grouping, there)))
+        return part.merged(columns, window=" ".join(_write_surrounding_window(window, cuboid, grouping, there)))
 
     return only_if(there, by_grouping(groupings, merged))
 
@@ -129,30 +133,34 @@ def places(window: Cumulative, cuboid: Cuboid, groupings: Groupings, there: str)
     def bound(function: str) -> str:
         return by_grouping(
             groupings,
-            lambda grouping: f"{function}({PLACE}) OVER ({' '.join(_around(window, cuboid, grouping, there))})",
+            lambda grouping: (
+                f"{function}({PLACE}) OVER ({' '.join(_write_surrounding_window(window, cuboid, grouping, there))})"
+            ),
         )
 
-    own = by_grouping(groupings, lambda grouping: place_in(_around(window, cuboid, grouping, there)[0]))
+    own = by_grouping(
+        groupings, lambda grouping: place_in(_write_surrounding_window(window, cuboid, grouping, there)[0])
+    )
     return own, bound("min"), bound("max")
 
 
-def _around(calculation: Cumulative, cuboid: Cuboid, grouping: int, there: str) -> tuple[str, str]:
+def _write_surrounding_window(calculation: Cumulative, cuboid: Cuboid, grouping: int, there: str) -> tuple[str, str]:
     """Write the partition and the order of the cells around each cell, and which of them are in its window.
 
     A cell without a time is near only itself.
     """
     if isinstance(calculation.window, TimeWindow):
         path = cuboid.path(calculation.level, grouping)
-        partition_keys = _within(calculation, cuboid, grouping)
+        partition_keys = _find_fixed_keys(calculation, cuboid, grouping)
         left = _left(calculation, cuboid, path, partition_keys)
         is_listed = needs_order(cuboid, TimeOrder.of(calculation), grouping)
         start = TimeOrder.of(calculation).column if is_listed else ""
         return _near(
-            calculation.window, cuboid, path, left, *_own_period(calculation, path, partition_keys), start=start
+            calculation.window, cuboid, path, left, *_write_own_period(calculation, path, partition_keys), start=start
         )
     first, last = calculation.window
     rows = f"ROWS BETWEEN {_bound(first, 'PRECEDING')} AND {_bound(last, 'FOLLOWING')}"
-    return _along(calculation, cuboid, grouping, *filter(None, [there])), rows
+    return _write_along_level(calculation, cuboid, grouping, *filter(None, [there])), rows
 
 
 def counts_nothing(measure: Measure, of: Measure) -> bool:
@@ -182,7 +190,7 @@ def shift(calculation: Shift, of: Measure, cuboid: Cuboid, groupings: Groupings)
     def shifted(grouping: int) -> str:
         if not cuboid.path(calculation.level, grouping):
             return "NULL"
-        return f"{function} OVER ({_along(calculation, cuboid, grouping, there)})"
+        return f"{function} OVER ({_write_along_level(calculation, cuboid, grouping, there)})"
 
     return only_if(there, by_grouping(groupings, shifted))
 
@@ -221,12 +229,12 @@ def partition(cuboid: Cuboid, walked: Iterable[Key], *more: str) -> str:
     )
 
 
-def _among_siblings(cuboid: Cuboid, hierarchy: Hierarchy, grouping: int) -> str:
+def _partition_by_siblings(cuboid: Cuboid, hierarchy: Hierarchy, grouping: int) -> str:
     finest = cuboid.finest(hierarchy, grouping)
     return partition(cuboid, () if finest is None else (finest,))
 
 
-def _time_of(hierarchy: Hierarchy, cuboid: Cuboid, grouping: int) -> Key | None:
+def _find_time_key(hierarchy: Hierarchy, cuboid: Cuboid, grouping: int) -> Key | None:
     """Return the time of a cell in a hierarchy, None if its finest level has no times."""
     finest = cuboid.finest(hierarchy, grouping)
     return finest if finest is not None and finest.level.type.family in TIMES else None
@@ -262,18 +270,21 @@ def time_of(path: Sequence[Key], table: str = "") -> str:
     return f"CAST({write_first_day(parts)} AS TIMESTAMP)"
 
 
-def _along(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
+def _write_along_level(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int, *more: str) -> str:
     path = cuboid.path(calculation.level, grouping)
-    partition_keys = _within(calculation, cuboid, grouping)
+    partition_keys = _find_fixed_keys(calculation, cuboid, grouping)
     window = partition(
-        cuboid, _left(calculation, cuboid, path, partition_keys), *more, *_own_period(calculation, path, partition_keys)
+        cuboid,
+        _left(calculation, cuboid, path, partition_keys),
+        *more,
+        *_write_own_period(calculation, path, partition_keys),
     )
     is_placed = isinstance(calculation, Cumulative) and needs_order(cuboid, TimeOrder.of(calculation), grouping)
     first = f"{TimeOrder(calculation.level).column}, " if is_placed else ""
     return f"{window} ORDER BY {first}{in_order(path)}" if path else window
 
 
-def _own_period(calculation: Shift | Cumulative, path: Sequence[Key], kept: Sequence[Key]) -> tuple[str, ...]:
+def _write_own_period(calculation: Shift | Cumulative, path: Sequence[Key], kept: Sequence[Key]) -> tuple[str, ...]:
     """Write the month that a measure does not leave, if the cells show December without its year."""
     within = calculation.partition
     part = calculation.partition and calculation.partition.part
@@ -290,7 +301,7 @@ def _left(calculation: Shift | Cumulative, cuboid: Cuboid, path: Sequence[Key], 
     return [key for key in (*path, *cuboid.beside(path)) if key not in kept]
 
 
-def _within(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int) -> tuple[Key, ...]:
+def _find_fixed_keys(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int) -> tuple[Key, ...]:
     """Return the keys whose members a calculation does not leave."""
     if calculation.partition is not None:
         return cuboid.path(calculation.partition, grouping)
@@ -298,7 +309,7 @@ def _within(calculation: Shift | Cumulative, cuboid: Cuboid, grouping: int) -> t
     return tuple(slicing) if isinstance(calculation, Cumulative) else ()
 
 
-def _over(function: str, of: Measure, window: str, *, skips_empty: bool = False) -> str:
+def _write_window_call(function: str, of: Measure, window: str, *, skips_empty: bool = False) -> str:
     value = quote(of.name)
     if of.type.family == "boolean" and function in ("sum", "avg"):
         value = f"CAST({value} AS INTEGER)"
@@ -338,7 +349,7 @@ def cell_join(calculation: CellReading, table: str, cuboid: Cuboid, groupings: G
         if key in path:
             continue
         if level is not None and key.level.full_name == level.full_name:
-            conditions.append(f"{alias}.{quote(key.name)} = {_shifted(calculation, key)}")
+            conditions.append(f"{alias}.{quote(key.name)} = {_write_shifted_key(calculation, key)}")
         elif key_value := _write_key_value(calculation, cuboid, groupings, i):
             conditions.append(f"{alias}.{quote(key.name)} IS NOT DISTINCT FROM {key_value}")
     return left_join(table, alias, conditions)
@@ -356,7 +367,7 @@ def _write_key_value(calculation: CellReading, cuboid: Cuboid, groupings: Groupi
     return f"CASE WHEN c.{quote(GROUPING)} IN ({', '.join(map(str, with_key))}) THEN {name} END"
 
 
-def _shifted(calculation: CellReading, key: Key) -> str:
+def _write_shifted_key(calculation: CellReading, key: Key) -> str:
     assert isinstance(calculation, DateShift)
     assert calculation.period is not None
     name = f"c.{quote(key.name)}"
@@ -414,7 +425,9 @@ def members_before(calculation: Shift, members: Cuboid, cells: str) -> str:
         columns.append(f"{function}({value}, {step}) OVER steps AS {quote(_before(name))}")
     partition_keys = () if calculation.partition is None else members.path(calculation.partition)
     window = partition(
-        members, [key for key in path if key not in partition_keys], *_own_period(calculation, path, partition_keys)
+        members,
+        [key for key in path if key not in partition_keys],
+        *_write_own_period(calculation, path, partition_keys),
     )
     return f"SELECT *, {', '.join(columns)}\nFROM {cells}\nWINDOW steps AS ({window} ORDER BY {in_order(path)})"
 
