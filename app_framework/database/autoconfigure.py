@@ -219,11 +219,11 @@ class DatabaseAutoConfiguration:
         """The database. It is loaded in a thread, so the event loop is not blocked."""
         import app_framework.database.engine.duckdb  # noqa: F401 - in the thread it would compete with the imports of this one
 
-        if problems := _source_problems(properties):
+        if problems := _find_source_problems(properties):
             raise ModelError(problems)
         for name in (table.name for table in table_beans if table.name in properties.tables):
             _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
-        tables = await _with_columns(list_tables(properties, table_beans), queries)
+        tables = await _add_query_columns(list_tables(properties, table_beans), queries)
         tables = placer.place(tables) if placer else tables
         with uncounted_time():
             path = await restore.restore_database(properties.path) if restore else properties.path
@@ -248,7 +248,7 @@ class DatabaseAutoConfiguration:
         """The check of the model before a migration. Otherwise the database would only be opened after it."""
         from app_framework.database.loading.rehearsal import Rehearsal
 
-        if problems := _source_problems(properties):
+        if problems := _find_source_problems(properties):
             raise ModelError(problems)
         opener = _Opener(properties, context.environment.bind(AppProperties), clock, context.node_name, reference_beans)
         tables = list_tables(properties, table_beans)
@@ -331,7 +331,7 @@ class DatabaseAutoConfiguration:
     def check_sources(self, environment: Environment) -> None:
         """Find missing files, and the settings for files that do not apply to the format of their source."""
         properties = environment.bind(DatabaseProperties)
-        problems = [*_source_problems(properties), *_keep_problems(properties)]
+        problems = [*_find_source_problems(properties), *_keep_problems(properties)]
         has_rows = Path(properties.path).exists()  # a source is then needed only if it is loaded again
         for table in properties.declared():
             problems += check_source(table)
@@ -377,7 +377,7 @@ def list_tables(properties: DatabaseProperties, beans: Sequence[Table]) -> list[
     return [*properties.declared(), *(table for table in beans if table.name not in properties.tables)]
 
 
-def _source_problems(properties: DatabaseProperties) -> list[ModelProblem]:
+def _find_source_problems(properties: DatabaseProperties) -> list[ModelProblem]:
     """Return the errors in sources that are not files: settings for files, and a query without a key."""
     problems: list[ModelProblem] = []
     for name, table in properties.tables.items():
@@ -415,7 +415,7 @@ def _keep_problems(properties: DatabaseProperties, database: Database | None = N
     return problems
 
 
-async def _with_columns(tables: Sequence[Table], queries: Sequence[TableQueries]) -> Sequence[Table]:
+async def _add_query_columns(tables: Sequence[Table], queries: Sequence[TableQueries]) -> Sequence[Table]:
     """Return the tables, and those with rows of another database with the columns there."""
     copies = [table for table in tables if table.is_copy]
     if not copies:
@@ -524,10 +524,10 @@ def explain_model(error: ModelError, environment: Environment) -> FailureAnalysi
 
 def located(error: ModelError, environment: Environment) -> list[ConfigProblem]:
     """Return every problem of a model with the place of its value, in the order of the files."""
-    return sorted((_located(problem, environment) for problem in error.problems), key=_place)
+    return sorted((_locate_problem(problem, environment) for problem in error.problems), key=_place)
 
 
-def _located(problem: ModelProblem, environment: Environment) -> ConfigProblem:
+def _locate_problem(problem: ModelProblem, environment: Environment) -> ConfigProblem:
     origin = environment.origin(problem.path, of_key=problem.of_key)
     message, _, example = problem.message.partition("\n")
     # A model written in code has no place in a file. Its path shows which part is meant.

@@ -265,7 +265,11 @@ class SourceProperties(_FilesByFormat):
     @property
     def followed_by(self) -> str:
         """The column that identifies documents or entries, if the table follows some; otherwise empty."""
-        return DOCUMENT_ID if self.documents else ENTRY_KEY if self.table else ""
+        if self.documents:
+            return DOCUMENT_ID
+        if self.table:
+            return ENTRY_KEY
+        return ""
 
     @property
     def is_elsewhere(self) -> bool:
@@ -287,7 +291,11 @@ class SourceProperties(_FilesByFormat):
     @property
     def every_s(self) -> float:
         """The time between two looks at a relational database."""
-        return self.every.total_seconds() if self.every is not None else 1.0 if self.follows else 300.0
+        if self.every is not None:
+            return self.every.total_seconds()
+        if self.follows:
+            return 1.0
+        return 300.0
 
     def source(self) -> Source | None:
         """Return the files; None for everything that the table follows later."""

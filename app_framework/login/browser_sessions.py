@@ -219,7 +219,7 @@ class BrowserSessions(Sessions, Lifecycle):
     def _sealed(self, proof: bytes) -> str | None:
         if proof.startswith(PROGRAM):
             return proof.removeprefix(PROGRAM).decode("latin-1")
-        known = _cookies(proof)
+        known = _parse_cookies(proof)
         return known.get(f"{SECURE_PREFIX}{self.cookie}") or known.get(self.cookie)
 
     def _unseal(self, proof: bytes) -> Session | None:
@@ -275,7 +275,7 @@ class BrowserSessions(Sessions, Lifecycle):
 
     @override
     def login_url(self, next_url: str, cookies: bytes) -> str:
-        why = {"why": "ended"} if any(name.endswith(self.cookie) for name in _cookies(cookies)) else {}
+        why = {"why": "ended"} if any(name.endswith(self.cookie) for name in _parse_cookies(cookies)) else {}
         query = urlencode({"next": next_url} | why)
         return f"/login?{query if len(query) <= QUERY_CHARS_MAX else urlencode(why)}"
 
@@ -368,6 +368,6 @@ class BrowserSessions(Sessions, Lifecycle):
         return f"<BrowserSessions in the cookie {self.cookie!r}>"
 
 
-def _cookies(header: bytes) -> Mapping[str, str]:
+def _parse_cookies(header: bytes) -> Mapping[str, str]:
     pairs = (pair.strip().partition("=") for pair in header.decode("latin-1").split(";"))
     return {name: value for name, _, value in pairs}

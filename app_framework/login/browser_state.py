@@ -55,13 +55,13 @@ def delete_session_cookie(response: Response, sessions: BrowserSessions) -> None
 
 def remember_login(request: Request, response: Response, key: SessionKey, state: str, goal: str) -> None:
     """Bind a login to this browser, beside those of other tabs. The oldest ones are dropped if there are too many."""
-    path = _login_path(request)
+    path = _build_login_path(request)
     is_secure = request.url.scheme == "https"
     name = f"{BEGUN}-{state[:8]}"
     sealed = key.seal(BEGUN, {"state": state, "next": goal, "until": int(time.time()) + BEGUN_S})
     response.set_cookie(name, sealed, max_age=BEGUN_S, path=path, httponly=True, samesite="lax", secure=is_secure)
     size = len(name) + len(sealed)
-    others = _begun_logins(request, key)
+    others = _read_begun_logins(request, key)
     for name in reversed(sorted(others, key=lambda name: others[name]["until"])):  # noqa: C413 (keeps ties in order)
         size += len(name) + len(request.cookies[name])
         if size > BEGUN_CHARS_MAX:
@@ -70,14 +70,14 @@ def remember_login(request: Request, response: Response, key: SessionKey, state:
 
 def find_goal(request: Request, key: SessionKey, state: str) -> str | None:
     """Return the page to show after a login; None if this browser has not begun it in the last ten minutes."""
-    found = _of_state(request, key, state)
+    found = _find_logins_by_state(request, key, state)
     return found[max(found, key=len)]["next"] if found else None
 
 
 def forget_login(request: Request, response: Response, key: SessionKey, state: str) -> None:
     """Delete the cookies of a finished login, so that its state works once."""
-    for name in _of_state(request, key, state):
-        response.delete_cookie(name, path=_login_path(request))
+    for name in _find_logins_by_state(request, key, state):
+        response.delete_cookie(name, path=_build_login_path(request))
 
 
 def own_path(request: Request, path: str) -> str:
@@ -90,19 +90,19 @@ def own_path(request: Request, path: str) -> str:
     return encoded if encoded.startswith(f"{root}/") else root + encoded
 
 
-def _of_state(request: Request, key: SessionKey, state: str) -> dict[str, Any]:
+def _find_logins_by_state(request: Request, key: SessionKey, state: str) -> dict[str, Any]:
     return {
         name: begun
-        for name, begun in _begun_logins(request, key).items()
+        for name, begun in _read_begun_logins(request, key).items()
         if begun["until"] >= time.time() and secrets.compare_digest(begun["state"].encode(), state.encode())
     }
 
 
-def _begun_logins(request: Request, key: SessionKey) -> dict[str, Any]:
+def _read_begun_logins(request: Request, key: SessionKey) -> dict[str, Any]:
     """Return the begun logins of this cluster by the names of their cookies."""
     opened = {name: key.open(BEGUN, value) for name, value in request.cookies.items() if name.startswith(BEGUN)}
     return {name: begun for name, begun in opened.items() if begun is not None}
 
 
-def _login_path(request: Request) -> str:
+def _build_login_path(request: Request) -> str:
     return f"{request.scope.get('root_path', '')}/login"

@@ -38,7 +38,7 @@ class ClaimMapping:
 
     def is_complete(self, claims: Mapping[str, Any]) -> bool:
         """Return whether the claims have everything that the configuration names."""
-        return all(_claim(claims, name) is not None for name in self._needed)
+        return all(_get_claim(claims, name) is not None for name in self._needed)
 
     def principal(self, claims: Mapping[str, Any]) -> Principal:
         """Return the user that claims describe.
@@ -47,13 +47,13 @@ class ClaimMapping:
             UnauthenticatedError: the user may not log in, or would lack some groups or attributes.
         """
         settings = self._settings
-        names = (_claim(claims, claim) for claim in (settings.name_claim, "client_id", "sub", "azp"))
+        names = (_get_claim(claims, claim) for claim in (settings.name_claim, "client_id", "sub", "azp"))
         name = next((str(value) for value in names if value), None)
         if name is None:
             raise UnauthenticatedError("a token that names neither a user nor a client")
         self._check_email(claims, name)
-        groups = _add_top_level_names(_values(claims, settings.groups_claim, name))
-        attributes = {attribute: _values(claims, attribute, name) for attribute in settings.attributes}
+        groups = _add_top_level_names(_read_claim_values(claims, settings.groups_claim, name))
+        attributes = {attribute: _read_claim_values(claims, attribute, name) for attribute in settings.attributes}
         return Principal.of(name, self._security.roles_of_groups(groups), groups, attributes)
 
     def _check_email(self, claims: Mapping[str, Any], name: str) -> None:
@@ -88,13 +88,13 @@ def merge_user_info(id_token: Mapping[str, Any], user_info: Mapping[str, Any]) -
         user_info = {name: value for name, value in user_info.items() if name not in VERIFIED}
     elif EMAIL not in signed:
         signed = {name: value for name, value in signed.items() if name not in VERIFIED}
-    return _merged(signed, user_info)
+    return _merge_objects(signed, user_info)
 
 
-def _merged(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:
+def _merge_objects(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:
     """Merge objects such as ``resource_access`` field by field. The first one takes precedence."""
     nested = {name for name in first if isinstance(first[name], dict) and isinstance(second.get(name), dict)}
-    return {**second, **first, **{name: _merged(first[name], second[name]) for name in nested}}
+    return {**second, **first, **{name: _merge_objects(first[name], second[name]) for name in nested}}
 
 
 def _add_top_level_names(groups: tuple[str, ...]) -> tuple[str, ...]:
@@ -108,7 +108,7 @@ def _add_top_level_names(groups: tuple[str, ...]) -> tuple[str, ...]:
     return (*groups, *(group[1:] for group in groups if group.rfind("/") == 0 and group != "/"))
 
 
-def _claim(claims: Mapping[str, Any], path: str) -> Any:
+def _get_claim(claims: Mapping[str, Any], path: str) -> Any:
     """Return a claim by its name, or by a dotted path such as ``realm_access.roles``."""
     if path in claims:
         return claims[path]
@@ -118,13 +118,13 @@ def _claim(claims: Mapping[str, Any], path: str) -> Any:
     return found
 
 
-def _values(claims: Mapping[str, Any], path: str, name: str) -> tuple[str, ...]:
+def _read_claim_values(claims: Mapping[str, Any], path: str, name: str) -> tuple[str, ...]:
     """Return the texts in a claim: one value, a list, or the keys of an object, as ZITADEL sends roles.
 
     Raises:
         UnauthenticatedError: some of them would be lost.
     """
-    found = _claim(claims, path)
+    found = _get_claim(claims, path)
     elsewhere = claims.get("_claim_names")
     is_elsewhere = (isinstance(elsewhere, dict) and path in elsewhere) or (path == "groups" and claims.get("hasgroups"))
     if is_elsewhere and not found:

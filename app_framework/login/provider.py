@@ -187,7 +187,7 @@ class IdentityProvider:
                 )
                 return None
             if not response.raise_for_status().headers.get("content-type", "").startswith("application/jwt"):
-                return _json_object(response)
+                return _read_json_object(response)
         except _BAD_RESPONSE as error:
             raise ProviderAwayError(self.issuer, error) from error
         token = await self.verify(response.text.strip(), is_from_provider=True)
@@ -209,7 +209,7 @@ class IdentityProvider:
                 return response.status_code, {}
             if response.is_server_error:
                 raise ValueError(f"status {response.status_code}, {response.text[:RESPONSE_CHARS]!r}")
-            return response.status_code, _json_object(response)
+            return response.status_code, _read_json_object(response)
         except _BAD_RESPONSE as error:
             raise ProviderAwayError(self.issuer, error) from error
 
@@ -270,7 +270,7 @@ class IdentityProvider:
                 raise ValueError(f"its {name} is {addresses[name]!r}, which has to be an https address")
 
     async def _document(self, address: str) -> dict[str, Any]:
-        return _json_object((await self._client.get(address)).raise_for_status())
+        return _read_json_object((await self._client.get(address)).raise_for_status())
 
     def _keep(self, addresses: Mapping[str, Any], keys: Mapping[str, Any]) -> None:
         text = json.dumps({"addresses": addresses, "keys": keys})
@@ -284,7 +284,7 @@ class IdentityProvider:
         return f"<IdentityProvider {self.issuer}>"
 
 
-def _json_object(response: httpx.Response) -> dict[str, Any]:
+def _read_json_object(response: httpx.Response) -> dict[str, Any]:
     with suppress(ValueError):
         if isinstance(document := response.json(), dict):
             return document

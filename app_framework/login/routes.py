@@ -140,7 +140,7 @@ metadata_router = APIRouter(include_in_schema=False)
 @metadata_router.get(f"{METADATA}/mcp")
 async def describe_resource(request: Request, company: Company) -> Response:
     """Tell programs, such as assistants, at which provider their users log in."""
-    return json_page(company._describe_resource(_own_url(request, request.url.path.rpartition(METADATA)[2])))
+    return json_page(company._describe_resource(_build_own_url(request, request.url.path.rpartition(METADATA)[2])))
 
 
 @router.get("/login/company")
@@ -152,7 +152,7 @@ async def begin_company_login(
 ) -> Response:
     """Redirect to the identity provider."""
     key = await sessions.key()
-    begun = await company.begin(key, _own_url(request, "/login/callback"))
+    begun = await company.begin(key, _build_own_url(request, "/login/callback"))
     response = RedirectResponse(begun.url, 303)
     browser_state.remember_login(request, response, key, begun.state, own_path(request, next))
     return response
@@ -168,7 +168,7 @@ async def finish_company_login(
     if goal is None:
         raise LoginRefusedError("this browser did not begin it, or too long ago")
     try:
-        user = await company.finish(key, _own_url(request, "/login/callback"), request.query_params)
+        user = await company.finish(key, _build_own_url(request, "/login/callback"), request.query_params)
     except UnauthenticatedError as error:
         raise LoginRefusedError(error.reason, error.name) from None
     response = await begin_session(request, sessions, user.principal, own_path(request, goal), user)
@@ -214,19 +214,19 @@ async def _log_out_at_provider(request: Request, company: CompanyLogin, id_token
     address = await company.provider.address("end_session_endpoint")
     if address is None:
         return None
-    form = company.logout_form(_own_url(request, "/login"), id_token)
+    form = company.logout_form(_build_own_url(request, "/login"), id_token)
     if len(url := with_query(address, form)) <= LOCATION_CHARS_MAX:
         return RedirectResponse(url, 303)
     # An ID token with many groups does not fit into an address. Providers also have to accept a form.
-    return with_forms_to(render_page(TEMPLATES / "logout.html", address=address, form=form), _site(address))
+    return with_forms_to(render_page(TEMPLATES / "logout.html", address=address, form=form), _extract_origin(address))
 
 
-def _own_url(request: Request, path: str) -> str:
+def _build_own_url(request: Request, path: str) -> str:
     """Return the address under which the browser reaches a path of this node."""
     return f"{request.url.scheme}://{request.url.netloc}{request.scope.get('root_path', '')}{path}"
 
 
-def _site(address: str) -> str:
+def _extract_origin(address: str) -> str:
     parts = urlsplit(address)
     return f"{parts.scheme}://{parts.netloc}"
 
@@ -264,7 +264,7 @@ async def show_sessions(
     if company is not None:  # the logout leads to the provider
         with suppress(ServiceUnavailableError):
             if address := await company.provider.address("end_session_endpoint"):
-                return with_forms_to(page, _site(address))
+                return with_forms_to(page, _extract_origin(address))
     return page
 
 

@@ -93,7 +93,7 @@ class SessionRecords:
             ServiceUnavailableError: the cluster does not respond.
         """
         records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
-        self._removed_until_s = _latest_s(await self._store.entries(REMOVED_UNTIL))
+        self._removed_until_s = _find_latest_s(await self._store.entries(REMOVED_UNTIL))
         self._ended_before = frozenset(record.id for record in records if record.is_ended)
         return [record for record in records if not record.is_ended]
 
@@ -105,7 +105,7 @@ class SessionRecords:
 
     def may_be_removed(self, id_: str, ends_s: float) -> bool:
         """Return whether a session has no record here, and ends no later than one whose record was removed."""
-        until_s = max(self._removed_until_s, _latest_s(self._store.known(REMOVED_UNTIL)))
+        until_s = max(self._removed_until_s, _find_latest_s(self._store.known(REMOVED_UNTIL)))
         return ends_s <= until_s and not self._store.known(_key(id_))
 
     async def is_recorded_as_open(self, id_: str) -> bool:
@@ -141,7 +141,7 @@ class SessionRecords:
 
     def details(self, id_: str) -> SessionDetails:
         """Return the details of a session as this node knows them. They are empty if there are none."""
-        return _details(next(iter(self._store.known(_details_key(id_))), None))
+        return _read_details(next(iter(self._store.known(_build_details_key(id_))), None))
 
     async def fetch_details(self, id_: str) -> SessionDetails:
         """Return the details of a session that another node may have begun a moment ago.
@@ -149,7 +149,7 @@ class SessionRecords:
         Raises:
             ServiceUnavailableError: the cluster does not respond.
         """
-        return _details((await self._store.read([_details_key(id_)]))[0])
+        return _read_details((await self._store.read([_build_details_key(id_)]))[0])
 
     def of_subject(self, subject: str) -> list[SessionRecord]:
         """Return the open sessions of a user of the identity provider."""
@@ -168,7 +168,7 @@ class SessionRecords:
         def is_named(record: SessionRecord) -> bool:
             if record.is_ended or not record.subject or subject not in ("", record.subject):
                 return False
-            own = _details(details.get(_details_key(record.id))).provider_session
+            own = _read_details(details.get(_build_details_key(record.id))).provider_session
             return own == provider_session if own and provider_session else bool(subject)
 
         return list(filter(is_named, (SessionRecord.from_bytes(entry.value) for entry in entries)))
@@ -196,7 +196,7 @@ class SessionRecords:
             self._store, REMOVED_UNTIL, lambda known: str(max(until_s, float(known.value) if known else 0.0)).encode()
         )
         for record in expired:
-            await change_record(self._store, _details_key(record.id), lambda _: None)
+            await change_record(self._store, _build_details_key(record.id), lambda _: None)
             await change_record(self._store, _key(record.id), lambda _: None)
 
     def find_postdated(self) -> list[SessionRecord]:
@@ -209,13 +209,15 @@ class SessionRecords:
 
     async def keep_details(self, id_: str, details: SessionDetails) -> None:
         """Store the details of a session, unless it already has some."""
-        await change_record(self._store, _details_key(id_), lambda known: known.value if known else details.to_bytes())
+        await change_record(
+            self._store, _build_details_key(id_), lambda known: known.value if known else details.to_bytes()
+        )
 
     async def remove_stray_details(self) -> None:
         """Remove the details that have outlived their sessions."""
         keys = [entry.key for entry in await self._store.entries(DETAILS)]  # first, because they are written last
         records = [SessionRecord.from_bytes(entry.value) for entry in await self._store.entries(PREFIX)]
-        for key in set(keys) - {_details_key(record.id) for record in records if not record.is_ended}:
+        for key in set(keys) - {_build_details_key(record.id) for record in records if not record.is_ended}:
             await change_record(self._store, key, lambda _: None)
 
     def end_here(self, id_: str) -> None:
@@ -231,22 +233,22 @@ class SessionRecords:
         """
         record = SessionRecord(id_, name, self.now_s(), ends_s, is_ended=True)
         await change_record(self._store, _key(id_), lambda _: record.to_bytes())
-        await change_record(self._store, _details_key(id_), lambda _: None)
+        await change_record(self._store, _build_details_key(id_), lambda _: None)
 
     def _known(self, prefix: str = PREFIX) -> list[SessionRecord]:
         """Return the records as this node last knew them."""
         return [SessionRecord.from_bytes(entry.value) for entry in self._store.known(prefix)]
 
 
-def _latest_s(entries: Sequence[Entry]) -> float:
+def _find_latest_s(entries: Sequence[Entry]) -> float:
     return max((float(entry.value) for entry in entries), default=0.0)
 
 
-def _details(entry: Entry | None) -> SessionDetails:
+def _read_details(entry: Entry | None) -> SessionDetails:
     return SessionDetails() if entry is None else SessionDetails.from_bytes(entry.value)
 
 
-def _details_key(id_: str) -> str:
+def _build_details_key(id_: str) -> str:
     return f"{DETAILS}.{id_}"
 
 

@@ -37,7 +37,7 @@ class SessionStamps:
     def stamp(self, key: SessionKey, random_id: str, session: Session | SessionRecord) -> str:
         """Return an id with the stamp of the user's present credentials."""
         version = self._version_of(session.name, session.subject) or ""
-        return SEPARATOR.join((random_id, self._application, _stamp(key, random_id, version)))
+        return SEPARATOR.join((random_id, self._application, _compute_stamp(key, random_id, version)))
 
     def has_stamp(self, id_: str) -> bool:
         """Return whether an id has a stamp. Those of 0.2 have none."""
@@ -51,8 +51,8 @@ class SessionStamps:
         """Return whether the user still has the credentials with which an id was stamped."""
         parts = id_.split(SEPARATOR, 2)
         version = self._version_of(session.name, session.subject)
-        return version is None or hmac.compare_digest(parts[2], _stamp(key, parts[0], version))
+        return version is None or hmac.compare_digest(parts[2], _compute_stamp(key, parts[0], version))
 
 
-def _stamp(key: SessionKey, random_id: str, version: str) -> str:
+def _compute_stamp(key: SessionKey, random_id: str, version: str) -> str:
     return key.word("stamp", json.dumps([random_id, version]))[:STAMP_CHARS]

@@ -141,10 +141,12 @@ class CubeTools:
     async def list_cubes(self, search: str = "") -> Mapping[str, Any]:
         """Return the cubes that fit a question best, small ones with all their names."""
         described = {name: self._manager.describe(name) for name in widest_first(self._manager, self._access)}
-        found = await asyncio.to_thread(rank_cubes, search, {name: _words(cube) for name, cube in described.items()})
+        found = await asyncio.to_thread(
+            rank_cubes, search, {name: _collect_words(cube) for name, cube in described.items()}
+        )
         if described and not found:
             return {"cubes": [], "hint": f"No cube has these words. There are: {', '.join([*described][:CUBES_MAX])}."}
-        cubes = [_summary(described[name]) for name in found[:CUBES_MAX]]
+        cubes = [_summarize_cube(described[name]) for name in found[:CUBES_MAX]]
         return {"cubes": cubes, **({"truncated": f"{len(found)} cubes match."} if len(found) > CUBES_MAX else {})}
 
     async def describe_cube(self, cube: str) -> Mapping[str, Any]:
@@ -152,18 +154,20 @@ class CubeTools:
         target, described = self._cube(cube)
         levels = []
         until_s = time.monotonic() + EXAMPLES_S
-        for name, hierarchy, level in _levels(described):
+        for name, hierarchy, level in _iterate_levels(described):
             examples: Sequence[object] = ()
             if time.monotonic() < until_s:
                 read = self._access.check_members(cube, name)
                 examples = await target.members(name, limit=EXAMPLES)
                 read.note(len(examples))
             shown = {"name": name, "hierarchy": hierarchy, "type": level["type"], "examples": list(examples)}
-            levels.append({**shown, **_explained(level)})
+            levels.append({**shown, **_describe_item(level)})
         return {
             "cube": cube,
-            **_explained(described),
-            "measures": [{"name": measure["name"], **_explained(measure)} for measure in _shown(described["measures"])],
+            **_describe_item(described),
+            "measures": [
+                {"name": measure["name"], **_describe_item(measure)} for measure in _shown(described["measures"])
+            ],
             "levels": levels,
             **({"trees": trees, "hint": TREES} if (trees := _list_trees(described)) else {}),
             "dataVersion": target.versions(),
@@ -222,7 +226,9 @@ class CubeTools:
         read.note(len(cells))
         if having and levels:
             notes.append("`total` includes the groups that `having` leaves out.")
-        units = {measure["name"]: _unit(measure) for measure in described["measures"] if measure["name"] in measures}
+        units = {
+            measure["name"]: _describe_unit(measure) for measure in described["measures"] if measure["name"] in measures
+        }
         link = None if having else self._link  # the pivot table would show other rows
         names = [column.name for column in cells.columns]
         details = [row for row, bits in zip(cells.rows, cells.grouping, strict=True) if not bits or not levels]
@@ -238,7 +244,7 @@ class CubeTools:
             **({"measures": units} if any(units.values()) else {}),
             **({"notes": notes} if notes else {}),
             **({"periods": list(cells.periods)} if cells.periods else {}),
-            **({"url": link(cube) + _layout(measures, levels, where) + zone} if link is not None else {}),
+            **({"url": link(cube) + _encode_layout(measures, levels, where) + zone} if link is not None else {}),
         }
 
     async def explain_change(
@@ -259,7 +265,9 @@ class CubeTools:
         by_argument = {name: CubeQuery([measure], where=condition).filters for name, condition in given.items()}
         notes = await MemberCheck(self._manager, self._access, cube).check(by_argument)
         read.note(sum(len(level["members"]) for level in explanation["levels"]))
-        unit = next(_unit(description) for description in described["measures"] if description["name"] == measure)
+        unit = next(
+            _describe_unit(description) for description in described["measures"] if description["name"] == measure
+        )
         return {**explanation, **_warn(explanation.get("missing", ())), **unit, **({"notes": notes} if notes else {})}
 
     def _cube(self, name: str) -> tuple[Any, Mapping[str, Any]]:
@@ -282,17 +290,17 @@ def _shown(items: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     return [item for item in items if item["visible"]]
 
 
-def _explained(item: Mapping[str, Any]) -> Mapping[str, str]:
+def _describe_item(item: Mapping[str, Any]) -> Mapping[str, str]:
     """Return the caption, format and description of something, as far as somebody has written them."""
-    return {**_unit(item), **({"description": item["description"]} if item["description"] else {})}
+    return {**_describe_unit(item), **({"description": item["description"]} if item["description"] else {})}
 
 
-def _unit(item: Mapping[str, Any]) -> Mapping[str, str]:
+def _describe_unit(item: Mapping[str, Any]) -> Mapping[str, str]:
     """Return the caption and the format, which is where models have their units."""
     return {key: item[key] for key in ("caption", "format") if item.get(key) and item[key] != item["name"]}
 
 
-def _levels(cube: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
+def _iterate_levels(cube: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
     """Yield the shortest name of each visible level, the name of its hierarchy, and the level."""
     for name, hierarchy, level in named_levels(cube):
         if hierarchy["visible"] and level["visible"]:
@@ -308,32 +316,32 @@ def _list_trees(cube: Mapping[str, Any]) -> dict[str, list[str]]:
     return found
 
 
-def _summary(cube: Mapping[str, Any]) -> Mapping[str, Any]:
+def _summarize_cube(cube: Mapping[str, Any]) -> Mapping[str, Any]:
     measures = [measure["name"] for measure in _shown(cube["measures"])]
-    levels = [name for name, _, _ in _levels(cube)]
+    levels = [name for name, _, _ in _iterate_levels(cube)]
     few = len(measures) + len(levels) <= NAMES_AT_ONCE
     if not few:
-        return {"name": cube["name"], **_explained(cube), "measures": len(measures), "levels": len(levels)}
+        return {"name": cube["name"], **_describe_item(cube), "measures": len(measures), "levels": len(levels)}
     named = [
         *((measure["name"], measure) for measure in _shown(cube["measures"])),
-        *((n, level) for n, _, level in _levels(cube)),
+        *((n, level) for n, _, level in _iterate_levels(cube)),
     ]
-    captions = {name: field["caption"] for name, field in named if "caption" in _unit(field)}
+    captions = {name: field["caption"] for name, field in named if "caption" in _describe_unit(field)}
     names = {"measures": measures, "levels": levels, **({"captions": captions} if captions else {})}
-    return {"name": cube["name"], **_explained(cube), **names}
+    return {"name": cube["name"], **_describe_item(cube), **names}
 
 
-def _words(cube: Mapping[str, Any]) -> str:
+def _collect_words(cube: Mapping[str, Any]) -> str:
     """Return all names and descriptions of a cube in one text."""
     hierarchies = [hierarchy for dimension in cube["dimensions"] for hierarchy in _shown(dimension["hierarchies"])]
-    items = [cube, *_shown(cube["measures"]), *hierarchies, *(level for _, _, level in _levels(cube))]
+    items = [cube, *_shown(cube["measures"]), *hierarchies, *(level for _, _, level in _iterate_levels(cube))]
     return " ".join(f"{item['name']} {item['caption']} {item['description'] or ''}" for item in items)
 
 
-def _layout(measures: Sequence[str], levels: Sequence[str], where: Mapping[str, Any] | None) -> str:
+def _encode_layout(measures: Sequence[str], levels: Sequence[str], where: Mapping[str, Any] | None) -> str:
     """Return the part of the address with which the pivot table shows the same cells.
 
-    >>> _layout(["revenue"], ["region", "city"], {"year": 2024})
+    >>> _encode_layout(["revenue"], ["region", "city"], {"year": 2024})
     '#rows=region,city&values=revenue&where=%7B%22year%22:+2024%7D'
     """
     parts = {"rows": levels, "values": measures}

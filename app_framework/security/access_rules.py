@@ -314,7 +314,13 @@ class AccessRules:
         """
         path = path.removesuffix("\n")  # a router ignores it
         rule = self._first_rule(method, path)
-        needs = rule.needs if rule else Role.READER if method in READS else Role.WRITER
+        needs: Needs
+        if rule:
+            needs = rule.needs
+        elif method in READS:
+            needs = Role.READER
+        else:
+            needs = Role.WRITER
         return _stricter(needs, self.restriction(method, path)) if self._own or self._restricted else needs
 
     def _first_rule(self, method: str, path: str) -> AccessRule | None:

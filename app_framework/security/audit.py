@@ -70,7 +70,7 @@ class Audit:
         self, who: str, source: str, method: str, path: str, status: int, facts: Mapping[str, object] | None = None
     ) -> None:
         """Log a request that changes data, with facts such as its number of rows. See `refused` for the others."""
-        more = "".join(f" {name}={_word(str(value))}" for name, value in (facts or {}).items())
+        more = "".join(f" {name}={_format_word(str(value))}" for name, value in (facts or {}).items())
         logger.info("%s%s", _line("write", who, source, method, path, status, ""), more)
 
     def refused(self, who: str, source: str, method: str, path: str, status: int, reason: str) -> None:
@@ -96,7 +96,7 @@ class Audit:
             return
         facts = {"user": who[:NAME_SHOWN_MAX], "from": source, "method": method, "path": path, "cube": read.cube}
         listed = {kind: ",".join(names)[:REASON_SHOWN_MAX] for kind, names in read.names.items()}
-        line = " ".join(f"{key}={_word(text)}" for key, text in {**facts, **listed}.items())
+        line = " ".join(f"{key}={_format_word(text)}" for key, text in {**facts, **listed}.items())
         logger.info("read %s rows=%d", line, read.count())
 
 
@@ -111,14 +111,14 @@ def log_session(what: str, who: str, source: str, way: str) -> None:
             a tool connects with the PostgreSQL protocol.
     """
     level = logging.WARNING if what.startswith("refused") else logging.INFO
-    logger.log(level, "%s user=%s from=%s by=%s", what, _word(who[:NAME_SHOWN_MAX]), _word(source), way)
+    logger.log(level, "%s user=%s from=%s by=%s", what, _format_word(who[:NAME_SHOWN_MAX]), _format_word(source), way)
 
 
 def log_missing_role(who: str, groups: Collection[str]) -> None:
     """Log that none of the groups with which a person has logged in at the identity provider has a role."""
     advice = "Compare security.roles and security.oidc.groups-claim"
     reason = json.dumps(f"{describe_groups(groups)}. {advice}")
-    logger.warning("no role user=%s reason=%s", _word(who[:NAME_SHOWN_MAX]), reason)
+    logger.warning("no role user=%s reason=%s", _format_word(who[:NAME_SHOWN_MAX]), reason)
 
 
 def _line(what: str, who: str, source: str, method: str, path: str, status: int, reason: str) -> str:
@@ -130,8 +130,8 @@ def _line(what: str, who: str, source: str, method: str, path: str, status: int,
     administered user=- from=127.0.0.1 method=POST path=/actuator/loggers/x status=204
     """
     facts = {
-        "user": _word(who[:NAME_SHOWN_MAX]),
-        "from": _word(source),
+        "user": _format_word(who[:NAME_SHOWN_MAX]),
+        "from": _format_word(source),
         "method": method,
         "path": path,
         "status": status,
@@ -140,11 +140,15 @@ def _line(what: str, who: str, source: str, method: str, path: str, status: int,
     return f"{line} reason={json.dumps(reason[:REASON_SHOWN_MAX], ensure_ascii=True)}" if reason else line
 
 
-def _word(text: str) -> str:
+def _format_word(text: str) -> str:
     """Return a text as a single word, quoted if it could be read as several words or lines.
 
-    >>> print(_word("ana"), _word(""), _word("ana lee"))
+    >>> print(_format_word("ana"), _format_word(""), _format_word("ana lee"))
     ana - "ana lee"
     """
     plain = bool(text) and text.isascii() and text.isprintable() and not set(text) & set(' ="\\')
-    return text if plain else json.dumps(text) if text else "-"
+    if plain:
+        return text
+    if text:
+        return json.dumps(text)
+    return "-"

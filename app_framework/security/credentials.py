@@ -141,10 +141,10 @@ class Credentials(Authenticator):
         tokens = list(tokens)
         self._key = secrets.token_bytes(32)
         self._users = {user.name: user for user in users}
-        self._versions = {name: _session_version(user) for name, user in self._users.items()}
-        self._tokens = {self._digest(hash_token(token.token).encode()): _principal(token) for token in tokens}
+        self._versions = {name: _compute_session_version(user) for name, user in self._users.items()}
+        self._tokens = {self._digest(hash_token(token.token).encode()): _build_principal(token) for token in tokens}
         plain = [token for token in tokens if not is_token_hash(token.token)]
-        self._scram_tokens = {ScramVerifier.of(token.token): _principal(token) for token in plain}
+        self._scram_tokens = {ScramVerifier.of(token.token): _build_principal(token) for token in plain}
         self._has_hashed_tokens = len(plain) < len(tokens)
         self._scram_by_name = {token.name: not is_token_hash(token.token) for token in tokens}
         self._scram_by_name |= {name: user.scram is not None for name, user in self._users.items()}
@@ -176,7 +176,7 @@ class Credentials(Authenticator):
     def user(self, name: str) -> Principal | None:
         """Return a user with the present rights, None if there is none of this name."""
         user = self._users.get(name)
-        return _principal(user) if user is not None else None
+        return _build_principal(user) if user is not None else None
 
     @override
     def session_version(self, name: str) -> str:
@@ -211,8 +211,8 @@ class Credentials(Authenticator):
             await self._checked(digest, name, "")
         if user is None or right is None:
             raise UnauthenticatedError(WRONG, name if user else "")
-        self._verified.keep(digest, _principal(user))
-        return _principal(user), right
+        self._verified.keep(digest, _build_principal(user))
+        return _build_principal(user), right
 
     def _of_token(self, token: bytes) -> Principal:
         principal = self._tokens.get(self._digest(hash_token(token).encode()))
@@ -224,7 +224,7 @@ class Credentials(Authenticator):
         digest = self._digest(encoded)
         found = self._verified.get(digest)
         if found is None:
-            name, password = _name_and_password(encoded)
+            name, password = _decode_basic_credentials(encoded)
             found = await self._checked(digest, name, password)
             if found is None:
                 raise UnauthenticatedError(WRONG, name if name in self._users else "")
@@ -246,7 +246,7 @@ class Credentials(Authenticator):
         try:
             user = self._users.get(name)
             right = (user.password if user else self._decoy(name)).matches(password)
-            return self._verified.keep(digest, _principal(user)) if user and right else None
+            return self._verified.keep(digest, _build_principal(user)) if user and right else None
         finally:
             with self._lock:
                 self._checking.pop(digest, None)
@@ -268,7 +268,7 @@ class Credentials(Authenticator):
         return f"<Credentials of {len(self._users)} users and {len(self._tokens)} tokens>"
 
 
-def _name_and_password(encoded: bytes) -> tuple[str, str]:
+def _decode_basic_credentials(encoded: bytes) -> tuple[str, str]:
     """Return name and password from Basic credentials (RFC 7617), encoded in UTF-8 or else in Latin-1."""
     try:
         raw = base64.b64decode(encoded, validate=True)
@@ -284,9 +284,9 @@ def _name_and_password(encoded: bytes) -> tuple[str, str]:
     return name, password
 
 
-def _session_version(user: User) -> str:
+def _compute_session_version(user: User) -> str:
     return json.dumps([str(user.password) if user.is_hash_stable else "", sorted(set(user.groups))])
 
 
-def _principal(known: User | Token) -> Principal:
+def _build_principal(known: User | Token) -> Principal:
     return Principal.of(known.name, known.roles, known.groups, known.attributes)

@@ -83,7 +83,7 @@ class DataDeclarations:
     def find_route(self, method: str, path: str) -> DeclaredRoute | None:
         """Return the declaration for a request with a decoded path, None if no route declares it."""
         path = path.removesuffix("\n")  # a router ignores it
-        key = "GET" if method == "HEAD" else method, _first_step(path)
+        key = "GET" if method == "HEAD" else method, _get_first_segment(path)
         for pattern, template, use in self._patterns.get(key, ()):
             if found := pattern.fullmatch(path):
                 return DeclaredRoute(use, template, next(iter(found.groups()), ""))
@@ -99,19 +99,19 @@ class DataDeclarations:
                 for part in re.split(r"(\{[^}]*\})", template)
             )
             pattern = re.compile("".join(parts), re.DOTALL)
-            found.setdefault((method, _first_step(template)), []).append((pattern, template, use))
+            found.setdefault((method, _get_first_segment(template)), []).append((pattern, template, use))
         return found
 
 
 def _parse(line: str) -> list[tuple[str, str]]:
     listed, _, template = line.partition(" ")
     methods = listed.split(",")
-    if not _METHODS.issuperset(methods) or not template.startswith("/") or "{" in _first_step(template):
+    if not _METHODS.issuperset(methods) or not template.startswith("/") or "{" in _get_first_segment(template):
         raise ValueError(
             f"{line!r} does not name a route. Write a list such as ['GET /notes', 'PUT,POST /notes/{{id}}']"
         )
     return [(method, template) for method in methods]
 
 
-def _first_step(path: str) -> str:
+def _get_first_segment(path: str) -> str:
     return path[1:].partition("/")[0]

@@ -121,7 +121,11 @@ class NodeCertificate:
     def _write(self) -> None:
         self._written_s = time.time()
         self._source = self._company.state() if self._company is not None else ()
-        found = _made(self._secret, self._hosts) if self._company is None else _read(self._company, self._hosts[0])
+        found = (
+            _create_identity(self._secret, self._hosts)
+            if self._company is None
+            else _read(self._company, self._hosts[0])
+        )
         self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         for file, content in (("authorities.pem", found.authorities), ("node.pem", found.node)):
             replace_file(self._folder / file, content, is_durable=False)
@@ -177,10 +181,10 @@ def _read(files: TlsFiles, host: str) -> _Identity:
     is_encrypted = b"ENCRYPTED" in found[0]
     password = files.key_password.encode() if files.key_password and is_encrypted else None
     key = serialization.load_pem_private_key(found[0], password)
-    return _Identity(b"\n".join([*CERTIFICATE.findall(certificates), _pem_of(key)]), files.authorities.read_bytes())
+    return _Identity(b"\n".join([*CERTIFICATE.findall(certificates), _encode_pem(key)]), files.authorities.read_bytes())
 
 
-def _made(secret: ClusterSecret, hosts: Collection[str]) -> _Identity:
+def _create_identity(secret: ClusterSecret, hosts: Collection[str]) -> _Identity:
     """Return a new certificate, signed by the authority that every node makes from the secret."""
     from cryptography import x509
     from cryptography.hazmat.primitives import serialization
@@ -205,7 +209,7 @@ def _made(secret: ClusterSecret, hosts: Collection[str]) -> _Identity:
         x509.CertificateBuilder(issuer, named("node"), key.public_key(), x509.random_serial_number())
         .not_valid_before(now - _CLOCKS_DIFFER)
         .not_valid_after(now + VALID)
-        .add_extension(x509.SubjectAlternativeName([_alternative(host) for host in hosts]), critical=False)
+        .add_extension(x509.SubjectAlternativeName([_build_alternative_name(host) for host in hosts]), critical=False)
         .add_extension(
             x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False
         )
@@ -213,16 +217,16 @@ def _made(secret: ClusterSecret, hosts: Collection[str]) -> _Identity:
         .sign(authority, None)
     )
     pem = serialization.Encoding.PEM
-    return _Identity(node.public_bytes(pem) + _pem_of(key), root.public_bytes(pem))
+    return _Identity(node.public_bytes(pem) + _encode_pem(key), root.public_bytes(pem))
 
 
-def _pem_of(key: PrivateKeyTypes) -> bytes:
+def _encode_pem(key: PrivateKeyTypes) -> bytes:
     from cryptography.hazmat.primitives import serialization as to
 
     return key.private_bytes(to.Encoding.PEM, to.PrivateFormat.PKCS8, to.NoEncryption())
 
 
-def _alternative(host: str) -> x509.GeneralName:
+def _build_alternative_name(host: str) -> x509.GeneralName:
     from cryptography import x509
 
     try:

@@ -76,7 +76,7 @@ class PasswordHash:
             InvalidPasswordError: when the password is empty, too long, or contains a NUL character.
         """
         salt = salt or secrets.token_bytes(_SALT_BYTES)
-        return cls(cost, salt, _scrypt(check_password(password), salt, cost, _HASH_BYTES))
+        return cls(cost, salt, _run_scrypt(check_password(password), salt, cost, _HASH_BYTES))
 
     @classmethod
     def decoy(cls, cost: Cost) -> PasswordHash:
@@ -93,18 +93,18 @@ class PasswordHash:
         scheme, *fields = text.strip().split(":")
         if scheme != SCHEME or len(fields) != 5:
             raise InvalidHashError(f"it is not of the form {SCHEME}:N:r:p:SALT:HASH")
-        salt = _decoded(fields[3], "salt")
-        digest = _decoded(fields[4], "hash")
+        salt = _decode_base64(fields[3], "salt")
+        digest = _decode_base64(fields[4], "hash")
         if not 8 <= len(salt) <= 64 or not 16 <= len(digest) <= 64:
             raise InvalidHashError("the salt or the hash is too short or too long")
-        return cls(_cost(fields[:3]), salt, digest)
+        return cls(_parse_cost(fields[:3]), salt, digest)
 
     def matches(self, password: str) -> bool:
         """Return whether a password matches. Wrong ones take as long as right ones. It is slow, so use a thread."""
-        raw = _bytes(password)
+        raw = _encode_password(password)
         if len(raw) > PASSWORD_BYTES_MAX or b"\0" in raw:
             return False
-        return hmac.compare_digest(_scrypt(raw, self.salt, self.cost, len(self.digest)), self.digest)
+        return hmac.compare_digest(_run_scrypt(raw, self.salt, self.cost, len(self.digest)), self.digest)
 
     def __str__(self) -> str:
         cost = f"{self.cost.n}:{self.cost.r}:{self.cost.p}"
@@ -129,7 +129,7 @@ def check_password(password: str) -> bytes:
     Raises:
         InvalidPasswordError: when the password is empty, too long, or contains a NUL character.
     """
-    raw = _bytes(password)
+    raw = _encode_password(password)
     if not raw:
         raise InvalidPasswordError("it is empty")
     if b"\0" in raw:
@@ -139,17 +139,17 @@ def check_password(password: str) -> bytes:
     return raw
 
 
-def _bytes(password: str) -> bytes:
+def _encode_password(password: str) -> bytes:
     """Return the bytes of a password, in the same form for all keyboards (RFC 7617 requires normalization)."""
     return unicodedata.normalize("NFC", password).encode("utf-8", "surrogateescape")
 
 
-def _scrypt(password: bytes, salt: bytes, cost: Cost, length: int) -> bytes:
+def _run_scrypt(password: bytes, salt: bytes, cost: Cost, length: int) -> bytes:
     memory = cost.memory_bytes + _SLACK_BYTES
     return hashlib.scrypt(password, salt=salt, n=cost.n, r=cost.r, p=cost.p, maxmem=memory, dklen=length)
 
 
-def _cost(fields: list[str]) -> Cost:
+def _parse_cost(fields: list[str]) -> Cost:
     if not all(field.isascii() and field.isdigit() and len(field) < 9 for field in fields):
         raise InvalidHashError("N, r and p must be numbers")
     cost = Cost(*map(int, fields))
@@ -165,7 +165,7 @@ def encoded(raw: bytes) -> str:
     return urlsafe_b64encode(raw).rstrip(b"=").decode()
 
 
-def _decoded(text: str, what: str) -> bytes:
+def _decode_base64(text: str, what: str) -> bytes:
     try:
         return urlsafe_b64decode(f"{text}{'=' * (-len(text) % 4)}".encode("ascii"))
     except ValueError:

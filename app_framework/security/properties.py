@@ -379,7 +379,7 @@ class SecurityProperties(ConfigProperties, prefix="security"):
                 user.groups,
                 user.attributes,
                 is_hash_stable=True,
-                scram=_verifier(user),
+                scram=_build_verifier(user),
             )
             for name, user in self.users.items()
         ]
@@ -401,7 +401,7 @@ class SecurityProperties(ConfigProperties, prefix="security"):
         ]
 
 
-def _verifier(user: UserProperties) -> ScramVerifier | None:
+def _build_verifier(user: UserProperties) -> ScramVerifier | None:
     text = user.password.get_secret_value()
     return None if is_hash(text) else ScramVerifier.of(text)
 

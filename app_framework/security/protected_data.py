@@ -59,18 +59,18 @@ class ProtectedData:
             RestrictedDataError: a rule restricts the sender.
         """
         if not self.allows(principal, method, path):
-            raise _refusal(principal, method, path)
+            raise _build_refusal(principal, method, path)
 
     def check_table(self, principal: Principal | None, path: str, cube: str, table: str) -> None:
         """Refuse a change of a table behind a cube like `check`, although the table and its route are elsewhere."""
         groups = principal.groups if principal else ()
         if cube in self.restricting_cubes(principal) and not self._is_opened("POST", path, {table}, groups):
-            raise _refusal(principal, "POST", path)
+            raise _build_refusal(principal, "POST", path)
 
     def check_endpoint(self, principal: Principal | None, method: str, path: str, endpoint: str | None) -> None:
         """Refuse a request to an actuator endpoint that describes all data. Without its id, no rule opens it."""
         if self.restricting_cubes(principal) and not (endpoint and self._is_opened(method, path, {endpoint})):
-            raise _refusal(principal, method, path)
+            raise _build_refusal(principal, method, path)
 
     def allows(self, principal: Principal | None, method: str, path: str) -> bool:
         """Return whether `check` accepts a request."""
@@ -99,7 +99,7 @@ class ProtectedData:
         )
 
 
-def _refusal(principal: Principal | None, method: str, path: str) -> Exception:
+def _build_refusal(principal: Principal | None, method: str, path: str) -> Exception:
     if principal is None:
         return UnauthenticatedError(NO_CREDENTIALS)
     return RestrictedDataError(principal.name, f"{method} {path}")

@@ -108,7 +108,7 @@ class TlsFiles:
         try:
             context.load_cert_chain(self.certificate, key, lambda: password)  # without a function, OpenSSL would ask
         except (ssl.SSLError, ValueError) as error:
-            raise _key_error(key, self.certificate, str(error), has_password=bool(password)) from None
+            raise _build_key_error(key, self.certificate, str(error), has_password=bool(password)) from None
 
     def _load_authorities(self, context: ssl.SSLContext) -> None:
         assert self.authorities is not None
@@ -190,7 +190,7 @@ def _read(setting: str, file: Path) -> bytes:
         raise TlsFileError(setting, file, f"cannot be read: {error.strerror}", advice) from None
 
 
-def _key_error(key: Path, certificate: Path, reason: str, *, has_password: bool) -> TlsFileError:
+def _build_key_error(key: Path, certificate: Path, reason: str, *, has_password: bool) -> TlsFileError:
     setting = "certificate-private-key"
     if "KEY_VALUES_MISMATCH" in reason:
         return TlsFileError(

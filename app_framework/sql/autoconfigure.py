@@ -83,12 +83,12 @@ def has_address(context: ConditionContext) -> Outcome:
 
 def copies_queries(context: ConditionContext) -> Outcome:
     """Match if a table of the analytic database copies a query."""
-    for name in _copied(context.environment):
+    for name in _find_copied_sources(context.environment):
         return Outcome(True, f"table {name} copies a query")
     return Outcome(False, "found no table with `source: {sql: …}`")
 
 
-def _copied(environment: Environment) -> dict[str, SourceProperties]:
+def _find_copied_sources(environment: Environment) -> dict[str, SourceProperties]:
     tables = environment.bind(DatabaseProperties).tables
     return {name: table.source for name, table in tables.items() if table.source is not None and table.source.sql}
 
@@ -118,7 +118,7 @@ def async_databases(main: str) -> Callable[[Environment], Iterable[str]]:
     def databases_with_async_driver(environment: Environment) -> Iterable[str]:
         from app_framework.sql.database import has_async_driver
 
-        return [main if name == MAIN else name for name, url in _urls(environment) if has_async_driver(url)]
+        return [main if name == MAIN else name for name, url in _list_urls(environment) if has_async_driver(url)]
 
     return databases_with_async_driver
 
@@ -129,7 +129,7 @@ def blocking_databases(main: str) -> Callable[[Environment], Iterable[str]]:
     def databases_with_blocking_driver(environment: Environment) -> Iterable[str]:
         from app_framework.sql.database import has_blocking_driver
 
-        return [main if name == MAIN else name for name, url in _urls(environment) if has_blocking_driver(url)]
+        return [main if name == MAIN else name for name, url in _list_urls(environment) if has_blocking_driver(url)]
 
     return databases_with_blocking_driver
 
@@ -172,8 +172,12 @@ class SqlAutoConfiguration:
     ) -> AsyncIterator[SqlDatabase]:
         """A database with its engines and sessions. Its migrations run before any component can use it."""
         migrate = properties.by_name[name].migrate
-        is_source = any((table.database or MAIN) == name for table in _copied(context.environment).values())
-        is_own = migrate == "on-start" and bool(_models_of(name, models) or _folder_of(name, context).is_dir())
+        is_source = any(
+            (table.database or MAIN) == name for table in _find_copied_sources(context.environment).values()
+        )
+        is_own = migrate == "on-start" and bool(
+            _select_models(name, models) or _find_migrations_folder(name, context).is_dir()
+        )
         file = find_own_file(name, context, models)
         if restore is not None and file is None:
             restore.note_gap(f"{section_of(name)}.url is not in the backups; restore it with the tools of its database")
@@ -302,7 +306,10 @@ class SqlAutoConfiguration:
         settings = environment.bind(SqlProperties).by_name
         migrated = [name for name, database in settings.items() if database.migrate == "on-start"]
         return SqlTableQueries(
-            _copied(environment), databases, migrated, {name: _models_of(name, models) for name in databases}
+            _find_copied_sources(environment),
+            databases,
+            migrated,
+            {name: _select_models(name, models) for name in databases},
         )
 
     @bean(on_condition(copies_queries), on_component("app_framework.database.database:Database"))
@@ -377,9 +384,11 @@ def find_own_file(name: str, context: ApplicationContext, models: Iterable[MetaD
     from app_framework.sql.backup import ListedFile, find_sqlite_file
 
     environment = context.environment
-    path = find_sqlite_file(dict(_urls(environment))[name])
-    is_source = any((table.database or MAIN) == name for table in _copied(environment).values())
-    if path is None or (is_source and not _models_of(name, models) and not _folder_of(name, context).is_dir()):
+    path = find_sqlite_file(dict(_list_urls(environment))[name])
+    is_source = any((table.database or MAIN) == name for table in _find_copied_sources(environment).values())
+    if path is None or (
+        is_source and not _select_models(name, models) and not _find_migrations_folder(name, context).is_dir()
+    ):
         return None
     inventory = environment.bind(AppProperties)._open_inventory()
     return ListedFile(name, path, inventory, environment.bind(SqlProperties).by_name[name].disposable)
@@ -393,7 +402,7 @@ def open_database(name: str, environment: Environment, *, creates_file: bool = T
     return SqlDatabase(
         DatabaseSettings(
             section_of(name),
-            dict(_urls(environment))[name],
+            dict(_list_urls(environment))[name],
             own.pool_size,
             own.pool_timeout.total_seconds(),
             own.slow_statement.total_seconds(),
@@ -409,20 +418,20 @@ def migrations_of(
     """Return the migrations of a database. `MetaData(info={"database": "crm"})` belongs to the database `crm`."""
     from app_framework.sql.migrations import Migrations
 
-    return Migrations(database, _folder_of(name, context), _models_of(name, models))
+    return Migrations(database, _find_migrations_folder(name, context), _select_models(name, models))
 
 
-def _folder_of(name: str, context: ApplicationContext) -> Path:
+def _find_migrations_folder(name: str, context: ApplicationContext) -> Path:
     """Return the folder of a database's migrations."""
     folder = context.environment.bind(SqlProperties).by_name[name].migrations
     return context.code_folder / "migrations" / ("" if name == MAIN else name) if folder is None else folder
 
 
-def _models_of(name: str, models: Iterable[MetaData]) -> list[MetaData]:
+def _select_models(name: str, models: Iterable[MetaData]) -> list[MetaData]:
     return [model for model in models if model.info.get("database", MAIN) == name]
 
 
-def _urls(environment: Environment) -> list[tuple[str, URL]]:
+def _list_urls(environment: Environment) -> list[tuple[str, URL]]:
     from app_framework.sql.database import read_address
 
     found = []

@@ -336,7 +336,7 @@ class _Pool(QueuePool):
         except TimeoutError:
             raise NoFreeConnectionError(self.logging_name or "sql", self.size()) from None
         except OSError as error:  # asyncpg raises those of the network
-            raise _unreachable(self.logging_name or "sql", error) from error
+            raise _report_unreachable(self.logging_name or "sql", error) from error
         if deadline is not None:
             watch_connection(connection, deadline)
         if guard is not None and not is_async:
@@ -365,10 +365,10 @@ def _recognize_lost_servers(engine: Engine, section: str) -> None:
         is_lost = context.connection is None or (context.is_disconnect and context.statement is not None)
         if context.is_pre_ping or context.sqlalchemy_exception is None or not is_lost:
             return None
-        return _unreachable(section, context.original_exception)
+        return _report_unreachable(section, context.original_exception)
 
 
-def _unreachable(section: str, reason: BaseException) -> UnreachableDatabaseError:
+def _report_unreachable(section: str, reason: BaseException) -> UnreachableDatabaseError:
     _logger.warning("the database of `%s` cannot be reached: %s", section, reason)
     return UnreachableDatabaseError(section, reason)
 

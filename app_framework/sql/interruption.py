@@ -41,7 +41,7 @@ def guard_commits(engine: Engine) -> None:
     dialect.do_commit = partial(_commit, dialect.do_commit, dialect.do_rollback)  # no event surrounds a commit
     dialect.do_rollback = partial(_roll_back, dialect.do_rollback)
     event.listen(engine, "handle_error", _explain_cut)
-    event.listen(engine, "checkin", _after_return)
+    event.listen(engine, "checkin", _clean_up_connection)
     event.listen(engine, "close", _forget)
     event.listen(engine, "detach", _forget)
 
@@ -165,7 +165,7 @@ def _explain_cut(context: ExceptionContext) -> None:
         raise TransactionError(connection.info[CUT_BECAUSE])  # raising skips the listeners for lost servers
 
 
-def _after_return(connection: object, entry: ConnectionPoolEntry) -> None:
+def _clean_up_connection(connection: object, entry: ConnectionPoolEntry) -> None:
     _forget(connection, entry)
     if entry.info.pop(CUT_BECAUSE, None) is None:
         return

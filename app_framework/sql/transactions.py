@@ -275,7 +275,7 @@ class Transaction:
                 self._detach_running_part()
             self.turn.close()
         work = self._end_whole(error) if self._outer is None else self._end_part(self._outer, error)
-        if not _on_event_loop():
+        if not _is_on_event_loop():
             await work
             return
         ending = asyncio.create_task(work, name="end of a transaction")
@@ -453,14 +453,14 @@ class Transaction:
 
     async def _make_deferred(self) -> None:
         calls, self._deferred = self._deferred, []
-        if calls and _on_event_loop():
+        if calls and _is_on_event_loop():
             await make_deferred(calls)
         elif calls:
             run_in_new_loop(make_deferred(calls), has_imported_psycopg)
 
     def _usable(self) -> list[AnySession]:
         """Return the sessions that this code can use. An `AsyncSession` needs the event loop."""
-        has_loop = _on_event_loop()
+        has_loop = _is_on_event_loop()
         return [session for session in self.whole._sessions.values() if has_loop or isinstance(session, Session)]
 
 
@@ -519,7 +519,7 @@ async def _wait_for_outcome() -> None:
 
 def current_owners() -> tuple[object, ...]:
     """Return markers for the work of the running code, and for all work that waits for it, from the inside out."""
-    runner = weakref.ref((asyncio.current_task() if _on_event_loop() else None) or threading.current_thread())
+    runner = weakref.ref((asyncio.current_task() if _is_on_event_loop() else None) or threading.current_thread())
     running = _running()
     return (runner,) if running is None else (*running._owners, runner)
 
@@ -584,7 +584,7 @@ class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager
             CURRENT_WORK.set(work)
 
     def __enter__(self) -> None:
-        if _on_event_loop():
+        if _is_on_event_loop():
             raise TransactionError(
                 "a transaction of a function without `async` would block the event loop. Write `async def` and "
                 "`async with transaction():`, or call the function with `await asyncio.to_thread(…)`"
@@ -790,7 +790,7 @@ def blocking_session(session: AnySession) -> FollowedSession:
     return cast(FollowedSession, session.sync_session if isinstance(session, AsyncSession) else session)
 
 
-def _on_event_loop() -> bool:
+def _is_on_event_loop() -> bool:
     return asyncio._get_running_loop() is not None
 
 
@@ -804,7 +804,7 @@ async def _run(session: AnySession, work: Callable[..., Any], *arguments: object
         with blocking_session(session).thread_turn:
             return work(session, *arguments)
 
-    return await in_thread(work_in_turn, copy_context(), "transaction") if _on_event_loop() else work_in_turn()
+    return await in_thread(work_in_turn, copy_context(), "transaction") if _is_on_event_loop() else work_in_turn()
 
 
 async def _close(session: AnySession) -> None:
@@ -828,7 +828,7 @@ async def _close(session: AnySession) -> None:
 
 
 async def _wait_to_close_again() -> None:
-    if _on_event_loop():
+    if _is_on_event_loop():
         await asyncio.sleep(CLOSE_AGAIN_S)
     else:
         time.sleep(CLOSE_AGAIN_S)  # noqa: ASYNC251 - a block in a thread runs its coroutines without a loop

@@ -157,12 +157,12 @@ class SqlEndpointAutoConfiguration:
             SessionLimits(properties.max_statements, properties.max_cursors, catalog.limits),
             StreamLimits(properties.max_message_size, properties.patience.total_seconds()),
             properties.login_timeout.total_seconds(),
-            _statement_timer(metrics) if metrics else lambda _seconds, _outcome: None,
+            _create_statement_timer(metrics) if metrics else lambda _seconds, _outcome: None,
         )
         server = SqlServer(
             partial(SqlConnection, setup),
             events,
-            address=_address(properties, http, environment, secured=authenticator is not None),
+            address=_choose_address(properties, http, environment, secured=authenticator is not None),
             port=properties.port,
             may_move=not environment.contains(f"{SECTION}.port"),
             connections_max=properties.max_connections,
@@ -193,7 +193,7 @@ class SqlEndpointAutoConfiguration:
             files.server_context()
 
 
-def _address(
+def _choose_address(
     properties: SqlEndpointProperties, http: ServerProperties, environment: Environment, *, secured: bool
 ) -> str:
     """Return the address to listen on: its own, or that of the HTTP server."""
@@ -208,5 +208,5 @@ def _address(
     return address
 
 
-def _statement_timer(metrics: Metrics) -> Callable[[float, str], None]:
+def _create_statement_timer(metrics: Metrics) -> Callable[[float, str], None]:
     return metrics.timer("sql.statements", "Duration of statements of the SQL endpoint.", labels=("outcome",)).record

@@ -76,7 +76,7 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
     async def answer_statement(request: Request, manager: Autowired[Manager]) -> Response:
         """Answer a `SELECT` over cubes. Cubes are tables, and their levels and measures are columns."""
         media_type = negotiate(", ".join(request.headers.getlist("accept")), FORMS)
-        asked = _checked(read_json(await request.body()))
+        asked = _check_body(read_json(await request.body()))
         principal = principal_of(request)
         statements = CubeStatements(manager, access_of(request), principal.name if principal else "", catalog=catalog())
         try:
@@ -108,13 +108,13 @@ async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -
     # A fraction is a numeric, as in the text of a statement. Other values take the type of their place.
     given = [arrow_type(NUMERIC.oid) if isinstance(value, float | Decimal) else None for value in values]
     statement = await statements.read(asked["sql"], given if any(given) else (), settings)
-    rows = _row_set(await statement.run(values))
+    rows = _build_row_set(await statement.run(values))
     rows.missing = statement.missing
     rows.notices = statement.notices
     return rows
 
 
-def _checked(document: object) -> Mapping[str, Any]:
+def _check_body(document: object) -> Mapping[str, Any]:
     """Return the body of a request if it has the right fields."""
     if not isinstance(document, dict) or "sql" not in document:
         raise InvalidBodyError('the body is a JSON object such as {"sql": "SELECT …"}')
@@ -127,7 +127,7 @@ def _checked(document: object) -> Mapping[str, Any]:
     return document
 
 
-def _row_set(table: pa.Table) -> _StatementResult:
+def _build_row_set(table: pa.Table) -> _StatementResult:
     columns = [RowSetColumn(field.name, type_name(field.type)) for field in table.schema]
     rows = ArrowRows(columns, table.num_rows, {}, table)
     return _StatementResult(

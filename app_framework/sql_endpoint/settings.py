@@ -158,18 +158,18 @@ class ConnectionSettings(Mapping[str, str]):
             SqlError: there is none of this name.
         """
         if name.lower() not in self._values:
-            raise _unknown(name)
+            raise _build_unknown_error(name)
         return self[name.lower()]
 
     @property
     def timeout_s(self) -> float | None:
         """The time limit of statements in seconds, None without one."""
-        ms = _milliseconds("statement_timeout", self["statement_timeout"])
+        ms = _parse_milliseconds("statement_timeout", self["statement_timeout"])
         return ms / 1000 if ms else None
 
     def _check_own(self, name: str) -> None:
         if not _OWN.fullmatch(name):
-            raise _unknown(name)
+            raise _build_unknown_error(name)
         if name not in self and len(self) - len(_DEFAULTS) >= OWN_MAX:
             raise SqlError(f"A connection has at most {OWN_MAX} settings of its own.", TOO_LARGE)
 
@@ -183,23 +183,23 @@ class ConnectionSettings(Mapping[str, str]):
         return len(self._values)
 
 
-def _unknown(name: str) -> SqlError:
+def _build_unknown_error(name: str) -> SqlError:
     suggestion = did_you_mean(near_matches(name, _DEFAULTS))
     return SqlError(f"There is no setting {name!r}.", UNKNOWN_SETTING, suggestion and f"{suggestion}.")
 
 
-def _invalid(name: str, value: str, hint: str) -> SqlError:
+def _build_invalid_error(name: str, value: str, hint: str) -> SqlError:
     return SqlError(f"The setting {name} cannot be {value!r}.", INVALID_VALUE, hint)
 
 
-def _one_of(*values: str) -> Callable[[str, str], str]:
+def _build_choice_check(*values: str) -> Callable[[str, str], str]:
     """Return a check that accepts only `values`, ignoring case and punctuation, and returns the listed spelling."""
 
     def check(name: str, value: str) -> str:
         for allowed in values:
             if _plain(allowed) == _plain(value):
                 return allowed
-        raise _invalid(name, value, f"It can be {' or '.join(values)}.")
+        raise _build_invalid_error(name, value, f"It can be {' or '.join(values)}.")
 
     return check
 
@@ -208,44 +208,44 @@ def _plain(value: str) -> str:
     return re.sub(r"[\W_]", "", value).lower()
 
 
-def _encoding(name: str, value: str) -> str:
+def _check_encoding(name: str, value: str) -> str:
     if _plain(value) in {"utf8", "unicode"}:
         return "UTF8"
-    raise _invalid(name, value, "This server speaks UTF8.")
+    raise _build_invalid_error(name, value, "This server speaks UTF8.")
 
 
-def _date_style(name: str, value: str) -> str:
+def _check_date_style(name: str, value: str) -> str:
     """Return the style of dates. Their order only matters for the input of dates that are not ISO."""
     words = {word.strip().upper() for word in value.split(",")}
     if words <= {"ISO", "MDY", "DMY", "YMD", "US", "EUROPEAN", "DEFAULT"}:
         return "ISO, MDY"
-    raise _invalid(name, value, "Dates are written in the style ISO.")
+    raise _build_invalid_error(name, value, "Dates are written in the style ISO.")
 
 
-def _switch(name: str, value: str) -> str:
+def _check_switch(name: str, value: str) -> str:
     if value.lower() in _SWITCH:
         return _SWITCH[value.lower()]
-    raise _invalid(name, value, "It can be on or off.")
+    raise _build_invalid_error(name, value, "It can be on or off.")
 
 
 _SWITCH = {"on": "on", "true": "on", "yes": "on", "1": "on", "off": "off", "false": "off", "no": "off", "0": "off"}
 
 
 def _read_only(name: str, value: str) -> str:
-    if _switch(name, value) == "on":
+    if _check_switch(name, value) == "on":
         return "on"
     raise SqlError("Cubes are only read here, so a transaction cannot write.", READ_ONLY)
 
 
-def _timeout(name: str, value: str) -> str:
-    _milliseconds(name, value)
+def _check_timeout(name: str, value: str) -> str:
+    _parse_milliseconds(name, value)
     return value
 
 
-def _milliseconds(name: str, value: str) -> float:
+def _parse_milliseconds(name: str, value: str) -> float:
     match = re.fullmatch(r"\s*(\d{1,10}(?:\.\d{1,9})?)\s*(us|ms|s|min|h|d|)\s*", value)
     if match is None:
-        raise _invalid(name, value, "Write milliseconds, or a unit as in 5s.")
+        raise _build_invalid_error(name, value, "Write milliseconds, or a unit as in 5s.")
     return float(match[1]) * _UNITS_MS[match[2]]
 
 
@@ -258,12 +258,12 @@ def name_zone(setting: str) -> str:
     return setting.removeprefix("<").partition(">")[0]
 
 
-def _time_zone(name: str, value: str) -> str:
+def _check_time_zone(name: str, value: str) -> str:
     """Return the name of a time zone. Offsets become names too: `-7` hours are `Etc/GMT+7`, whose sign is reversed."""
     if match := re.fullmatch(r"([+-]?)0*(\d{1,2})(?:\.0)?", value):
-        value = _etc("-" if match[1] != "-" else "+", match[2])
+        value = _name_etc_zone("-" if match[1] != "-" else "+", match[2])
     elif match := re.fullmatch(r"(?:GMT|UTC)([+-])0?(\d{1,2})(?::?00)?", value, re.IGNORECASE):
-        value = _etc(match[1], match[2])
+        value = _name_etc_zone(match[1], match[2])
     elif match := re.fullmatch(r"(?:GMT|UTC|<[^>]+>)?([+-])(\d{1,2}:\d\d)", value, re.IGNORECASE):
         # as in POSIX, the offset counts westward
         sign = match[1]
@@ -276,30 +276,32 @@ def _time_zone(name: str, value: str) -> str:
         zones = {zone.lower(): zone for zone in zoneinfo.available_timezones()}
     if value.lower() not in zones:
         suggestion = did_you_mean(near_matches(value, zones.values()))
-        raise _invalid(name, value, f"{suggestion}." if suggestion else "Write a name such as Europe/Vienna.")
+        raise _build_invalid_error(
+            name, value, f"{suggestion}." if suggestion else "Write a name such as Europe/Vienna."
+        )
     return zones[value.lower()]
 
 
-def _etc(sign: str, hours: str) -> str:
+def _name_etc_zone(sign: str, hours: str) -> str:
     return f"Etc/GMT{sign}{int(hours)}" if int(hours) else "UTC"
 
 
 _CHECKS: Mapping[str, Callable[[str, str], str]] = MappingProxyType(
     {
-        "bytea_output": _one_of("hex"),
-        "client_encoding": _encoding,
-        "datestyle": _date_style,
-        "default_transaction_isolation": _one_of("read committed"),
-        "default_transaction_read_only": _switch,
-        "idle_in_transaction_session_timeout": _timeout,
-        "intervalstyle": _one_of("postgres"),
-        "lock_timeout": _timeout,
-        "measures": _one_of("strict", "lenient"),
-        "partial_answers": _switch,
-        "standard_conforming_strings": _one_of("on"),
-        "statement_timeout": _timeout,
-        "timezone": _time_zone,
-        "transaction_isolation": _one_of("read committed"),
+        "bytea_output": _build_choice_check("hex"),
+        "client_encoding": _check_encoding,
+        "datestyle": _check_date_style,
+        "default_transaction_isolation": _build_choice_check("read committed"),
+        "default_transaction_read_only": _check_switch,
+        "idle_in_transaction_session_timeout": _check_timeout,
+        "intervalstyle": _build_choice_check("postgres"),
+        "lock_timeout": _check_timeout,
+        "measures": _build_choice_check("strict", "lenient"),
+        "partial_answers": _check_switch,
+        "standard_conforming_strings": _build_choice_check("on"),
+        "statement_timeout": _check_timeout,
+        "timezone": _check_time_zone,
+        "transaction_isolation": _build_choice_check("read committed"),
         "transaction_read_only": _read_only,
     }
 )

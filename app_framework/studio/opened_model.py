@@ -140,7 +140,7 @@ class OpenedModel:
             CorrectionError: one has an error, or would break another field.
         """
         async with self._changing:
-            model = _with_own(self._model, given)
+            model = _apply_own_fields(self._model, given)
             try:
                 await self._adopt(model, _build(model), manager)
             except ModelError as error:
@@ -181,7 +181,7 @@ class OpenedModel:
         for correction in corrections.fields:
             if tuple(correction.path) not in self._built.fields:
                 raise CorrectionError(f"The cube has no field {'.'.join(correction.path)!r}.")
-            model = _with_settings(model, correction)
+            model = _apply_settings(model, correction)
         if corrections.main_date is not None:
             if not any(corrections.main_date in calendar.names for calendar in find_traits(manager, cube.name).dates):
                 raise CorrectionError(f"The cube has no date {corrections.main_date!r}.")
@@ -191,7 +191,7 @@ class OpenedModel:
             name: definition.to_definition(described) if definition else None
             for name, definition in corrections.own.items()
         }
-        return _with_own(model, own)
+        return _apply_own_fields(model, own)
 
     def _check_linked_fields(self, cube: InferredCube, linked: Mapping[str, OwnField], running: Cube) -> None:
         """Refuse a cube in which a formula or ranges of a link would stop working."""
@@ -247,14 +247,14 @@ def _identify(model: _Model, path: FieldPath) -> FieldPath:
     return model.inferred.cube._base or model.inferred.cube.name, "level" if len(path) > 2 else path[0], path[-1]
 
 
-def _with_settings(model: _Model, correction: Correction) -> _Model:
+def _apply_settings(model: _Model, correction: Correction) -> _Model:
     key = _identify(model, tuple(correction.path))
     cleared = {"level": None, "per": None} if correction.aggregation else {}
     given = correction.model_dump(exclude={"path"}, exclude_none=True)
     return replace(model, settings={**model.settings, key: {**model.settings.get(key, {}), **cleared, **given}})
 
 
-def _with_own(model: _Model, given: Mapping[str, OwnDefinition | None]) -> _Model:
+def _apply_own_fields(model: _Model, given: Mapping[str, OwnDefinition | None]) -> _Model:
     """Return a model with further fields of the user, and without those that are None. Both lose their settings."""
     own = {name: definition for name, definition in {**model.own, **given}.items() if definition is not None}
     if sum(not isinstance(definition, Mapping) for definition in own.values()) > FIELDS_MAX:

@@ -80,14 +80,14 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
     async def first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
         model = cube, described["model"]
         known = first.get(model)
-        return known if known is not None else first.keep(model, await _first_layout(manager, cube, described))
+        return known if known is not None else first.keep(model, await _choose_first_layout(manager, cube, described))
 
     @router.get(CUBES_PAGE)
     async def show_cubes(request: Request, manager: Autowired[Manager], form: Format = "html") -> Response:
         """Return the page of the first cube, or a list of all cubes as JSON."""
         names = widest_first(manager, access_of(request))
         if form == "json":
-            return json_page({**describe_node(context), "cubes": [_link(manager, name) for name in names]})
+            return json_page({**describe_node(context), "cubes": [_build_link(manager, name) for name in names]})
         if names:
             return redirect(request, overview_url(names[0]), 307)
         return render_page(TEMPLATES / "no_cubes.html", node=describe_node(context))
@@ -110,13 +110,16 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             return json_page({**describe_node(context), **document, **routes, **columns})
         if not document["measures"]:
             return render_page(
-                TEMPLATES / "no_columns.html", node=describe_node(context), cube=document, why=_why_empty(manager, cube)
+                TEMPLATES / "no_columns.html",
+                node=describe_node(context),
+                cube=document,
+                why=_explain_empty_cube(manager, cube),
             )
         return render_page(
             TEMPLATES / "pivot.html",
             node=describe_node(context),
             cube=document,
-            cubes=[_link(manager, name) for name in widest_first(manager, access_of(request))],
+            cubes=[_build_link(manager, name) for name in widest_first(manager, access_of(request))],
             document=dumps(document).decode(),
         )
 
@@ -138,7 +141,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             TEMPLATES / "overview.html",
             node=describe_node(context),
             cube=document,
-            cubes=[_link(manager, name) for name in widest_first(manager, access)],
+            cubes=[_build_link(manager, name) for name in widest_first(manager, access)],
             document=dumps(document).decode(),
             modules=list_modules(STATIC, "overview/page.js"),
         )
@@ -293,11 +296,11 @@ def _settings(context: ApplicationContext, properties: StudioProperties) -> dict
     }
 
 
-def _link(manager: Manager, name: str) -> dict[str, object]:
+def _build_link(manager: Manager, name: str) -> dict[str, object]:
     return {"name": name, "caption": manager._heading(name)["caption"], "url": cube_url(name)}
 
 
-def _why_empty(manager: Manager, cube: str) -> str:
+def _explain_empty_cube(manager: Manager, cube: str) -> str:
     """Return why a cube has no measures. A query cube gets them from its data cubes."""
     try:
         manager.cube(cube).versions()
@@ -306,15 +309,15 @@ def _why_empty(manager: Manager, cube: str) -> str:
     return "No data cube of its applications has joined yet, or all of them have left."
 
 
-async def _first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
+async def _choose_first_layout(manager: Manager, cube: str, described: Mapping[str, Any]) -> dict[str, object]:
     """Return the layout before the user chooses one: a few measures, grouped by a level with few members."""
     measures = [measure["name"] for measure in described["measures"] if measure["visible"]]
     levels = [name for name, hierarchy, level in named_levels(described) if hierarchy["visible"] and level["visible"]]
-    rows = await _first_rows(manager, cube, levels)
-    return {"rows": await _with_whole_tree(manager, cube, described, rows), "values": measures[:MEASURES_FIRST]}
+    rows = await _choose_first_rows(manager, cube, levels)
+    return {"rows": await _expand_tree(manager, cube, described, rows), "values": measures[:MEASURES_FIRST]}
 
 
-async def _with_whole_tree(manager: Manager, cube: str, described: Mapping[str, Any], rows: list[str]) -> list[str]:
+async def _expand_tree(manager: Manager, cube: str, described: Mapping[str, Any], rows: list[str]) -> list[str]:
     """Return all levels of a tree in the place of one of them, unless it has too many nodes for a first look."""
     named = [(name, hierarchy) for name, hierarchy, _ in named_levels(described) if hierarchy.get("tree")]
     levels = [name for name, hierarchy in named if any(hierarchy is own for first, own in named if first in rows)]
@@ -324,7 +327,7 @@ async def _with_whole_tree(manager: Manager, cube: str, described: Mapping[str, 
     return rows
 
 
-async def _first_rows(manager: Manager, cube: str, levels: Sequence[str]) -> list[str]:
+async def _choose_first_rows(manager: Manager, cube: str, levels: Sequence[str]) -> list[str]:
     for level in levels:
         try:
             members = await manager.members(cube, level, limit=MEMBERS_FIRST_MAX + 1)

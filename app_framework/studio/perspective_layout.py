@@ -96,7 +96,7 @@ class _LayoutReader:
     def _query(self, split_depth: int, group_depth: int | None) -> CubeQuery:
         levels = [level.name for level in (*self._split[:split_depth], *self._group[:group_depth])]
         selected = {*levels, *self._measures}
-        sorts = [(column, how) for column, how in self._sorts if _in_query(how, column, selected)]
+        sorts = [(column, how) for column, how in self._sorts if _can_sort_in_query(how, column, selected)]
         return CubeQuery(
             measures=self._measures,
             levels=levels,
@@ -140,7 +140,7 @@ def _entries(layout: Mapping[str, Any], field: str, example: str) -> Sequence[Se
     return found
 
 
-def _in_query(how: Sequence[str], column: Column, answered: set[str]) -> bool:
+def _can_sort_in_query(how: Sequence[str], column: Column, answered: set[str]) -> bool:
     """Return whether the cube can sort like this. It cannot sort columns, nor numbers without their sign."""
     return column.name in answered and not {"abs", "col"} & set(how)
 
@@ -265,7 +265,7 @@ def read_filters(columns: PerspectiveColumns, filters: Sequence[Sequence[object]
             value = _time(value).replace(tzinfo=None).isoformat()
         filter_ = _read(level, str(operator), value)
         if filter_ is not None:
-            read[level.name] = _both(level, read[level.name], filter_) if level.name in read else filter_
+            read[level.name] = _intersect_filters(level, read[level.name], filter_) if level.name in read else filter_
     if reducer != "and" and len(read) > 1:
         raise LayoutError("Filters on several levels hold together: choose 'and', or one filter with 'in'.")
     return read
@@ -300,7 +300,7 @@ def _time(instant_ms: float) -> datetime:
         raise LayoutError(f"{instant_ms} is not a time in milliseconds since 1970.") from None
 
 
-def _both(level: LevelColumn, first: Filter, second: Filter) -> Filter:
+def _intersect_filters(level: LevelColumn, first: Filter, second: Filter) -> Filter:
     """Return one filter that keeps what both filters keep, because a query has at most one filter for each level."""
     if isinstance(first, In) and isinstance(second, In):
         return In(tuple(member for member in first.members if member in second.members))
@@ -349,4 +349,8 @@ def _number(level: LevelColumn, text: str) -> object:
         raise LayoutError(f"{text!r} is not a number, and the members of {level.name!r} are.") from None
     if level.type.family == "decimal" or not number.is_finite() or number.adjusted() >= DIGITS_MAX:
         return number
-    return float(number) if level.type.family == "float" else int(number) if number == int(number) else number
+    if level.type.family == "float":
+        return float(number)
+    if number == int(number):
+        return int(number)
+    return number

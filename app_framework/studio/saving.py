@@ -47,8 +47,8 @@ class OwnField(RequestBody):
         return NumberRanges(
             self.ranges,
             is_whole="int" in type_in(cube, self.ranges),
-            width=None if self.width is None else _to_decimal(self.width),
-            bounds=[*map(_to_decimal, self.bounds)],
+            width=None if self.width is None else _convert_to_decimal(self.width),
+            bounds=[*map(_convert_to_decimal, self.bounds)],
         )
 
 
@@ -90,5 +90,5 @@ class ApplicationToSave(RequestBody):
     define: dict[str, OwnField] = Field({}, max_length=FIELDS_MAX)
 
 
-def _to_decimal(number: float) -> Decimal:
+def _convert_to_decimal(number: float) -> Decimal:
     return Decimal(int(number)) if number == int(number) else Decimal(str(number))

@@ -70,7 +70,7 @@ class ShownTable(RequestBody):
         lines = [len(line) for line in self.heads] + [len(row.values) for row in self.rows]
         if not self.heads or {*lines} != {width}:
             raise InvalidBodyError(f"every line needs {width} values, one for each column", field="rows")
-        read = [*map(_reader_of, self.columns)]
+        read = [*map(_choose_reader, self.columns)]
         return workbook_of_table(
             self.name,
             [CellColumn("", column.role, column.type, column.format) for column in self.columns],
@@ -84,7 +84,7 @@ class ShownTable(RequestBody):
         )
 
 
-def _reader_of(column: ShownColumn) -> Callable[[object], object]:
+def _choose_reader(column: ShownColumn) -> Callable[[object], object]:
     """Return the function that reads the values of a column. Labels among members, such as ``Total``, stay texts."""
     kind = column.type.partition("[")[0] if not column.type.endswith("[]") else ""
     has_amounts = column.role == "measure" and kind.lstrip("u").startswith(_NUMBERS)

@@ -43,16 +43,16 @@ def _joined(sizes: Sequence[ValueSize]) -> ValueSize:
     return replace(largest(sizes), bytes=sum(size.bytes for size in sizes))
 
 
-def _concatenated(sizes: Sequence[ValueSize]) -> ValueSize:
+def _estimate_concat(sizes: Sequence[ValueSize]) -> ValueSize:
     """Count arrays twice, because as text their quotes are escaped."""
     return replace(largest(sizes), bytes=sum(size.bytes * (1 if size.element is None else 2) for size in sizes))
 
 
-def _separated(sizes: Sequence[ValueSize]) -> ValueSize:
-    return ValueSize(_concatenated(sizes).bytes + sizes[0].bytes * len(sizes))
+def _estimate_concat_ws(sizes: Sequence[ValueSize]) -> ValueSize:
+    return ValueSize(_estimate_concat(sizes).bytes + sizes[0].bytes * len(sizes))
 
 
-def _listed(sizes: Sequence[ValueSize]) -> ValueSize:
+def _estimate_list(sizes: Sequence[ValueSize]) -> ValueSize:
     return ValueSize(sum(size.bytes + ELEMENT_BYTES for size in sizes), largest(sizes).bytes)
 
 
@@ -60,15 +60,15 @@ def _split(sizes: Sequence[ValueSize]) -> ValueSize:
     return ValueSize(sizes[0].bytes * (1 + ELEMENT_BYTES), sizes[0].bytes)
 
 
-def _element(sizes: Sequence[ValueSize]) -> ValueSize:
+def _estimate_element(sizes: Sequence[ValueSize]) -> ValueSize:
     return ValueSize(sizes[0].element or sizes[0].bytes)
 
 
-def _array_as_text(sizes: Sequence[ValueSize]) -> ValueSize:
+def _estimate_array_text(sizes: Sequence[ValueSize]) -> ValueSize:
     return ValueSize(sizes[0].bytes + sizes[0].bytes // ELEMENT_BYTES * sizes[-1].bytes)
 
 
-def _replaced(sizes: Sequence[ValueSize]) -> ValueSize:
+def _estimate_replace(sizes: Sequence[ValueSize]) -> ValueSize:
     """Let nested calls multiply only if a later one can match what an earlier one has inserted."""
     if len(sizes) != 3:
         return largest(sizes)
@@ -82,7 +82,7 @@ def _replaced(sizes: Sequence[ValueSize]) -> ValueSize:
     return ValueSize(grown, replaced=(before, inserted | frozenset(new.text)))
 
 
-def _replaced_by_pattern(sizes: Sequence[ValueSize]) -> ValueSize:
+def _estimate_pattern_replace(sizes: Sequence[ValueSize]) -> ValueSize:
     if len(sizes) < 3:
         return largest(sizes)
     value, _, new, *options = sizes
@@ -107,13 +107,13 @@ _FACTORS: Mapping[str, int] = {
 
 _RULES: Mapping[str, Callable[[Sequence[ValueSize]], ValueSize]] = {
     **dict.fromkeys(("overlay", "array_cat", "array_append", "array_prepend", "pg_size_pretty"), _joined),
-    **dict.fromkeys(("||", "concat"), _concatenated),
-    "concat_ws": _separated,
-    **dict.fromkeys(("list_value", "array_constructor", "row"), _listed),
+    **dict.fromkeys(("||", "concat"), _estimate_concat),
+    "concat_ws": _estimate_concat_ws,
+    **dict.fromkeys(("list_value", "array_constructor", "row"), _estimate_list),
     **dict.fromkeys(("string_to_array", "string_split", "str_split", "split", "regexp_split_to_array"), _split),
     "parse_ident": _split,
-    **dict.fromkeys(("unnest", "array_extract", "list_extract", "array_element", "_pg_expandarray"), _element),
-    "array_to_string": _array_as_text,
-    "replace": _replaced,
-    "regexp_replace": _replaced_by_pattern,
+    **dict.fromkeys(("unnest", "array_extract", "list_extract", "array_element", "_pg_expandarray"), _estimate_element),
+    "array_to_string": _estimate_array_text,
+    "replace": _estimate_replace,
+    "regexp_replace": _estimate_pattern_replace,
 }

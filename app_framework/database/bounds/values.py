@@ -180,7 +180,7 @@ class _Estimate:
             return self._select(node, scope)
         if node["type"] == "RECURSIVE_CTE_NODE":
             return self._recursive(node, scope)
-        rows = _united([self._query(child, scope) for child in node.get("children", ())])
+        rows = _unite_rows([self._query(child, scope) for child in node.get("children", ())])
         self._add_table(scope, "", rows)
         self._below(node.get("modifiers"), scope)
         return rows
@@ -191,14 +191,14 @@ class _Estimate:
         for cte in named:
             before = self._parts
             query = cte["value"]
-            rows = _renamed(self._query(query["query_node"], _Scope(outer, queries)), query["aliases"])
+            rows = _rename_columns(self._query(query["query_node"], _Scope(outer, queries)), query["aliases"])
             is_written_out = query.get("materialized") == "CTE_MATERIALIZE_NEVER"
             queries[cte["key"].lower()] = replace(rows, parts=self._parts - before if is_written_out else 0)
         return queries or outer.queries
 
     def _recursive(self, node: Node, scope: _Scope) -> _RowEstimate:
         """Return the rows of a recursive query. Columns that grow with each step are limited to the allowance."""
-        first = _renamed(self._query(node["left"], scope), node["aliases"])
+        first = _rename_columns(self._query(node["left"], scope), node["aliases"])
         first.are_many = True
         scope.queries = {**scope.queries, node["cte_name"].lower(): first}
         before = self._bytes, self._parts, len(self.checks)
@@ -224,7 +224,7 @@ class _Estimate:
         scope.aggregates_to_many = (
             bool(node.get("group_expressions")) or node["aggregate_handling"] != "STANDARD_HANDLING"
         )
-        called = {_name(call) for call in _calls(node["select_list"])}
+        called = {_name(call) for call in _find_calls(node["select_list"])}
         is_one_group = not scope.aggregates_to_many and not called.isdisjoint(_ONE_ROW)
         are_many = (scope.has_many_rows and not is_one_group) or not called.isdisjoint(_SETS)
         columns: list[tuple[str, ValueSize]] = []
@@ -262,7 +262,7 @@ class _Estimate:
         if kind == "SUBQUERY":
             rows = self._query(node["subquery"]["node"], scope)
         elif kind == "EXPRESSION_LIST":
-            rows = _united(
+            rows = _unite_rows(
                 [_RowEstimate([("", self._value(cell, scope)) for cell in row], True) for row in node["values"]]
             )
             rows.are_many = len(node["values"]) > 1
@@ -273,7 +273,7 @@ class _Estimate:
             rows = scope.queries.get(path[0].lower(), rows)
             name = name or path[0]
             self._count(rows.parts)
-        self._add_table(scope, name.lower(), _renamed(rows, node.get("column_name_alias")))
+        self._add_table(scope, name.lower(), _rename_columns(rows, node.get("column_name_alias")))
 
     def _add_table(self, scope: _Scope, name: str, rows: _RowEstimate) -> None:
         self._count(len(rows.columns))
@@ -335,9 +335,9 @@ class _Estimate:
         if node["class"] in _CONDITIONS or name in _TESTS:
             return ValueSize()
         if node["class"] == "CAST":
-            return _cast(node["type_expr"], given[0])
+            return _estimate_cast(node["type_expr"], given[0])
         if name == "text" and given:
-            return _cast({"type_name": "VARCHAR"}, given[0])
+            return _estimate_cast({"type_name": "VARCHAR"}, given[0])
         if name in ("repeat", "lpad", "rpad") and len(given) > 1:
             unit_bytes = max(1, given[0].bytes if name == "repeat" else min(4, given[-1].bytes))
             count = _number(given[1].text)
@@ -365,7 +365,7 @@ def _count_comparisons(items: Sequence[ValueSize]) -> int:
     return len(items) if any(item.varies for item in items) else min(len(items), _COMPARED_CONSTANTS_MAX)
 
 
-def _cast(kind: Node, value: ValueSize) -> ValueSize:
+def _estimate_cast(kind: Node, value: ValueSize) -> ValueSize:
     name = kind.get("type_name", "").upper()
     if name == "LIST":
         return largest([value]) if value.element else ValueSize(value.bytes * ELEMENT_BYTES // 2, value.bytes)
@@ -382,7 +382,7 @@ def _number(text: str | None) -> int | None:
         return None
 
 
-def _united(parts: Sequence[_RowEstimate]) -> _RowEstimate:
+def _unite_rows(parts: Sequence[_RowEstimate]) -> _RowEstimate:
     """Return the columns of rows that follow each other."""
     names = [name for name, _ in parts[0].columns] if parts else []
     if all(len(part.columns) == len(names) for part in parts):
@@ -391,7 +391,7 @@ def _united(parts: Sequence[_RowEstimate]) -> _RowEstimate:
     return _RowEstimate([(name, size) for name in names], True)
 
 
-def _renamed(rows: _RowEstimate, names: Sequence[str] | None) -> _RowEstimate:
+def _rename_columns(rows: _RowEstimate, names: Sequence[str] | None) -> _RowEstimate:
     if not names:
         return replace(rows, columns=list(rows.columns))
     sizes = [size for _, size in rows.columns]
@@ -403,11 +403,11 @@ def _renamed(rows: _RowEstimate, names: Sequence[str] | None) -> _RowEstimate:
 def _builds_text(item: Node) -> bool:
     """Return whether an expression calls a function whose result is larger than its arguments."""
     some = [ValueSize(STORED_BYTES)] * 3
-    names = {_name(call) for call in _calls(item)}
+    names = {_name(call) for call in _find_calls(item)}
     return "repeat" in names or any(result_size(name, some).bytes > STORED_BYTES for name in names)
 
 
-def _calls(part: object) -> Iterator[Node]:
+def _find_calls(part: object) -> Iterator[Node]:
     """Yield the calls of functions in a part of a tree, without those in subqueries."""
     left = [part]
     while left:

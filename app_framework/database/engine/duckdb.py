@@ -118,7 +118,7 @@ class Engine:
         config["threads"] = self.threads
         config["memory_limit"] = f"{self.memory_limit}B"
         if path == MEMORY:
-            config["temp_directory"] = _spill_directory()
+            config["temp_directory"] = _choose_spill_directory()
         else:
             # If a checkpoint within a commit fails, the commit and the open database are lost: see `checkpoint`.
             config["checkpoint_threshold"] = _NEVER
@@ -748,7 +748,7 @@ def _find_lock_owner(text: str) -> str | None:
     return f"{Path(found['program']).name} (pid {found['pid']})" if found else None
 
 
-def _spill_directory() -> str:
+def _choose_spill_directory() -> str:
     """Return a new folder for temporary data. DuckDB creates it when needed, and removes it when it closes."""
     return str(Path(tempfile.gettempdir()) / f"app-framework-{uuid.uuid4().hex}.duckdb.tmp")
 

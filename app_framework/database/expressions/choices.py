@@ -5,7 +5,7 @@ The engine gives the values one type, and may round decimals for it: see `dataty
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from app_framework.database.bounds.tokens import BoundExceededError
@@ -44,12 +44,12 @@ def choices(part: Any) -> Iterator[list[TreePosition]]:
     elif isinstance(part, dict):
         for child in part.values():
             yield from choices(child)
-        values = [(holder, key) for holder, key in _values(part) if not _is_whole(holder[key])]
+        values = [(holder, key) for holder, key in _locate_values(part) if not _is_whole(holder[key])]
         if len(values) > 1 and not any(_has_parameter(holder[key]) for holder, key in values):
             yield values
 
 
-def _values(node: dict[str, Any]) -> Iterator[TreePosition]:
+def _locate_values(node: dict[str, Any]) -> Iterator[TreePosition]:
     if node.get("class") == "CASE":
         yield from ((check, "then_expr") for check in node["case_checks"])
         yield node, "else_expr"
@@ -76,7 +76,13 @@ def _has_parameter(part: Any) -> bool:
     """Return whether a part of a tree reads a parameter of the lambda functions in our templates."""
     if isinstance(part, dict) and part.get("class") == "COLUMN_REF":
         return bool(part["column_names"][0] in PARAMETERS)
-    inner = part.values() if isinstance(part, dict) else part if isinstance(part, list) else ()
+    inner: Iterable[object]
+    if isinstance(part, dict):
+        inner = part.values()
+    elif isinstance(part, list):
+        inner = part
+    else:
+        inner = ()
     return any(map(_has_parameter, inner))
 
 

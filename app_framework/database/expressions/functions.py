@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
 
-def _words(text: str) -> frozenset[str]:
+def _split_words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
@@ -18,7 +18,7 @@ OPERATORS = frozenset({
 ARITHMETIC = frozenset({"+", "-", "*", "//", "%", "**", "^", "mod", "pow", "power", "abs"})
 DIVISIONS = frozenset({"/", "//", "%", "mod", "fmod", "fdiv", "divide"})
 
-FUNCTIONS = _words("""
+FUNCTIONS = _split_words("""
     abs acos acosh asin asinh atan atan2 atanh cbrt ceil ceiling cos cosh cot degrees divide even exp factorial
     fdiv floor fmod gamma gcd greatest greatest_common_divisor isfinite isinf isnan lcm least
     least_common_multiple lgamma ln log log10 log2 mod pi pow power radians round round_even roundbankers sign
@@ -49,12 +49,12 @@ FUNCTIONS = _words("""
 """)
 
 
-def _with_values(sql: str, array: str = '"array"') -> str:
+def _bind_values(sql: str, array: str = '"array"') -> str:
     """Return SQL that reads an array as "#values". The array is written once, because its expression may be long."""
     return f'list_transform([{array}], lambda "#values": {sql})[1]'
 
 
-def _with_pair(first: str, second: str, sql: str) -> str:
+def _bind_pair(first: str, second: str, sql: str) -> str:
     """Return SQL that reads two values as "#pair".a and "#pair".b.
 
     They stay outside of the lambda. The engine prepares its body twice, so the cost would double with each nesting.
@@ -76,19 +76,19 @@ TEMPLATES: Mapping[str, tuple[tuple[str, ...], str]] = MappingProxyType({
     ),
     "array_sum": (("array",), 'list_sum("array")'),
     "array_avg": (("array",), 'list_avg("array")'),
-    "array_min": (("array",), _with_values(f'CASE WHEN {_HAS_NAN} THEN {_NAN} ELSE list_min("#values") END')),
+    "array_min": (("array",), _bind_values(f'CASE WHEN {_HAS_NAN} THEN {_NAN} ELSE list_min("#values") END')),
     "array_max": (("array",), 'list_max("array")'),
     "array_element": (("array", "position"), 'list_extract("array", "position")'),
     "array_stddev": (("array",), 'list_stddev_samp(CAST("array" AS DOUBLE[]))'),
     "array_slice": (("array", "first", "last"), 'list_slice("array", "first", "last")'),
     "array_position": (
         ("array", "value"),
-        _with_values(f"""list_transform(["value"], lambda "#element": CASE
+        _bind_values(f"""list_transform(["value"], lambda "#element": CASE
             WHEN "#element" IS NOT NULL AND NOT ({_HAS_NAN}) THEN list_position("#values", "#element") END)[1]"""),
     ),
     "array_quantile": (
         ("array", "q"),
-        _with_values(
+        _bind_values(
             f"""CASE WHEN {_HAS_NAN} THEN {_NAN} ELSE list_aggregate("#values", 'quantile_cont', "q") END""",
             'CAST("array" AS DOUBLE[])',
         ),
@@ -97,7 +97,7 @@ TEMPLATES: Mapping[str, tuple[tuple[str, ...], str]] = MappingProxyType({
     # Sorted values end with null. Without a value there is nothing to count from, so the result is null.
     "array_lowest": (
         ("array", "n"),
-        _with_values(
+        _bind_values(
             f"""CASE WHEN list_count("#values") > 0 THEN list_slice(
                 CASE WHEN {_HAS_NAN} THEN list_resize([{_NAN}], len("#values"), {_NAN}) ELSE "#values" END,
                 1,
@@ -121,32 +121,32 @@ def _refuse_different(lengths: str) -> str:
     return f"WHEN {least} <> {most} THEN error({message})"
 
 
-def _by_element(operation: str) -> str:
+def _combine_by_element(operation: str) -> str:
     """Return the SQL that combines the elements of two arrays. Each array is written once, because it may be long."""
     lengths = 'len("#pair".a), len("#pair".b)'
     combined = f'list_transform("#pair".a, lambda "#element", "#place": {operation})'
     both = '"#pair".a IS NOT NULL AND "#pair".b IS NOT NULL'
-    return _with_pair('"left"', '"right"', f"CASE {_refuse_different(lengths)} WHEN {both} THEN {combined} END")
+    return _bind_pair('"left"', '"right"', f"CASE {_refuse_different(lengths)} WHEN {both} THEN {combined} END")
 
 
 ARRAY_OPERATORS: Mapping[str, str] = MappingProxyType({
-    "+": _by_element('"#element" + "#pair".b["#place"]'),
-    "-": _by_element('"#element" - "#pair".b["#place"]'),
-    "*": _by_element('"#element" * "#pair".b["#place"]'),
-    "/": _by_element('"#element" / nullif("#pair".b["#place"], 0)'),
+    "+": _combine_by_element('"#element" + "#pair".b["#place"]'),
+    "-": _combine_by_element('"#element" - "#pair".b["#place"]'),
+    "*": _combine_by_element('"#element" * "#pair".b["#place"]'),
+    "/": _combine_by_element('"#element" / nullif("#pair".b["#place"], 0)'),
 })  # fmt: skip
 """The operators between two arrays, with the SQL that replaces them, with the operands as columns."""
 
 
-def _with_number(operation: str) -> str:
+def _combine_with_number(operation: str) -> str:
     """Return the SQL that combines each element with a number, which is computed once."""
-    return _with_pair('"array"', '"number"', f'list_transform("#pair".a, lambda "#element": {operation})')
+    return _bind_pair('"array"', '"number"', f'list_transform("#pair".a, lambda "#element": {operation})')
 
 
 SCALING_OPERATORS: Mapping[tuple[bool, str, bool], str] = MappingProxyType({
-    (True, "*", False): _with_number('"#element" * "#pair".b'),
-    (False, "*", True): _with_number('"#pair".b * "#element"'),
-    (True, "/", False): _with_number('"#element" / nullif("#pair".b, 0)'),
+    (True, "*", False): _combine_with_number('"#element" * "#pair".b'),
+    (False, "*", True): _combine_with_number('"#pair".b * "#element"'),
+    (True, "/", False): _combine_with_number('"#element" / nullif("#pair".b, 0)'),
 })  # fmt: skip
 """The operators between an array and a number, each between flags that say which operand is the array."""
 
@@ -162,16 +162,16 @@ def write_extremes(name: str, are_arrays: Sequence[bool]) -> str:
     if name == "least":
         extreme = f"CASE WHEN isnan(TRY_CAST({extreme} AS DOUBLE)) THEN {extreme} ELSE least({elements}) END"
     combined = f'list_transform(range(1, greatest({lengths}) + 1), lambda "#place": {extreme})'
-    return _with_values(f"CASE {_refuse_different(lengths)} ELSE {combined} END", f"[{given}]")
+    return _bind_values(f"CASE {_refuse_different(lengths)} ELSE {combined} END", f"[{given}]")
 
 
-PARAMETERS = _words("#element #place #pair #values")
+PARAMETERS = _split_words("#element #place #pair #values")
 """The parameters of the lambda functions in the SQL above."""
 
-OF_ARRAYS = _words("array_scale array_lowest array_slice list_value || if nullif")
+OF_ARRAYS = _split_words("array_scale array_lowest array_slice list_value || if nullif")
 """The functions that return an array if they are given one, and `list_value`, which makes one."""
 
-AGGREGATES = _words("""
+AGGREGATES = _split_words("""
     any_value approx_count_distinct approx_quantile arg_max arg_min avg bit_and bit_or bit_xor bool_and bool_or
     count count_if count_star first fsum histogram kurtosis last list mad max max_by mean median min min_by mode
     product quantile quantile_cont quantile_disc reservoir_quantile skewness stddev stddev_pop stddev_samp

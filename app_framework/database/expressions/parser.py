@@ -146,11 +146,11 @@ class ExpressionParser:
 
     def _keyword_error(self, text: str, resolve: Resolve) -> ExpressionError | None:
         """Return the error that names columns with the names of keywords, such as `at`, if they are the cause."""
-        known = [word for word in dict.fromkeys(_words(text)) if _is_known(word, resolve)]
+        known = [word for word in dict.fromkeys(_find_words(text)) if _is_known(word, resolve)]
         named = [word for word in known if not self._is_name(word)]
         for words in [*([word] for word in named), *([named] if len(named) > 1 else [])]:
             with suppress(ExpressionError):
-                corrected = _WORD.sub(partial(_quoted, words), text)
+                corrected = _WORD.sub(partial(_quote_word, words), text)
                 self._syntax(corrected)
                 is_one = len(words) == 1
                 reason = (
@@ -236,7 +236,7 @@ class ExpressionParser:
             raise ExpressionError(text[:60] + "…", f"an expression has at most {TEXT_MAX:,} characters")
         tree = self._parse(f"{_HEAD}{text}\n)")
         if tree.get("error"):
-            raise _syntax_error(text, tree)
+            raise _build_syntax_error(text, tree)
         statements = cast("list[Node]", tree["statements"])
         select = cast("Node", statements[0]["node"])
         columns = cast("list[Node]", select.get("select_list", []))
@@ -402,7 +402,9 @@ class _Walk:
             raise self._error(node, f"{error}", error.near, error.text) from None
 
     def _error(self, node: Node, reason: str, near: tuple[str, ...] = (), word: str = "") -> ExpressionError:
-        return ExpressionError(self._text, reason, _character(self._text, node.get("query_location")), near, word)
+        return ExpressionError(
+            self._text, reason, _locate_character(self._text, node.get("query_location")), near, word
+        )
 
 
 ARRAY = "array"
@@ -424,12 +426,12 @@ _COLUMN: Node = {
 }  # fmt: skip
 
 
-def _words(text: str) -> list[str]:
+def _find_words(text: str) -> list[str]:
     """Return the words of a text that are neither quoted, nor functions, nor parts of dotted names."""
     return [found["word"] for found in _WORD.finditer(text) if found["word"]]
 
 
-def _quoted(words: Sequence[str], found: re.Match[str]) -> str:
+def _quote_word(words: Sequence[str], found: re.Match[str]) -> str:
     return quote(found["word"]) if found["word"] in words else found[0]
 
 
@@ -440,15 +442,15 @@ def _is_known(word: str, resolve: Resolve) -> bool:
     return False
 
 
-def _syntax_error(text: str, tree: Node) -> ExpressionError:
-    position = _character(text, tree.get("position"))
+def _build_syntax_error(text: str, tree: Node) -> ExpressionError:
+    position = _locate_character(text, tree.get("position"))
     reason = str(tree.get("error_message", "syntax error"))
     if position is not None and position >= len(text):
         return ExpressionError(text, "the expression ends too early", len(text))
     return ExpressionError(text, reason, position)
 
 
-def _character(text: str, location: object) -> int | None:
+def _locate_character(text: str, location: object) -> int | None:
     """Return the position in `text` for a byte offset in the SQL around it, None if the engine reports none."""
     encoded = text.encode()
     try:

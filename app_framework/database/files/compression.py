@@ -60,7 +60,7 @@ def unpacked(path: Path, folder: Path, *, file: str = "", bytes_max: int | None 
                 if written.tell() + len(piece) > limit:
                     raise UnpackedTooLargeError(limit, file)
                 written.write(piece)
-    except (OSError, EOFError, zlib.error, _zstd().ZstdError) as error:
+    except (OSError, EOFError, zlib.error, _import_zstd().ZstdError) as error:
         raise FileRefusedError(f"the {compression} file is damaged: {error}", file=file) from None
     return target
 
@@ -68,8 +68,8 @@ def unpacked(path: Path, folder: Path, *, file: str = "", bytes_max: int | None 
 def _opened(path: Path, compression: Compression) -> IO[bytes]:
     if compression == "gzip":
         return cast("IO[bytes]", gzip.open(path))
-    return cast("IO[bytes]", _zstd().open(path))
+    return cast("IO[bytes]", _import_zstd().open(path))
 
 
-def _zstd() -> Any:
+def _import_zstd() -> Any:
     return import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")

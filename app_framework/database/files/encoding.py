@@ -46,9 +46,9 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
     with path.open("rb") as opened:
         start = opened.read(START_BYTES)
     marked = next((name for bom, name in _BYTE_ORDER_MARKS if start.startswith(bom)), "")
-    chosen = marked or (_known(encoding) if encoding else _unmarked(start))
+    chosen = marked or (_known(encoding) if encoding else _guess_unmarked_encoding(start))
     if chosen in ("utf-16", "utf-32") and not marked:  # Python refuses them without a mark
-        chosen = found if (found := _unmarked(start)).startswith(chosen) else f"{chosen}-le"
+        chosen = found if (found := _guess_unmarked_encoding(start)).startswith(chosen) else f"{chosen}-le"
     if chosen not in (UTF_8, "utf-8-sig"):
         return TextForm(chosen, "")
     decoder = IncrementalNewlineDecoder(codecs.getincrementaldecoder(UTF_8)(), translate=False)
@@ -60,7 +60,9 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
                 decoder.decode(piece, final=not piece)
             except UnicodeDecodeError as error:
                 # The decoder may hold the beginning of a character from the piece before.
-                raise _not_utf_8(path, before + len(piece) - len(error.object) + error.start, file) from None
+                raise _describe_invalid_utf_8(
+                    path, before + len(piece) - len(error.object) + error.start, file
+                ) from None
             if not piece:
                 break
             before += len(piece)
@@ -76,7 +78,7 @@ def is_utf_8(path: Path) -> bool:
         return False
 
 
-def _unmarked(start: bytes) -> str:
+def _guess_unmarked_encoding(start: bytes) -> str:
     """Return the encoding of a file without a byte-order mark.
 
     In UTF-16 and UTF-32, digits, separators and line ends have zero bytes at fixed places. UTF-8 has none.
@@ -104,7 +106,7 @@ def _known(encoding: str) -> str:
     return found.name
 
 
-def _not_utf_8(path: Path, at: int, file: str) -> FileRefusedError:
+def _describe_invalid_utf_8(path: Path, at: int, file: str) -> FileRefusedError:
     """Describe the first byte that is not UTF-8 by its line, and show the line in the most common other encoding."""
     with path.open("rb") as opened:
         line = 1

@@ -79,7 +79,7 @@ def find_remote(address: str) -> list[RemoteFile]:
     """
     _check_password(address)
     try:
-        return _in_bucket(address) if address.startswith("s3://") else [_on_web_server(address)]
+        return _list_bucket_files(address) if address.startswith("s3://") else [_on_web_server(address)]
     except InvalidURL:  # its text contains the whole address with passwords and signatures
         text = "the address has a space or a control character"
         raise FileRefusedError(text, file=shown_address(address), advice="Write a space as %20") from None
@@ -158,7 +158,7 @@ def connect_to_bucket(address: str) -> S3FileSystem:
         raise FileRefusedError(f"it cannot be found: {error}", file=shown_address(address)) from None
 
 
-def _in_bucket(address: str) -> list[RemoteFile]:
+def _list_bucket_files(address: str) -> list[RemoteFile]:
     bucket = connect_to_bucket(address)
     from pyarrow import fs
 

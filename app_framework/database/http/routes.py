@@ -132,7 +132,7 @@ async def insert_rows(
     branch: BranchChoice = MASTER,
 ) -> Response:
     """Insert rows into a table in one commit. A row replaces an existing row with the same key."""
-    schema = _schema(database, table)
+    schema = _get_schema(database, table)
     access_of(request).check_branch(branch, "POST")
     core_of(database).compression.note_commit()  # or a long checkpoint might begin while the rows are read
     headers = request.headers
@@ -181,7 +181,7 @@ async def delete_rows(
 ) -> Response:
     """Delete the rows that match all filters, in one commit. Older versions keep them."""
     access_of(request).check_branch(branch, "POST")
-    schema = _schema(database, table)
+    schema = _get_schema(database, table)
     check_deletion(context.all(Manager), principal_of(request), access_of(request).may, table, body.where)
     change = delete_where(schema, body.where)
     commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
@@ -196,7 +196,7 @@ async def list_branches(request: Request, database: Autowired[Database]) -> Resp
     """List master and the branches, each with its newest version and the version of master that it is based on."""
     master = {"name": MASTER, "version": database.version, "base": None}
     shown = filter(access_of(request).sees_branch, branches := database.branches)
-    return _json({"branches": [master, *(_described(branches[name]) for name in shown)]})
+    return _json({"branches": [master, *(_describe_branch(branches[name]) for name in shown)]})
 
 
 @router.post("/database/branches")
@@ -205,14 +205,14 @@ async def create_branch(body: JsonBody[NewBranch], request: Request, database: A
     """Create a branch of the newest version of master, or of an older one that still exists. It copies no rows."""
     access_of(request).check_branch(body.name, "POST")
     note_write(request, branch=body.name)
-    return _json(_described(await database.create_branch(body.name, body.version, follow=body.follow).wait()))
+    return _json(_describe_branch(await database.create_branch(body.name, body.version, follow=body.follow).wait()))
 
 
 @router.delete("/database/branches/{name}")
 @answers(DataBranch, "UNKNOWN_BRANCH")
 async def delete_branch(name: BranchName, database: Autowired[Database]) -> Response:
     """Delete a branch with its changes. Master does not change."""
-    return _json(_described(await database.delete_branch(name).wait()))
+    return _json(_describe_branch(await database.delete_branch(name).wait()))
 
 
 @router.post("/database/branches/{name}/fast-forward")
@@ -226,7 +226,7 @@ async def fast_forward_branch(
     version.
     """
     branch = await database.fast_forward(name, body.version).wait()
-    return _json({**_described(branch), "versions": {context.node_name: database.version}})
+    return _json({**_describe_branch(branch), "versions": {context.node_name: database.version}})
 
 
 def find_unpacked_max(properties: ServerProperties) -> int:
@@ -254,12 +254,12 @@ def _json(result: object) -> Response:
     return Response(dumps(result), media_type="application/json")
 
 
-def _described(branch: Branch) -> dict[str, object]:
+def _describe_branch(branch: Branch) -> dict[str, object]:
     follow = {"follow": True} if branch.follows else {}
     return {"name": branch.name, "version": branch.version, "base": branch.base, **follow}
 
 
-def _schema(database: Database, table: str) -> TableSchema:
+def _get_schema(database: Database, table: str) -> TableSchema:
     schema = database.tables.get(table)
     if schema is None:
         raise UnknownTableError(table, near_matches(table, database.tables))

@@ -45,7 +45,7 @@ class DataType:
         """
         word = _normal(text)
         if decimal := _DECIMAL.fullmatch(word):
-            return _decimal(text, int(decimal["width"] or 18), int(decimal["scale"] or 0))
+            return _build_decimal_type(text, int(decimal["width"] or 18), int(decimal["scale"] or 0))
         if word.endswith("[]"):
             element = cls.parse(word.removesuffix("[]"))
             if not element.numeric:
@@ -113,7 +113,7 @@ class DataType:
         if self.family == "array":
             return self.element.answered.array
         if self.name in ("int128", "uint128"):
-            return _decimal(self.sql, 38, 0)
+            return _build_decimal_type(self.sql, 38, 0)
         return _KNOWN["TIMESTAMP"] if self.family == "timestamp" else self
 
     def comparable_to(self, other: DataType) -> bool:
@@ -138,7 +138,7 @@ class DataType:
         if self.family == "decimal":
             scale = max(self.scale, other.scale)
             width = max(self.width - self.scale, other.width - other.scale) + scale
-            return _decimal(self.sql, width, scale) if width <= 38 else None
+            return _build_decimal_type(self.sql, width, scale) if width <= 38 else None
         if self.family == "integer":
             ends = [end for data_type in (self, other) for end in data_type.integer_range]
             wider = [self, other, *(data_type for data_type in _KNOWN.values() if data_type.family == "integer")]
@@ -167,7 +167,7 @@ def exact_types(types: Sequence[DataType]) -> list[str]:
     digits = max((kind.width - kind.scale for kind in decimals), default=0) + max(scales, default=0)
     if len(scales) < 2 or digits <= 38 or any(kind.family == "float" for kind in kinds):
         return [""] * len(types)
-    exact = _decimal("", 38, max(scales))
+    exact = _build_decimal_type("", 38, max(scales))
     return [
         "" if kind.family != "decimal" else exact.array.sql if whole.family == "array" else exact.sql
         for whole, kind in zip(types, kinds, strict=True)
@@ -213,7 +213,7 @@ def _normal(text: str) -> str:
     return re.sub(r"\s*([(),])\s*", r"\1", re.sub(r"\s+", " ", text.strip())).upper()
 
 
-def _decimal(text: str, width: int, scale: int) -> DataType:
+def _build_decimal_type(text: str, width: int, scale: int) -> DataType:
     if not (1 <= width <= 38 and scale <= width):
         raise UnknownTypeError(text)
     return DataType(f"decimal({width},{scale})", f"DECIMAL({width},{scale})", "decimal", width, scale)

@@ -22,9 +22,9 @@ def equals(left: str, left_type: DataType, right: str, right_type: DataType) -> 
     'CASE WHEN CAST(TRY_CAST(a AS BIGINT) AS DOUBLE) = a THEN TRY_CAST(a AS BIGINT) END = b'
     """
     if _converts(left_type, right_type):
-        return f"{_exactly(left, left_type, right_type)} = {right}"
+        return f"{_convert_exactly(left, left_type, right_type)} = {right}"
     if _converts(right_type, left_type):
-        return f"{left} = {_exactly(right, right_type, left_type)}"
+        return f"{left} = {_convert_exactly(right, right_type, left_type)}"
     return f"{left} = {right}"
 
 
@@ -55,10 +55,10 @@ def _converts(kind: DataType, other: DataType) -> bool:
         return kind.family == "float" and other.family != "float"
     if kind.name == "uint128":
         return True
-    return kind.scale < other.scale and _whole_digits(kind) + other.scale > _DIGITS_MAX
+    return kind.scale < other.scale and _count_whole_digits(kind) + other.scale > _DIGITS_MAX
 
 
-def _exactly(sql: str, kind: DataType, other: DataType) -> str:
+def _convert_exactly(sql: str, kind: DataType, other: DataType) -> str:
     """Return the SQL of a value converted to type `other`, null if that type cannot represent it."""
     if kind.family != "float":
         return f"TRY_CAST({sql} AS {other.sql})"
@@ -68,5 +68,5 @@ def _exactly(sql: str, kind: DataType, other: DataType) -> str:
     return f"CASE WHEN CAST({converted} AS {kind.sql}) = {sql} THEN {converted} END"
 
 
-def _whole_digits(kind: DataType) -> int:
+def _count_whole_digits(kind: DataType) -> int:
     return kind.width - kind.scale if kind.family == "decimal" else len(str(kind.integer_range[1]))

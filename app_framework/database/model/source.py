@@ -121,10 +121,10 @@ class Source:
 
                 found += [SourceFile(Path(), file.address, file.folder, file) for file in find_remote(name)]
             elif not glob.has_magic(_ESCAPED.sub("", name)):
-                path = _existing(Path(unescape(name)))
+                path = _require_file(Path(unescape(name)))
                 found.append(SourceFile(path, shown(path)))
-            elif matches := _matches(name):
-                found += [SourceFile(path, shown(path), _partition(name, path)) for path in matches]
+            elif matches := _find_matching_files(name):
+                found += [SourceFile(path, shown(path), _read_folder_values(name, path)) for path in matches]
             else:
                 raise MissingFileError(name, "no file matches", ())
         return tuple(found)
@@ -171,24 +171,24 @@ def shown(path: Path) -> str:
         return str(path)
 
 
-def _matches(pattern: str) -> list[Path]:
+def _find_matching_files(pattern: str) -> list[Path]:
     paths = map(Path, glob.glob(pattern, recursive=True))  # noqa: PTH207 - the pattern may be absolute
-    fixed = _fixed_parts(pattern)
+    fixed = _count_fixed_parts(pattern)
     files = (path for path in paths if not path.name.startswith(LOCK) and not is_job_file(path.parts[fixed:]))
     return sorted(path for path in files if path.is_file())
 
 
-def _fixed_parts(pattern: str) -> int:
+def _count_fixed_parts(pattern: str) -> int:
     """Return the number of names at the beginning of a pattern that stand for themselves."""
     return next(place for place, part in enumerate(Path(pattern).parts) if glob.has_magic(_ESCAPED.sub("", part)))
 
 
-def _partition(pattern: str, path: Path) -> FolderValues:
+def _read_folder_values(pattern: str, path: Path) -> FolderValues:
     """Return the values in the names of a file's folders, from the first folder matched by a pattern."""
-    return folder_values(path.parts[_fixed_parts(pattern) : -1])
+    return folder_values(path.parts[_count_fixed_parts(pattern) : -1])
 
 
-def _existing(path: Path) -> Path:
+def _require_file(path: Path) -> Path:
     if path.is_file():
         return path
     if path.is_dir():

@@ -48,7 +48,7 @@ def parse_value(value: object, kind: DataType) -> Value:
     """
     parse = _MEANINGS.get(kind.family)
     if parse is None:
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     return parse(value, kind)
 
 
@@ -70,7 +70,7 @@ def value_reader(kind: DataType, *, texts: bool = False) -> ValueReader:
     """
     parse = _read_array if kind.family == "array" else _MEANINGS.get(kind.family)
     if parse is None:
-        return _unwritable(kind)
+        return _build_refusing_reader(kind)
     parse_text = _PARSERS.get(kind.family) if texts else None
     check = _MISFITS.get(kind.family)
     write = _choose_writer(kind)
@@ -117,7 +117,7 @@ def shown(value: object) -> str:
     return text if len(text) <= 60 else f"{text[:57]}..."
 
 
-def _unwritable(kind: DataType) -> ValueReader:
+def _build_refusing_reader(kind: DataType) -> ValueReader:
     def refuse(value: object) -> Bound:
         if value is None:
             return None
@@ -126,7 +126,7 @@ def _unwritable(kind: DataType) -> ValueReader:
     return refuse
 
 
-def _not_a(value: object, kind: DataType) -> ValueRefusedError:
+def _build_type_error(value: object, kind: DataType) -> ValueRefusedError:
     return ValueRefusedError(f"{shown(value)} is not {'an' if kind.name[0] in 'aeio' else 'a'} {kind.name}")
 
 
@@ -143,10 +143,10 @@ def _parse_integer(value: object, kind: DataType) -> int:
     if isinstance(value, int) and not isinstance(value, bool):
         return value
     if isinstance(value, Decimal) and (not value.is_finite() or value.adjusted() >= DIGITS_MAX):
-        raise _not_a(value, kind)  # the digits of 1e999999999 would fill the memory
+        raise _build_type_error(value, kind)  # the digits of 1e999999999 would fill the memory
     if isinstance(value, float | Decimal) and math.isfinite(value) and value == int(value):
         return int(value)
-    raise _not_a(value, kind)
+    raise _build_type_error(value, kind)
 
 
 def _check_integer(number: int, kind: DataType) -> str:
@@ -156,13 +156,13 @@ def _check_integer(number: int, kind: DataType) -> str:
 
 def _parse_decimal(value: object, kind: DataType) -> Decimal:
     if isinstance(value, bool) or not isinstance(value, int | float | Decimal | str):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     if isinstance(value, str) and not _NUMBER.fullmatch(value):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     # The shortest text of a double is what its sender wrote.
     number = Decimal(repr(float(value)) if isinstance(value, float) else value)
     if not number.is_finite():
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     if abs(number.adjusted()) < DIGITS_MAX:
         return number
     if number:  # no column comes near it, and it would be slow to compare
@@ -182,13 +182,13 @@ def _check_decimal(number: Decimal, kind: DataType) -> str:
 def _parse_float(value: object, kind: DataType) -> float | int:
     """Return the nearest number of the type. An integer that would lose digits as a double stays as it is."""
     if isinstance(value, bool) or not isinstance(value, int | float | Decimal):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     try:
         number = float(value)
     except OverflowError:
         number = math.inf
     except ValueError:  # a signalling NaN
-        raise _not_a(value, kind) from None
+        raise _build_type_error(value, kind) from None
     if math.isnan(number):
         return math.nan  # always the same object, because two NaN in a set are not equal
     if math.isinf(number) and number != value:
@@ -209,7 +209,7 @@ def _check_float(number: float, kind: DataType) -> str:
 
 def _parse_text(value: object, kind: DataType) -> str:
     if not isinstance(value, str):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     try:
         value.encode()
     except UnicodeEncodeError:
@@ -225,7 +225,7 @@ def _check_text(text: str, kind: DataType) -> str:
 def _parse_boolean(value: object, kind: DataType) -> bool:
     if isinstance(value, bool):
         return value
-    raise _not_a(value, kind)
+    raise _build_type_error(value, kind)
 
 
 def _parse_date(value: object, kind: DataType) -> date:
@@ -236,7 +236,7 @@ def _parse_date(value: object, kind: DataType) -> date:
 def _parse_time(value: object, kind: DataType) -> time:
     moment = value if isinstance(value, time) else _parse_with(time.fromisoformat, value, kind)
     if moment.tzinfo is not None or _find_nanoseconds(value, kind):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     return moment
 
 
@@ -252,7 +252,7 @@ def _parse_zoned(value: object, kind: DataType) -> datetime:
     try:
         return add_nanoseconds(moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC), nanoseconds)
     except OverflowError:  # the first and last days of the calendar do not exist in some time zones
-        raise _not_a(value, kind) from None
+        raise _build_type_error(value, kind) from None
 
 
 def _check_timestamp(moment: datetime, kind: DataType) -> str:
@@ -267,7 +267,7 @@ def _parse_moment(value: object, kind: DataType) -> tuple[datetime, int]:
         try:
             return split_nanoseconds(value)
         except ValueError:  # NaT of pandas
-            raise _not_a(value, kind) from None
+            raise _build_type_error(value, kind) from None
     if isinstance(value, date):
         return datetime.combine(value, time()), 0
     return _parse_with(datetime.fromisoformat, value, kind), _find_nanoseconds(value, kind)
@@ -279,7 +279,7 @@ def _find_nanoseconds(value: object, kind: DataType) -> int:
     if found is None:
         return 0
     if found[1][3:].strip("0"):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     return int(found[1][:3].ljust(3, "0"))
 
 
@@ -289,7 +289,7 @@ def _parse_uuid(value: object, kind: DataType) -> UUID:
 
 def _read_array(value: object, kind: DataType) -> object:
     if not isinstance(value, list | tuple):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     read_element = _make_element_reader(kind)
     elements: list[object] = []
     for position, element in enumerate(value, 1):
@@ -307,39 +307,39 @@ def _make_element_reader(kind: DataType) -> ValueReader:
 
 def _parse_with(read: Callable[[str], T], value: object, kind: DataType) -> T:
     if not isinstance(value, str):
-        raise _not_a(value, kind)
+        raise _build_type_error(value, kind)
     try:
         return read(value)
     except ValueError:
-        raise _not_a(value, kind) from None
+        raise _build_type_error(value, kind) from None
 
 
-def _parsed_integer(text: str, kind: DataType) -> object:
+def _parse_integer_text(text: str, kind: DataType) -> object:
     if not _WHOLE.fullmatch(text):
-        raise _not_a(text, kind)
+        raise _build_type_error(text, kind)
     return int(text)
 
 
-def _parsed_float(text: str, kind: DataType) -> object:
+def _parse_float_text(text: str, kind: DataType) -> object:
     if text in _SPECIAL:
         return float(text)
     if not _NUMBER.fullmatch(text):
-        raise _not_a(text, kind)
+        raise _build_type_error(text, kind)
     return Decimal(text)
 
 
-def _parsed_boolean(text: str, kind: DataType) -> object:
+def _parse_boolean_text(text: str, kind: DataType) -> object:
     known = {"true": True, "false": False}.get(text.lower())
     if known is None:
-        raise _not_a(text, kind)
+        raise _build_type_error(text, kind)
     return known
 
 
-def _parsed_array(text: str, kind: DataType) -> object:
+def _parse_array_text(text: str, kind: DataType) -> object:
     try:
         return json.loads(text, parse_float=Decimal)
     except (ValueError, RecursionError):
-        raise _not_a(text, kind) from None
+        raise _build_type_error(text, kind) from None
 
 
 def _fits_integer(kind: DataType, values: Sequence[object], present: type) -> bool:
@@ -382,10 +382,10 @@ _BEYOND_MICROSECONDS = re.compile(r"[.,][0-9]{6}([0-9]+)")
 _SPECIAL = ("NaN", "Infinity", "-Infinity")
 _STEPS_US = {"TIMESTAMP_S": 1_000_000, "TIMESTAMP_MS": 1_000}
 _PARSERS: dict[str, Callable[[str, DataType], object]] = {
-    "integer": _parsed_integer,
-    "float": _parsed_float,
-    "boolean": _parsed_boolean,
-    "array": _parsed_array,
+    "integer": _parse_integer_text,
+    "float": _parse_float_text,
+    "boolean": _parse_boolean_text,
+    "array": _parse_array_text,
 }
 _MEANINGS: dict[str, Callable[[object, DataType], Value]] = {
     "integer": _parse_integer,

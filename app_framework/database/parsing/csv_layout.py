@@ -94,12 +94,12 @@ def csv_layout(
     Raises:
         FileRefusedError: the file has no rows, or it is unclear where its table begins.
     """
-    lines = _first_lines(path, form.encoding)
+    lines = _read_first_lines(path, form.encoding)
     separator = _SEPARATOR_LINE.fullmatch(lines[0].rstrip("\r\n")) if lines else None
     if separator:
         lines = lines[1:]
     known = {column_name(name).casefold() for name in known}
-    layout = _signs(settings, lines)
+    layout = _choose_signs(settings, lines)
     chosen = settings.delimiter or (separator["sign"] if separator else "")
     text = "".join(lines) + "\n"
     is_named = isinstance(settings.header, tuple) or len(known) > 1
@@ -109,8 +109,11 @@ def csv_layout(
         raise FileRefusedError(
             reason, file=file, line=1, advice='Set `delimiter: ";"` for one column, or `delimiter: ","`'
         )
-    tables = [_Table.of(replace(layout, delimiter=sign), lines, settings, known) for sign in chosen or _possible(lines)]
-    table = max(tables, key=_merit)
+    tables = [
+        _Table.of(replace(layout, delimiter=sign), lines, settings, known)
+        for sign in chosen or _list_possible_separators(lines)
+    ]
+    table = max(tables, key=_rank_table)
     if not chosen and not table.is_table:
         unused = next(sign for sign in (",", *DELIMITERS, "\x1f") if not any(sign in line for line in lines))
         table = _Table.of(replace(layout, delimiter=unused), lines, settings, known)
@@ -155,18 +158,20 @@ def csv_layout(
 
 def csv_signs(path: Path, form: TextForm, settings: FileSettings) -> CsvLayout:
     """Return the signs between and around the values of a file, wherever its table is."""
-    lines = _first_lines(path, form.encoding)
-    layout = _signs(settings, lines)
+    lines = _read_first_lines(path, form.encoding)
+    layout = _choose_signs(settings, lines)
     signs = settings.delimiter or DELIMITERS
-    return max((_Table.of(replace(layout, delimiter=sign), lines, settings, ()) for sign in signs), key=_merit).layout
+    return max(
+        (_Table.of(replace(layout, delimiter=sign), lines, settings, ()) for sign in signs), key=_rank_table
+    ).layout
 
 
-def _merit(table: _Table) -> tuple[bool, ...]:
+def _rank_table(table: _Table) -> tuple[bool, ...]:
     """Return the sort key for the best separator."""
     return table.is_table, table.share >= 0.5, not table.doubt, table.share >= NEARLY_ALL
 
 
-def _signs(settings: FileSettings, lines: Sequence[str]) -> CsvLayout:
+def _choose_signs(settings: FileSettings, lines: Sequence[str]) -> CsvLayout:
     """Return a layout with all signs but the separator."""
     escape = settings.escape if settings.escape != '"' else ""
     comment = "" if settings.comment == "none" else settings.comment
@@ -207,7 +212,7 @@ class _Table:
     @classmethod
     def of(cls, layout: CsvLayout, lines: Sequence[str], settings: FileSettings, known: Collection[str]) -> _Table:
         """Split lines into rows and find the table."""
-        rows, begins = _first_rows(lines, layout)
+        rows, begins = _read_first_rows(lines, layout)
         start, is_named, doubt = _start(rows, settings, known)
         if not layout.spaced and start < len(rows) and len(rows[start]) > 1:
             spaced = replace(layout, spaced=all(cell.startswith(" ") for cell in rows[start][1:]))
@@ -278,7 +283,7 @@ def _start(
     filled = [place for place, row in enumerate(rows) if width(row)]
     if not filled:
         return len(rows), False, ()
-    named, shared = _rows_of_names(rows, filled, known)
+    named, shared = _find_header_rows(rows, filled, known)
     if settings.skip_rows is not None:
         return filled[0], filled[0] == named, ()
     top = filled[0]
@@ -288,7 +293,7 @@ def _start(
         if named == top or len(set(names)) == len(names):
             return named, True, ()
         reason = f"`{', '.join(names)}` has names twice, and `{', '.join(rows[top])}` above may belong to them"
-        header = setting("header", _joined_names(rows[filled[filled.index(named) - 1]], rows[named]))
+        header = setting("header", _join_names(rows[filled[filled.index(named) - 1]], rows[named]))
         return named, True, (reason, f"Set `skip-rows: {named + 1}` and {header}, or `skip-rows: {named}`")
     usual = sorted(width(rows[place]) for place in filled)[len(filled) // 2]
     first = next(place for place in filled if width(rows[place]) >= usual)
@@ -309,7 +314,7 @@ def _start(
     return first, False, (reason, f"Set `skip-rows: {first}`, or {other}")
 
 
-def _rows_of_names(
+def _find_header_rows(
     rows: Sequence[Sequence[str]], filled: Sequence[int], known: Collection[str]
 ) -> tuple[int | None, int | None]:
     """Return the row that must name the columns, and a row that may do so.
@@ -325,9 +330,9 @@ def _rows_of_names(
     last: Counter[int] = Counter()
     gap = 0
     for column, cells in enumerate(zip_longest(*rows, fillvalue="")):
-        name, is_only = _last_name(cells)
+        name, is_only = _find_last_name(cells)
         if is_only:
-            above = None if name == filled[0] or last[name] else _names_above(rows, name, gap)
+            above = None if name == filled[0] or last[name] else _find_names_above(rows, name, gap)
             found.add(name if above is None else above)
         elif name > 0:
             last[name] += 1
@@ -343,7 +348,7 @@ def _rows_of_names(
     return min(found, default=None), min(shared, default=None)
 
 
-def _names_above(rows: Sequence[Sequence[str]], place: int, gap: int) -> int | None:
+def _find_names_above(rows: Sequence[Sequence[str]], place: int, gap: int) -> int | None:
     """Return a row of texts that is as wide as the table, above a row whose label may only stand beside the table.
 
     Args:
@@ -364,7 +369,7 @@ def has_texts_only(row: Sequence[str]) -> bool:
     return {*map(kind_of, row)} <= {"text", ""}
 
 
-def _joined_names(groups: Sequence[str], names: Sequence[str]) -> list[str]:
+def _join_names(groups: Sequence[str], names: Sequence[str]) -> list[str]:
     """Return the names of a header with two rows. A cell of the upper row also stands for the empty ones after it."""
     joined = []
     group = ""
@@ -374,7 +379,7 @@ def _joined_names(groups: Sequence[str], names: Sequence[str]) -> list[str]:
     return joined
 
 
-def _last_name(cells: Sequence[str]) -> tuple[int, bool]:
+def _find_last_name(cells: Sequence[str]) -> tuple[int, bool]:
     """Return the position of the last text above the numbers or dates of a column, and whether nothing is above it.
 
     It is -1 if the column does not end with at least two numbers or dates, or one below the only text.
@@ -404,7 +409,7 @@ def _are_labels(values: Sequence[str]) -> bool:
     return is_row or all(map(_YEAR.fullmatch, values))
 
 
-def _possible(lines: Sequence[str]) -> Sequence[str]:
+def _list_possible_separators(lines: Sequence[str]) -> Sequence[str]:
     """Return the signs that may separate values. A comma in numbers below a single name is a decimal sign."""
     name, *numbers = [line.strip() for line in lines if line.strip()] or [""]
     is_one_column = (
@@ -436,7 +441,7 @@ def _check_lines(path: Path, file: str) -> None:
                 )
 
 
-def _first_lines(path: Path, encoding: str) -> list[str]:
+def _read_first_lines(path: Path, encoding: str) -> list[str]:
     """Return the first lines with their line ends, without an incomplete last one."""
     lines: list[str] = []
     with path.open(encoding=encoding, newline="", errors="replace") as file:
@@ -449,7 +454,7 @@ def _first_lines(path: Path, encoding: str) -> list[str]:
     return lines
 
 
-def _first_rows(lines: Iterable[str], layout: CsvLayout) -> tuple[list[list[str]], list[int]]:
+def _read_first_rows(lines: Iterable[str], layout: CsvLayout) -> tuple[list[list[str]], list[int]]:
     """Return the rows before the first one that cannot be read, with their lines.
 
     The strict reader explains the problem later.

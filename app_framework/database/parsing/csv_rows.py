@@ -117,7 +117,7 @@ def _filled(path: Path, form: TextForm, layout: CsvLayout, file: str) -> Iterato
                 if len(below) > layout.last_rows:
                     yield below.popleft()
         except csv.Error as error:
-            raise _unreadable(error, layout, file, line) from None
+            raise _describe_unreadable_row(error, layout, file, line) from None
         except UnicodeError as error:
             raise FileRefusedError(f"it is not {form.encoding}: {error}", file=file, line=line) from None
 
@@ -146,7 +146,7 @@ def _lines(text: object, file: str) -> Iterator[str]:
         yield line
 
 
-def _unreadable(error: csv.Error, layout: CsvLayout, file: str, line: int) -> FileRefusedError:
+def _describe_unreadable_row(error: csv.Error, layout: CsvLayout, file: str, line: int) -> FileRefusedError:
     """Describe a row that has a quotation mark in the wrong place."""
     reason = str(error)
     advice = f"Set `quote: none` if {layout.quote} is part of the text"

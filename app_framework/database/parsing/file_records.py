@@ -53,13 +53,13 @@ class FileRecords:
                 break
         else:
             self.is_whole = True
-        self.sample = [*_without_last(self.sample, layout.last_rows)]
+        self.sample = [*_drop_last_rows(self.sample, layout.last_rows)]
 
     def all(self) -> Iterable[CsvRecord]:
         """Return all rows below the header, including blank ones."""
         if self.is_whole:
             return self.sample
-        return _without_last(islice(self._records(), self._layout.first_row, None), self._layout.last_rows)
+        return _drop_last_rows(islice(self._records(), self._layout.first_row, None), self._layout.last_rows)
 
     def may_repeat_header(self) -> bool:
         """Return whether the line of the header is in the file twice."""
@@ -90,14 +90,14 @@ class FileRecords:
 
     def _records(self) -> Iterator[CsvRecord]:
         with self._path.open(encoding=self._form.encoding, errors="replace", newline="") as text:
-            yield from _records(iter(lambda: text.readline(VALUE_CHARS_MAX), ""), self._layout, 1)
+            yield from _read_records(iter(lambda: text.readline(VALUE_CHARS_MAX), ""), self._layout, 1)
 
     def _last_records(self, after: int) -> list[CsvRecord]:
         with self._path.open("rb") as opened:
             bom = opened.read(_BYTE_ORDER_MARK_SIZES.get(self._form.encoding, 0))
             opened.seek((self.size - TAIL_BYTES) // 4 * 4)
             text = (bom + opened.read()).decode(self._form.encoding, "replace")
-        return [*_records(StringIO(text, newline=""), self._layout, after + 1)][1:]
+        return [*_read_records(StringIO(text, newline=""), self._layout, after + 1)][1:]
 
 
 def filled_rows(rows: Iterable[CsvRecord], count: int) -> Iterator[CsvRecord]:
@@ -112,7 +112,7 @@ def filled_rows(rows: Iterable[CsvRecord], count: int) -> Iterator[CsvRecord]:
             )
 
 
-def _records(lines: Iterable[str], layout: CsvLayout, first: int) -> Iterator[CsvRecord]:
+def _read_records(lines: Iterable[str], layout: CsvLayout, first: int) -> Iterator[CsvRecord]:
     reader = CsvReader(lines, layout, strict=False)
     line = first
     with suppress(csv.Error, UnicodeError):
@@ -121,7 +121,7 @@ def _records(lines: Iterable[str], layout: CsvLayout, first: int) -> Iterator[Cs
             line = first + reader.line_num
 
 
-def _without_last(rows: Iterable[CsvRecord], count: int) -> Iterator[CsvRecord]:
+def _drop_last_rows(rows: Iterable[CsvRecord], count: int) -> Iterator[CsvRecord]:
     """Yield rows without the last ones that have values."""
     if not count:
         yield from rows

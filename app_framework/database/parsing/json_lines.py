@@ -111,10 +111,10 @@ class _Shape:
         """Return the regular expression of the values."""
         choices = ["null", *(_SCALARS[kind] for kind in sorted(self.kinds))]
         if self.members is not None:
-            members = [f"(?:{_spellings(key)}) ?: ?{member.pattern()}" for key, member in self.members.items()]
-            choices.append(rf"\{{ ?{_listed('|'.join(members))}\}}")
+            members = [f"(?:{_write_key_pattern(key)}) ?: ?{member.pattern()}" for key, member in self.members.items()]
+            choices.append(rf"\{{ ?{_write_list_pattern('|'.join(members))}\}}")
         if self.items is not None:
-            choices.append(rf"\[ ?{_listed(self.items.pattern())}\]")
+            choices.append(rf"\[ ?{_write_list_pattern(self.items.pattern())}\]")
         pattern = f"(?:{'|'.join(choices)})"
         if len(pattern) > PATTERN_CHARS_MAX:
             raise _IrregularError
@@ -157,7 +157,7 @@ def json_lines(
         return None
     try:
         with source.path.open(encoding=UTF_8) as file:
-            first = [*_objects(islice(iter(lambda: file.readline(LINE_CHARS_MAX), ""), SAMPLE_OBJECTS))]
+            first = [*_read_objects(islice(iter(lambda: file.readline(LINE_CHARS_MAX), ""), SAMPLE_OBJECTS))]
         if len(first) < 2:  # a single object may have the rows inside
             return None
         shape = _Shape()
@@ -170,18 +170,18 @@ def json_lines(
                 shape.learn(item)
                 places.update(dict.fromkeys(_places(item, (), flattener)))
             if tried and len(objects) < MISFITS_MAX:
-                return _described(source, form, shape, places, flattener, texts)
-            if tried == (tried := _misfits(source.path, form, shape)):
+                return _describe_lines(source, form, shape, places, flattener, texts)
+            if tried == (tried := _write_misfit_query(source.path, form, shape)):
                 break
-            objects = [*_objects(str(line) for (line,) in cursor.rows(tried))]
+            objects = [*_read_objects(str(line) for (line,) in cursor.rows(tried))]
     except (_IrregularError, ValueError, RecursionError, DatabaseError):
         return None
     return None
 
 
-def _objects(lines: Iterable[str]) -> Iterator[dict[str, object]]:
+def _read_objects(lines: Iterable[str]) -> Iterator[dict[str, object]]:
     decoder = json.JSONDecoder(
-        parse_float=JsonNumber, parse_int=_whole, parse_constant=_refuse, object_pairs_hook=_object
+        parse_float=JsonNumber, parse_int=_parse_integer, parse_constant=_refuse, object_pairs_hook=_build_object
     )
     for line in lines:
         if line.strip(" \t\r\n"):
@@ -191,13 +191,13 @@ def _objects(lines: Iterable[str]) -> Iterator[dict[str, object]]:
             yield item
 
 
-def _object(pairs: Sequence[tuple[str, object]]) -> dict[str, object]:
+def _build_object(pairs: Sequence[tuple[str, object]]) -> dict[str, object]:
     if len(item := dict(pairs)) < len(pairs):
         raise _IrregularError
     return item
 
 
-def _whole(text: str) -> int:
+def _parse_integer(text: str) -> int:
     return int(text) if len(text.lstrip("-")) <= 18 else _refuse(text)
 
 
@@ -230,7 +230,7 @@ def _places(item: dict[str, object], path: KeyPath, flattener: Flattener | None)
             yield (*path, key)
 
 
-def _misfits(path: Path, form: TextForm, shape: _Shape) -> str:
+def _write_misfit_query(path: Path, form: TextForm, shape: _Shape) -> str:
     """Return the query for some lines that do not have a shape, or that have numbers with too many digits."""
     fits = f"regexp_full_match(line, {literal(shape.pattern())}) AND line <> 'null'"
     if any("long" in nested.kinds for nested in shape.shapes()):
@@ -243,7 +243,7 @@ def _misfits(path: Path, form: TextForm, shape: _Shape) -> str:
     return f"SELECT line FROM ({lines}) WHERE NOT ({fits}) LIMIT {MISFITS_MAX}"
 
 
-def _described(
+def _describe_lines(
     source: SourceFile,
     form: TextForm,
     shape: _Shape,
@@ -307,11 +307,11 @@ def _type(shape: _Shape) -> str:
     return types.get(" ".join(sorted(_kinds(shape))), "")
 
 
-def _listed(item: str) -> str:
+def _write_list_pattern(item: str) -> str:
     return f"(?:(?:{item})(?: ?, ?(?:{item}))* ?)?" if item else ""
 
 
-def _spellings(key: str) -> str:
+def _write_key_pattern(key: str) -> str:
     """Return the regular expression of a name, with and without escaped accents."""
     texts = dict.fromkeys(json.dumps(key, ensure_ascii=escaped) for escaped in (True, False))
     return "|".join(re.sub(r"[\\.^$*+?()\[\]{}|]", r"\\\g<0>", text) for text in texts)

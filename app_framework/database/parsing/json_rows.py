@@ -62,12 +62,12 @@ def json_objects(path: Path, settings: FileSettings, file: str, known: Collectio
                 is_first = False
                 yield item
         except (ValueError, RecursionError) as error:
-            raise FileRefusedError(f"it is not JSON: {_reason(error)}", file=file, line=document.line) from None
+            raise FileRefusedError(f"it is not JSON: {_explain_error(error)}", file=file, line=document.line) from None
 
 
 def _check_envelope(item: Mapping[str, object], path: str, file: str) -> None:
     """Refuse the only object of a file if it is not a row, but has the rows inside."""
-    lists = dict(_lists(item, path))
+    lists = dict(_find_lists(item, path))
     if lists:
         place = max(lists, key=lambda name: bool(lists[name]))
         raise FileRefusedError(
@@ -84,14 +84,14 @@ def _check_envelope(item: Mapping[str, object], path: str, file: str) -> None:
         )
 
 
-def _lists(item: Mapping[str, object], path: str) -> Iterator[tuple[str, Sequence[object]]]:
+def _find_lists(item: Mapping[str, object], path: str) -> Iterator[tuple[str, Sequence[object]]]:
     """Yield the lists in an object that may have the rows, by their path. An empty page of an API has an empty list."""
     for name, value in item.items():
         place = f"{path}.{name}".lstrip(".")
         if isinstance(value, list) and (not value or isinstance(value[0], dict)):
             yield place, value
         elif isinstance(value, dict):
-            yield from _lists(value, place)
+            yield from _find_lists(value, place)
 
 
 def json_decoder() -> json.JSONDecoder:
@@ -114,7 +114,7 @@ def _refuse_constant(name: str) -> object:
     raise ValueError(f"{name} is not a valid JSON number")
 
 
-def _reason(error: Exception) -> str:
+def _explain_error(error: Exception) -> str:
     return "it is nested too deeply" if isinstance(error, RecursionError) else str(error).partition(": line ")[0]
 
 

@@ -105,7 +105,7 @@ class Notation:
     def fits(self, text: str) -> str:
         """Return the SQL condition for texts in this notation."""
         if self.kind == "integer":  # five times as fast as the pattern, which allows only one more text
-            return f"(coalesce(CAST({_cast('BIGINT')(text)} AS VARCHAR) = {text}, false) OR {text} = '-0')"
+            return f"(coalesce(CAST({_build_cast('BIGINT')(text)} AS VARCHAR) = {text}, false) OR {text} = '-0')"
         if self == ISO_DATE:  # twice as fast; texts such as infinity are shorter
             return f"coalesce(strlen({text}) = 10 AND CAST({self.read(text)} AS VARCHAR) = {text}, false)"
         has_pattern = matches(text, self.pattern)
@@ -117,7 +117,7 @@ def matches(text: str, pattern: str) -> str:
     return f"regexp_full_match({text}, {literal(pattern)})"
 
 
-def _cast(kind: str) -> Callable[[str], str]:
+def _build_cast(kind: str) -> Callable[[str], str]:
     return lambda text: f"TRY_CAST({text} AS {kind})"
 
 
@@ -175,13 +175,13 @@ def amounts(texts: Collection[str], decimal: str = "", thousands: str = "", *, l
     groups = thousands or next((sign for match in found for sign in match["number"].strip() if sign in _GROUPS), "")
     pairs = [(".", groups or ","), (",", groups or ".")]
     return [
-        _amounts(unit, *pair, lenient=lenient and unit not in ("", "%"))
+        _build_amount_notation(unit, *pair, lenient=lenient and unit not in ("", "%"))
         for pair in pairs
         if decimal in ("", pair[0]) and pair[0] != pair[1]
     ]
 
 
-def _hundredth(number: str) -> str:
+def _divide_by_hundred(number: str) -> str:
     """Return the SQL of a number as text with its point two digits further to the left, so that no digit is lost."""
     whole = f"split_part({number}, '.', 1)"
     fraction = f"split_part({number}, '.', 2)"
@@ -189,7 +189,7 @@ def _hundredth(number: str) -> str:
     return f"(left({padded}, -2) || '.' || right({padded}, 2) || {fraction})"
 
 
-def _amounts(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notation:
+def _build_amount_notation(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notation:
     point = re.escape(decimal)
     group = re.escape(thousands)
     name = re.escape(unit)
@@ -220,7 +220,7 @@ def _amounts(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notat
             number = f"coalesce(replace({text}, {literal(unit)}, ''), {zero})"
         digits = f"replace(regexp_replace({number}, '[^0-9{decimal}]', '', 'g'), '{decimal}', '.')"
         plain = f"CASE WHEN regexp_matches({text}, '[-(\u2212]') THEN '-' ELSE '' END || {digits}"
-        return _hundredth(f"({plain})") if unit == "%" else f"({plain})"
+        return _divide_by_hundred(f"({plain})") if unit == "%" else f"({plain})"
 
     shown = f"decimal sign {decimal}{f' and {unit}' if unit else ''}"
     return Notation("number", shown, f"(?:{pattern})", read, decimal, thousands, unit, f'decimal: "{decimal}"')
@@ -280,7 +280,7 @@ _DIGITS = {
     "%%": "%",
 }  # fmt: skip
 
-BOOLEAN = Notation("boolean", "", "(?i:true|false)", _cast("BOOLEAN"))
+BOOLEAN = Notation("boolean", "", "(?i:true|false)", _build_cast("BOOLEAN"))
 DECLARED_BOOLEAN = Notation(
     "boolean",
     "",
@@ -294,11 +294,13 @@ INTEGER = Notation("integer", "", "-?(?:0|[1-9][0-9]{0,18})", lambda text: text)
 _TIME = "[0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:[.][0-9]{1,6}0*)?)?"
 _MOMENT = f"[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[ T]{_TIME}"
 _ZONE = " ?(?:Z|UTC|[+-][0-9]{2}(?::?[0-9]{2})?)"
-ISO_DATE = Notation("date", "", "[0-9]{4}-[0-9]{2}-[0-9]{2}", _cast("DATE"), example="2024-12-31", day="%Y-%m-%d")
-ISO_TIMESTAMP = Notation("timestamp", "", _MOMENT, _cast("TIMESTAMP"), example="2024-12-31 23:59:59", day=ISO_DATE.day)
-ISO_ZONED = Notation("zoned", "", _MOMENT + _ZONE, _cast("TIMESTAMPTZ"), day="zoned")
-TIME = Notation("time", "", _TIME, _cast("TIME"))
-UUID = Notation("uuid", "", "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", _cast("UUID"))
+ISO_DATE = Notation("date", "", "[0-9]{4}-[0-9]{2}-[0-9]{2}", _build_cast("DATE"), example="2024-12-31", day="%Y-%m-%d")
+ISO_TIMESTAMP = Notation(
+    "timestamp", "", _MOMENT, _build_cast("TIMESTAMP"), example="2024-12-31 23:59:59", day=ISO_DATE.day
+)
+ISO_ZONED = Notation("zoned", "", _MOMENT + _ZONE, _build_cast("TIMESTAMPTZ"), day="zoned")
+TIME = Notation("time", "", _TIME, _build_cast("TIME"))
+UUID = Notation("uuid", "", "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", _build_cast("UUID"))
 
 _DAYS = ("%d.%m.%Y", "%Y.%m.%d", "%d/%m/%Y", "%m/%d/%Y", "%Y/%m/%d", "%d-%m-%Y", "%m-%d-%Y", "%d-%b-%Y", "%d %b %Y")
 _SHORT_DAYS = ("%Y%m%d", "%d.%m.%y", "%d/%m/%y", "%m/%d/%y", "%d-%m-%y", "%m-%d-%y", "%y-%m-%d", "%d-%b-%y")

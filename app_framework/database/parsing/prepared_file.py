@@ -97,7 +97,7 @@ def prepare(
     source = replace(source, path=unpacked(source.path, folder, file=source.name))
     check_format(source.path, written, source.name)
     if FORMATS[written].objects:
-        return _lines(source, written, reading, cursor) or _objects(source, written, reading, folder)
+        return _lines(source, written, reading, cursor) or _convert_objects(source, written, reading, folder)
     source, form, settings, sheet = as_csv(source, written, reading.settings, folder)
     layout = csv_layout(source.path, form, settings, file=source.name, header=reading.header, known=reading.declared)
     checked = check_table(source.path, form, layout, settings, source.name, sheet)
@@ -173,7 +173,7 @@ def _lines(source: SourceFile, written: FileFormat, reading: FileReading, cursor
     return PreparedFile(source, lines.text, kinds=lines.kinds, types=lines.types) if lines else None
 
 
-def _objects(source: SourceFile, written: FileFormat, reading: FileReading, folder: Path) -> PreparedFile:
+def _convert_objects(source: SourceFile, written: FileFormat, reading: FileReading, folder: Path) -> PreparedFile:
     """Convert a file with objects."""
     settings = reading.settings
     path = folder / "rows.csv"

@@ -20,7 +20,7 @@ def write_rows(path: Path, rows: Iterable[tuple[int, Sequence[str]]]) -> None:
     """Write rows of texts with their numbers. Empty texts are missing values."""
     with path.open("w", encoding="utf-8", newline="") as file:
         for number, cells in rows:
-            file.write(f"{number},{','.join([_quoted(cell) if cell else '' for cell in cells])}\n")
+            file.write(f"{number},{','.join([_quote_text(cell) if cell else '' for cell in cells])}\n")
 
 
 def write_objects(
@@ -84,9 +84,9 @@ def _cell(value: object) -> tuple[str, str]:
     if isinstance(value, int):
         return "number", str(value)
     if isinstance(value, str):
-        return "text", _quoted(value)
-    return "nested", _quoted(json_text(value))
+        return "text", _quote_text(value)
+    return "nested", _quote_text(json_text(value))
 
 
-def _quoted(text: str) -> str:
+def _quote_text(text: str) -> str:
     return '"' + text.replace('"', '""') + '"'

@@ -90,7 +90,7 @@ def write_sheet(
     columns = area.columns
     rows = area.rows
     with _opened(path, target.with_suffix(".zip"), file) as book:
-        found = _sheet(book, sheet, file)
+        found = _choose_sheet(book, sheet, file)
         details = sheet_details(path, found.name, area)
         merges = details.merged or found.merged_cell_ranges or []
         if details.without_result:
@@ -174,7 +174,7 @@ def table_sheets(path: Path, copy: Path, file: str) -> list[str]:
     """Return the sheets that have a table. `copy` is a new file for an archive that has to be packed again."""
     with _opened(path, copy, file) as book:
         names = _names(book)  # a single sheet need not be read
-        return names if len(names) == 1 else [sheet.name for sheet in _tables(book)]
+        return names if len(names) == 1 else [sheet.name for sheet in _find_table_sheets(book)]
 
 
 def sheet_names(path: Path) -> list[str]:
@@ -183,7 +183,7 @@ def sheet_names(path: Path) -> list[str]:
 
     with calamine.load_workbook(path) as book:
         names = _names(book)
-        tables = _tables(book)
+        tables = _find_table_sheets(book)
         return sorted(names, key=lambda name: name != tables[0].name) if len(tables) == 1 else names
 
 
@@ -207,7 +207,7 @@ def _opened(path: Path, copy: Path, file: str) -> Iterator[CalamineWorkbook]:
         raise FileRefusedError(f"the spreadsheet cannot be read: {str(error).rstrip('.')}", file=file) from None
 
 
-def _sheet(book: CalamineWorkbook, name: str, file: str) -> CalamineSheet:
+def _choose_sheet(book: CalamineWorkbook, name: str, file: str) -> CalamineSheet:
     """Return the named sheet, or the only one with a table."""
     names = _names(book)
     if name in names:
@@ -215,7 +215,7 @@ def _sheet(book: CalamineWorkbook, name: str, file: str) -> CalamineSheet:
     if name:
         near = near_matches(name, names) or tuple(names[:SHEETS_SHOWN])
         raise FileRefusedError(f"there is no sheet {name!r}", file=file, advice=_advice(near))
-    tables = _tables(book)
+    tables = _find_table_sheets(book)
     if not tables:
         raise FileRefusedError("the file has no rows", file=file)
     if len(tables) > 1:
@@ -236,7 +236,7 @@ def _names(book: CalamineWorkbook) -> list[str]:
     return [sheet.name for sheet in book.sheets_metadata if sheet.typ == SheetTypeEnum.WorkSheet]
 
 
-def _tables(book: CalamineWorkbook) -> list[CalamineSheet]:
+def _find_table_sheets(book: CalamineWorkbook) -> list[CalamineSheet]:
     """Return the sheets with a table: two rows with several values. Without such a sheet, all with a value."""
     filled = [sheet for name in _names(book) if (sheet := book.get_sheet_by_name(name)).start is not None]
     return [sheet for sheet in filled if _has_table(sheet)] or filled
@@ -251,7 +251,7 @@ def _rows(sheet: CalamineSheet, merges: Sequence[Area], columns: range, rows: ra
     """Yield the cells of a range."""
     # `iter_rows` returns the empty rows above the first value, and not the empty columns before it.
     _, first = sheet.start or (0, 0)
-    for number, row in enumerate(_with_labels(sheet, merges, columns, rows, file)):
+    for number, row in enumerate(_fill_merged_cells(sheet, merges, columns, rows, file)):
         if number in rows:
             yield [
                 *([""] * (min(first, columns.stop) - columns.start)),
@@ -259,7 +259,7 @@ def _rows(sheet: CalamineSheet, merges: Sequence[Area], columns: range, rows: ra
             ]
 
 
-def _with_labels(
+def _fill_merged_cells(
     sheet: CalamineSheet, merges: Sequence[Area], columns: range, rows: range, file: str
 ) -> Iterator[list[Cell]]:
     """Yield all rows. The text of merged cells is in each of their rows, and not only in the first one."""

@@ -115,7 +115,7 @@ class _Check:
         below = sum(
             1 for record in (*above, *self._records.all()) if record.line > rows[-1].line and width(record.cells)
         )
-        upper = f"`skip-rows: {above.index(rows[0])}` and {_leaving_out(below + layout.last_rows)}"
+        upper = f"`skip-rows: {above.index(rows[0])}` and {_suggest_skipping(below + layout.last_rows)}"
         advice = f"Set {upper} for this table, or `skip-rows: {layout.titles}` for the one below it"
         problem = self._problem(rows[0].line, f"`{_shown(rows[0])}` may begin another table", advice)
         if width(rows[0].cells) > 2:
@@ -170,7 +170,7 @@ class _Check:
             self._left_out.update(header.line for header in headers)
         elif headers and self._settings.skip_repeated_headers is None:
             advice = "Set `skip-repeated-headers: true` if the rows below it continue the table, or "
-            advice += f"{_leaving_out(self._count_from(headers[0].line))} if they are another one"
+            advice += f"{_suggest_skipping(self._count_from(headers[0].line))} if they are another one"
             raise self._problem(headers[0].line, "the header is repeated", advice)
 
     def _totals(self, footer: int) -> FoundTotals:
@@ -223,7 +223,7 @@ class _Check:
     def _footer(self, line: int) -> FileRefusedError:
         record = next(other for other in self._records.all() if other.line == line)
         keeping = "`skip-totals: false`" if self._layout.last_rows else "`skip-last-rows: 0`"
-        advice = f"Set {_leaving_out(self._count_from(line))}, or {keeping}"
+        advice = f"Set {_suggest_skipping(self._count_from(line))}, or {keeping}"
         return self._problem(line, f"`{_shown(record)}` may be a row of the table, or a footer", advice)
 
     def _warn(self, doubtful: Sequence[tuple[CsvRecord, str]]) -> None:
@@ -237,7 +237,12 @@ class _Check:
             repeated = {cell.strip() for cells in others for cell in cells if cell.strip() in labels}
             own = [label for label in labels if label not in repeated][:1]
             known = self._settings.skip_totals if isinstance(self._settings.skip_totals, tuple) else ()
-            leaving = setting("skip-totals", [*known, *own]) if own else _leaving_out(count) if is_last else ""
+            if own:
+                leaving = setting("skip-totals", [*known, *own])
+            elif is_last:
+                leaving = _suggest_skipping(count)
+            else:
+                leaving = ""
             advice = f"Set {leaving} to leave it out, or" if leaving else "Remove it if it is a total, or set"
             advice += " `skip-totals: false` to keep it"
             self._warnings.append(self._problem(record.line, f"`{_shown(record)}` {reason}", advice))
@@ -249,7 +254,7 @@ class _Check:
         return FileRefusedError(reason, file=self._file, line=line, advice=advice)
 
 
-def _leaving_out(count: int) -> str:
+def _suggest_skipping(count: int) -> str:
     """Return the setting that leaves out the last rows."""
     return f"`skip-last-rows: {count}`" if count <= LAST_ROWS_MAX else "`skip-footers: true`"
 

@@ -149,15 +149,15 @@ def cells_beside(names: Sequence[str], rows: Sequence[CsvRecord]) -> tuple[range
         is_repeated = len(labels) > 1 and all(counts[label] > 1 for label in labels)
         is_remark = len(labels) == 1 and (":" in labels[0] or labels[0].count(" ") > 1)
         if is_repeated or (ends_elsewhere and (found or is_remark)) or (not labels and found != own):
-            return _beside(table, part, names, rows, filled)
+            return _locate_cell_beside(table, part, names, rows, filled)
         table = [*range(min(table[0], part[0]), max(table[-1], part[-1]) + 1)] if part[0] > table[0] else table
     unnamed = [*takewhile(lambda place: not names[place], reversed(table))][::-1]
     if unnamed and 2 * len(rows_of(unnamed)) < len(own):
-        return _beside(table[: -len(unnamed)], unnamed, names, rows, filled)
+        return _locate_cell_beside(table[: -len(unnamed)], unnamed, names, rows, filled)
     return None
 
 
-def _beside(
+def _locate_cell_beside(
     table: Sequence[int],
     part: Sequence[int],
     names: Sequence[str],

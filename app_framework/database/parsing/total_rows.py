@@ -144,8 +144,8 @@ class TotalFinder:
         if not self._numbers or (rows is self._sample and not formulas and not self._has_signs()):
             return FoundTotals()
         scan = self._scan(rows, formulas)
-        certain = _confirmed(scan)
-        if not certain and (outline := _outline(scan)):
+        certain = _confirm_suspects(scan)
+        if not certain and (outline := _find_outline_totals(scan)):
             return FoundTotals(tuple(sorted(outline)))
         doubtful = (*self._unlabelled(scan), *self._unequal(scan, certain))
         return FoundTotals(tuple(suspect.record for suspect in scan.suspects if suspect in certain), doubtful)
@@ -252,26 +252,32 @@ def _is_key(sample: Sequence[CsvRecord], place: int, *, is_alone: bool) -> bool:
     return is_even or is_dense or (place == 0 and numbers == ordered and not (is_alone and ends_with_sum))
 
 
-def _confirmed(scan: _Scan) -> set[_Suspect]:
+def _confirm_suspects(scan: _Scan) -> set[_Suspect]:
     """Return the suspects that add up."""
     suspects = scan.suspects
     repeats = Counter(suspect.labels for suspect in suspects)
     alike: dict[object, list[_Suspect]] = {}
     for suspect in suspects:
         is_named = repeats[suspect.labels] > 1 or suspect.sign == "total"
-        key = () if suspect.sign == "gap" else suspect.labels if is_named else suspect.places
+        key: object
+        if suspect.sign == "gap":
+            key = ()
+        elif is_named:
+            key = suspect.labels
+        else:
+            key = suspect.places
         alike.setdefault((suspect.sign, key), []).append(suspect)
     # A row at an end of the table that has the sum of all others needs no similar rows.
     ends = (*suspects[:ENDS_MAX], *suspects[-ENDS_MAX:])
     possible = {end for end in ends if _is_grand_total(end, scan, is_unique=repeats[end.labels] == 1)}
     # In a table with many missing values, few of them are in subtotals.
     gaps = alike.get(("gap", ()), [])
-    is_sparse = len(gaps) > GAPS_TRIED and not _adding_up(replace(scan, suspects=gaps[:GAPS_TRIED]), set(gaps))
-    first = _adding_up(scan, possible | (set(suspects) - set(gaps if is_sparse else ())))
+    is_sparse = len(gaps) > GAPS_TRIED and not _find_sums(replace(scan, suspects=gaps[:GAPS_TRIED]), set(gaps))
+    first = _find_sums(scan, possible | (set(suspects) - set(gaps if is_sparse else ())))
     for group in alike.values():
         if sum(suspect in first for suspect in group) >= SHARE_MIN * len(group):
             possible.update(group)
-    found = first if possible >= first.keys() else _adding_up(scan, possible)
+    found = first if possible >= first.keys() else _find_sums(scan, possible)
     clear = [suspect for suspect, is_clear in found.items() if is_clear and not _only_resembles_a_row(suspect, scan)]
     # One empty cell in the middle of a table is a missing value.
     has_totals = len(clear) > 1 or any(suspect.sign != "gap" or suspect.is_end for suspect in clear)
@@ -290,7 +296,7 @@ def _confirmed(scan: _Scan) -> set[_Suspect]:
     return certain
 
 
-def _outline(scan: _Scan) -> list[CsvRecord]:
+def _find_outline_totals(scan: _Scan) -> list[CsvRecord]:
     """Return the totals of a pivot table in compact form, in which only the grand total has a label."""
     grand = next(
         (suspect for suspect in scan.suspects if suspect.sign == "total" and (suspect.is_end or not suspect.before[0])),
@@ -303,12 +309,12 @@ def _outline(scan: _Scan) -> list[CsvRecord]:
         levels = round(scan.total[at] / grand.values[at]) if grand.values[at] else 0
         if 2 <= levels <= 5 and isclose(scan.total[at], levels * grand.values[at], rel_tol=1e-3):
             for rows in (scan.rows, scan.rows[::-1]):
-                if groups := _group_rows([(record, values[at]) for record, values in rows], levels):
+                if groups := _find_group_totals([(record, values[at]) for record, values in rows], levels):
                     return [grand.record, *groups]
     return []
 
 
-def _group_rows(rows: Sequence[tuple[CsvRecord, float]], levels: int) -> list[CsvRecord]:
+def _find_group_totals(rows: Sequence[tuple[CsvRecord, float]], levels: int) -> list[CsvRecord]:
     """Return the rows that have the sum of the rows after them, or nothing unless all rows fit into such groups."""
     groups: list[CsvRecord] = []
     missing: list[tuple[float, float]] = []  # of each open group: the rest of its sum, and the error of rounding
@@ -334,18 +340,18 @@ def _is_grand_total(suspect: _Suspect, scan: _Scan, *, is_unique: bool) -> bool:
     return _adds_up(suspect, scan.total) or _adds_up(suspect, everything)
 
 
-def _adding_up(scan: _Scan, possible: Collection[_Suspect]) -> dict[_Suspect, bool]:
+def _find_sums(scan: _Scan, possible: Collection[_Suspect]) -> dict[_Suspect, bool]:
     """Return the suspects that have the sum of rows next to them, each with whether these are several rows."""
-    below = dict(_below_their_rows([(suspect, suspect.before) for suspect in scan.suspects], possible))
+    below = dict(_find_sums_below_rows([(suspect, suspect.before) for suspect in scan.suspects], possible))
     rest = [
         (suspect, tuple(map(sub, scan.total, suspect.before)))
         for suspect in scan.suspects[::-1]
         if suspect not in below
     ]
-    return below | dict(_below_their_rows(rest, possible))
+    return below | dict(_find_sums_below_rows(rest, possible))
 
 
-def _below_their_rows(
+def _find_sums_below_rows(
     suspects: Sequence[tuple[_Suspect, Sums]], possible: Collection[_Suspect]
 ) -> Iterator[tuple[_Suspect, bool]]:
     """Yield the suspects that have the sum of the rows between an earlier one and themselves.
@@ -405,7 +411,9 @@ def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
         return len(equal) == len(filled)
     if suspect.sign in ("statistic", "formula") and suspect.is_end:
         means = {at: sums[at] / sums[at + count] for at in filled if sums[at + count] > 1}
-        equal += [at for at, mean in means.items() if isclose(values[at], mean, abs_tol=_last_digit(values[at]) / 2)]
+        equal += [
+            at for at, mean in means.items() if isclose(values[at], mean, abs_tol=_measure_last_digit(values[at]) / 2)
+        ]
         equal = [*dict.fromkeys(equal)]
     if suspect.sign in ("total", "formula"):
         return bool(equal)
@@ -436,7 +444,7 @@ def _numbers(cells: Sequence[str], decimal: str) -> list[float]:
     return [number for cell in cells if (number := _number(cell, decimal)) is not None]
 
 
-def _last_digit(number: float) -> float:
+def _measure_last_digit(number: float) -> float:
     """Return the value of the last digit of a rounded number."""
     return next((10.0**-digits for digits in (0, 1) if round(number, digits) == number), 0.01)
 

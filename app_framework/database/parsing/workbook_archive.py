@@ -102,7 +102,7 @@ def sheet_details(path: Path, sheet: str, cells: CellRange) -> SheetDetails:
     with zipfile.ZipFile(path) as archive:
         if _DOCUMENT in archive.namelist():
             return _open_document_details(archive, sheet, cells)
-        return _excel_details(archive, sheet, cells) if _WORKBOOK in archive.namelist() else SheetDetails()
+        return _read_excel_details(archive, sheet, cells) if _WORKBOOK in archive.namelist() else SheetDetails()
 
 
 def _open_document_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> SheetDetails:
@@ -135,15 +135,15 @@ def _open_document_details(archive: zipfile.ZipFile, sheet: str, cells: CellRang
     return details
 
 
-def _excel_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> SheetDetails:
+def _read_excel_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> SheetDetails:
     workbook = ET.fromstring(archive.read(_WORKBOOK))  # noqa: S314 - expat limits the expansion of entities
     name = _part(archive, workbook, sheet)
-    details = SheetDetails(totals=set(_total_rows(archive, name, cells)))
+    details = SheetDetails(totals=set(_find_total_rows(archive, name, cells)))
     # Some programs store 0 for every formula, and a flag that all results must be computed.
     is_computed = not any(element.get("fullCalcOnLoad") in ("1", "true") for element in workbook.iter())
     zero = ""
     with archive.open(name) as part:
-        for found in _formulas(part):
+        for found in _find_formulas(part):
             place = _PLACE.search(found["cell"])
             if place is None:
                 continue
@@ -177,7 +177,7 @@ def _adds_up_column(formula: str, column: str) -> bool:
     return bool(_AGGREGATION.search(formula)) or (len(found) > 1 and formula.count("+") >= len(found) - 1)
 
 
-def _total_rows(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> Iterator[int]:
+def _find_total_rows(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> Iterator[int]:
     """Yield the total rows of the tables in a sheet."""
     folder, name = posixpath.split(sheet)
     links = f"{folder}/_rels/{name}.rels"
@@ -204,7 +204,7 @@ def _part(archive: zipfile.ZipFile, workbook: ET.Element, sheet: str) -> str:
     raise KeyError(sheet)
 
 
-def _formulas(part: IO[bytes]) -> Iterator[re.Match[bytes]]:
+def _find_formulas(part: IO[bytes]) -> Iterator[re.Match[bytes]]:
     """Yield the cells with formulas. The end of each piece is read again with the next one."""
     rest = b""
     while piece := part.read(PIECE_BYTES):

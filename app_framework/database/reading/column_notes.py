@@ -59,7 +59,7 @@ def note_on_texts(
     is_lenient = bool(settings.convert_texts)
     may_convert = values and not is_lenient and not all(map(str.isdecimal, seen))
     if may_convert and converts(seen, True) and not converts(seen, False):
-        return ColumnNote(_although(values, kind), f"Set `convert-texts: true`, or {keeping}")
+        return ColumnNote(_explain_text_type(values, kind), f"Set `convert-texts: true`, or {keeping}")
     if not kind or len(others) >= len(values):
         return ColumnNote()
     are_codes = kind == "number" and _are_codes(values, others)
@@ -72,7 +72,7 @@ def note_on_texts(
             return ColumnNote(f"text because {powers[0]!r} may be a code", f"{hint}, or {keeping}")
         short = next((notation for notation in n.SHORT_DATES if all(map(notation.is_date, values))), None)
         advice = f"Set `{short.setting}` if they are" if short else "Write all of them in the same way"
-        return ColumnNote(_although(values, kind), f"{advice}, or {keeping}")
+        return ColumnNote(_explain_text_type(values, kind), f"{advice}, or {keeping}")
     text = f"text because of {' and '.join(repr(value[:40]) for value in others[:3])}; the others are {kind}s"
     if are_codes:
         return ColumnNote(text)
@@ -85,7 +85,7 @@ def note_on_texts(
     return ColumnNote(text, f"Set {missing} if such values are missing ones, or {keeping}")
 
 
-def _although(values: Sequence[str], kind: str) -> str:
+def _explain_text_type(values: Sequence[str], kind: str) -> str:
     return f"text although {' and '.join(map(repr, values[:2]))} may be {kind}s"
 
 

@@ -90,7 +90,7 @@ class ColumnReading:
     def missing(self) -> str:
         """The SQL of the text that is null for a missing value, empty if only an empty text is one."""
         if self.type.family == "text":
-            return f"nullif({_trimmed(self.name)}, '')" if self.has_spaces else ""
+            return f"nullif({_trim_column(self.name)}, '')" if self.has_spaces else ""
         return self._text if self.nulls else ""
 
     @property
@@ -102,13 +102,13 @@ class ColumnReading:
 
 def _text(column: str, nulls: Collection[str], *, has_spaces: bool) -> str:
     """Return the SQL of a column's text, without surrounding spaces and words for nulls."""
-    text = _trimmed(column) if has_spaces else quote(column)  # `trim` takes longer than all other checks
+    text = _trim_column(column) if has_spaces else quote(column)  # `trim` takes longer than all other checks
     # No word begins with a digit. With `IN` or `OR`, the memory of the engine grows with the square of the columns.
     is_word = matches(text, "|".join(map(re.escape, sorted(nulls))))
     return f"CASE WHEN {text} BETWEEN '0' AND ':' THEN {text} WHEN NOT {is_word} THEN {text} END" if nulls else text
 
 
-def _trimmed(column: str) -> str:
+def _trim_column(column: str) -> str:
     return f"trim(trim({quote(column)}), chr(9))"
 
 
@@ -174,12 +174,12 @@ class ColumnTypes:
                 for column, texts in zip(undecided, zip(*sample, strict=True), strict=False):
                     column.add({str(text) for text in texts if text is not None})
         check = self._check_many if has_many else self._check
-        doubtful = _doubtful(columns)
+        doubtful = _find_doubtful_columns(columns)
         if not doubtful and not has_many:  # a malformed row must be found before the table is loaded
             self._check(columns, {column: {} for column in columns})
         while doubtful:
             check(columns, doubtful)
-            doubtful = _doubtful(columns)
+            doubtful = _find_doubtful_columns(columns)
         decimal = self._decimal(columns)
         return [
             replace(self._reading(column, decimal), nulls=column.nulls, has_spaces=column.has_spaces)
@@ -360,7 +360,7 @@ class ColumnTypes:
         )
 
 
-def _doubtful(columns: Iterable[_Column]) -> dict[_Column, dict[str, str]]:
+def _find_doubtful_columns(columns: Iterable[_Column]) -> dict[_Column, dict[str, str]]:
     """Return the columns whose notation is not decided, with their checks."""
     return {column: checks for column in columns if (checks := column.checks())}
 

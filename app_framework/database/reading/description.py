@@ -49,7 +49,9 @@ class FileDescription:
         source = {written: file, **self.settings}
         # A model has no names for the types of objects and of lists of texts. They are recognised again.
         recognised = () if written == "parquet" else self.columns
-        columns = {column.name: _declared(column.type) for column in recognised if column.type.family != "other"}
+        columns = {
+            column.name: _format_declared_type(column.type) for column in recognised if column.type.family != "other"
+        }
         lines = [
             "database:",
             "  tables:",
@@ -154,7 +156,7 @@ def _needs_conversion(table: FileTable, date_format: str) -> bool:
     return False
 
 
-def _declared(kind: DataType) -> str:
+def _format_declared_type(kind: DataType) -> str:
     """Return the name of a type as a model declares it."""
     if kind.family == "text":
         return "text"

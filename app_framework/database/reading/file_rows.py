@@ -108,7 +108,7 @@ def read_rows(
         bad.append(row)
 
     def check(files: Sequence[PreparedFile]) -> None:
-        if problems := list(islice(_column_problems(files[0], table), PROBLEMS_MAX)):
+        if problems := list(islice(_find_column_problems(files[0], table), PROBLEMS_MAX)):
             raise InvalidRowsError(table.name, problems)
 
     types = {column.name: column.type for column in table.columns.values()}
@@ -123,7 +123,7 @@ def read_rows(
         raise InvalidRowsError(table.name, [problem]) from None
 
 
-def _column_problems(file: PreparedFile, table: TableSchema) -> Iterator[RowProblem]:
+def _find_column_problems(file: PreparedFile, table: TableSchema) -> Iterator[RowProblem]:
     """Yield a problem for each column that the table does not have, or that the header contains twice."""
     known = {column_name(name).casefold() for name in table.columns}
     repeated = file.repeated

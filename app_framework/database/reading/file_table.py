@@ -81,7 +81,7 @@ class FileTable:
         self.files = files
         self.cursor = cursor
         self._nulls = settings.null_values
-        names = _together(files)
+        names = _merge_columns(files)
         kinds = _kinds(files)
         # Without the check for blank lines, the engine skips the texts of columns that need no other check.
         read = texts or [file.text for file in files]
@@ -148,7 +148,7 @@ class FileTable:
         found = json.loads(str(self.cursor.rows(f"SELECT {every} FROM ({self._rows})")[0][0]))
         if found in (["UBIGINT"], ["HUGEINT"]):
             found = [(self._exact(name) or BIGINT).sql]
-        structure = json.dumps(_with_texts(found), ensure_ascii=False)
+        structure = json.dumps(_replace_json_with_text(found), ensure_ascii=False)
         if '"DOUBLE"' in structure and (exact := self._exact(name)):
             structure = structure.replace('"DOUBLE"', json.dumps(exact.sql)) if exact.family == "decimal" else ""
         column = ColumnReading(name, VARCHAR, structure=structure)
@@ -205,7 +205,7 @@ class FileTable:
         found = self.cursor.rows(
             f"SELECT {number}, {texts}, {misfits} FROM ({rows or self._rows}) WHERE {condition}{order} LIMIT {limit}"
         )
-        return [_rejected(row, columns) for row in found]
+        return [_build_rejected_row(row, columns) for row in found]
 
     def good(self, columns: Mapping[str, ColumnReading]) -> str:
         """Return a query for the numbered rows without the invalid ones.
@@ -224,12 +224,12 @@ class FileTable:
         return " OR ".join(f"({column.misfit})" for column in columns if column.misfit != "false")
 
 
-def _rejected(row: Row, columns: Sequence[ColumnReading]) -> RejectedRow:
+def _build_rejected_row(row: Row, columns: Sequence[ColumnReading]) -> RejectedRow:
     number, *rest = row
     texts = [None if text is None else str(text) for text in rest[: len(columns)]]
     misfits = rest[len(columns) :]
     problems = (
-        RowProblem(int(str(number)), column.name, _reason(str(text), column))
+        RowProblem(int(str(number)), column.name, _explain_misfit(str(text), column))
         for column, text, is_bad in zip(columns, texts, misfits, strict=True)
         if is_bad
     )
@@ -350,7 +350,7 @@ def _known(files: Sequence[PreparedFile], declared: Mapping[str, DataType]) -> d
     return known
 
 
-def _together(files: Sequence[PreparedFile]) -> list[str]:
+def _merge_columns(files: Sequence[PreparedFile]) -> list[str]:
     """Return the columns of all files, in the spelling of the first file that has them."""
     names: dict[str, str] = {}
     for file in files:
@@ -359,19 +359,19 @@ def _together(files: Sequence[PreparedFile]) -> list[str]:
     return list(names.values())
 
 
-def _with_texts(structure: Any) -> Any:
+def _replace_json_with_text(structure: Any) -> Any:
     """Return a structure in which values of several kinds are texts, as in columns, and not JSON."""
     if isinstance(structure, dict):
-        return {name: _with_texts(item) for name, item in structure.items()}
+        return {name: _replace_json_with_text(item) for name, item in structure.items()}
     if isinstance(structure, list):
-        return [_with_texts(item) for item in structure]
+        return [_replace_json_with_text(item) for item in structure]
     return "VARCHAR" if structure in ("JSON", "NULL") else structure
 
 
 def _kinds(files: Sequence[PreparedFile]) -> dict[str, frozenset[str]]:
     """Return the kinds of values in each column, whose name may have another letter case in some files."""
     kinds: dict[str, frozenset[str]] = {}
-    spelled = {name.casefold(): name for name in _together(files)}
+    spelled = {name.casefold(): name for name in _merge_columns(files)}
     for file in files:
         for own, found in file.kinds.items():
             name = spelled[own.casefold()]
@@ -379,7 +379,7 @@ def _kinds(files: Sequence[PreparedFile]) -> dict[str, frozenset[str]]:
     return kinds
 
 
-def _reason(text: str, column: ColumnReading) -> str:
+def _explain_misfit(text: str, column: ColumnReading) -> str:
     """Return why a text does not fit a column, with the same message as for rows of other formats."""
     plain = text.strip()
     if column.notation is not None and column.notation.decimal == "," and re.fullmatch(column.notation.pattern, plain):

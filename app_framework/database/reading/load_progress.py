@@ -37,7 +37,7 @@ class LoadProgress:
         before = 0
         for number, (part, size) in enumerate(zip(parts, sizes, strict=True)):
             if self._bar is not None:
-                done = partial(_written_share, folder / str(number), size)
+                done = partial(_estimate_written_share, folder / str(number), size)
                 self._bar.begin_stage(before * step, (before + size) * step, done)
             before += size
             yield part
@@ -60,7 +60,7 @@ class LoadProgress:
         self._bar.begin_stage(end, end)
 
 
-def _written_share(folder: Path, size: int) -> float:
+def _estimate_written_share(folder: Path, size: int) -> float:
     """Return a share that grows with the files in a folder. Their final size is only about that of the original."""
     with suppress(OSError):
         written = sum(file.stat().st_size for file in folder.iterdir())

@@ -48,7 +48,7 @@ def parquet_query(cursor: Cursor, files: Sequence[SourceFile], types: Mapping[st
     """
     for file in files:
         check_format(file.path, "parquet", file.name)
-    return convert_columns(cursor, _all_rows(cursor, files), types)
+    return convert_columns(cursor, _select_all_rows(cursor, files), types)
 
 
 def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) -> SourceQuery:
@@ -58,7 +58,7 @@ def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) ->
         FileRefusedError: a value does not fit its type.
     """
     found = {column.name: column for column in cursor.describe(rows)}
-    if names := _possible_names(found):
+    if names := _rename_reserved_columns(found):
         renamed = ", ".join(f"{quote(old)} AS {quote(new)}" for old, new in names.items())
         rows = f"SELECT * RENAME ({renamed}) FROM ({rows})"
         found = {column.name: column for column in cursor.describe(rows)}
@@ -80,7 +80,7 @@ def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) ->
     return SourceQuery(sql, list(found))
 
 
-def _possible_names(columns: Iterable[str]) -> dict[str, str]:
+def _rename_reserved_columns(columns: Iterable[str]) -> dict[str, str]:
     """Return other names for the columns that are called like those of the history of a table."""
     taken = {name.casefold() for name in columns}
     return {
@@ -90,13 +90,13 @@ def _possible_names(columns: Iterable[str]) -> dict[str, str]:
     }
 
 
-def _all_rows(cursor: Cursor, files: Sequence[SourceFile]) -> str:
+def _select_all_rows(cursor: Cursor, files: Sequence[SourceFile]) -> str:
     """Return the query for all rows, with additional columns from the names of the files' folders."""
     alike: dict[tuple[tuple[_FolderValue, ...], object], list[SourceFile]] = {}
-    decimals = _decimals(cursor, files) if len(files) > 1 else {}
+    decimals = _read_decimal_types(cursor, files) if len(files) > 1 else {}
     for file in files:
         alike.setdefault((tuple(file.folder.items()), decimals.get(str(file.path))), []).append(file)
-    values = _folder_values(cursor, [folder for folder, _ in alike])
+    values = _write_folder_values(cursor, [folder for folder, _ in alike])
     queries = []
     for (folder, _), inside in alike.items():
         paths = ", ".join(literal_path(file.path) for file in inside)
@@ -104,10 +104,10 @@ def _all_rows(cursor: Cursor, files: Sequence[SourceFile]) -> str:
         own = {column.name.casefold() for column in cursor.describe(f"FROM {read}")} if folder else set()
         more = "".join(f", {values[item]} AS {quote(item[0])}" for item in folder if item[0].casefold() not in own)
         queries.append(f"SELECT *{more} FROM {read}")
-    return queries[0] if len(queries) == 1 else " UNION ALL BY NAME ".join(_with_all_digits(cursor, queries))
+    return queries[0] if len(queries) == 1 else " UNION ALL BY NAME ".join(_preserve_digits(cursor, queries))
 
 
-def _decimals(cursor: Cursor, files: Sequence[SourceFile]) -> dict[object, object]:
+def _read_decimal_types(cursor: Cursor, files: Sequence[SourceFile]) -> dict[object, object]:
     """Return the types of the decimals in each file, by its path."""
     paths = ", ".join(literal_path(file.path) for file in files)
     found = "list((name, precision, scale) ORDER BY name, precision, scale)"
@@ -115,7 +115,7 @@ def _decimals(cursor: Cursor, files: Sequence[SourceFile]) -> dict[object, objec
     return {row[0]: row[1] for row in cursor.rows(rows)}
 
 
-def _with_all_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
+def _preserve_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
     """Yield queries whose decimals keep their digits when the engine puts the rows together."""
     columns = [{column.name.casefold(): column for column in cursor.describe(query)} for query in queries]
     types: dict[str, list[DataType]] = {}
@@ -128,7 +128,7 @@ def _with_all_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
         yield f"SELECT * REPLACE ({replaced}) FROM ({query})" if replaced else query
 
 
-def _folder_values(cursor: Cursor, folders: Sequence[tuple[_FolderValue, ...]]) -> dict[_FolderValue, str]:
+def _write_folder_values(cursor: Cursor, folders: Sequence[tuple[_FolderValue, ...]]) -> dict[_FolderValue, str]:
     """Return the SQL of the values in the names of folders. Their type is found as for a column of text."""
     texts: dict[str, dict[str | None, None]] = {}
     for name, value in (item for folder in folders for item in folder):

@@ -49,7 +49,7 @@ def read_copy(path: Path, *, memory_limit: int | None = None) -> DatabaseCopy:
     try:
         cursor = engine.cursor()
         name = str(cursor.rows("SELECT current_database()")[0][0])
-        for schema, table in _tables(cursor, name):
+        for schema, table in _list_tables(cursor, name):
             cursor.rows(f"SELECT max(hash(COLUMNS(*))) FROM {quote(schema)}.{quote(table)}")  # noqa: S608 (quoted)
         return _content(cursor, name)
     finally:
@@ -61,7 +61,7 @@ def _content(cursor: Cursor, name: str) -> DatabaseCopy:
     meta = f"{quote(name)}.{META}"
     version = cursor.count(f"SELECT coalesce(max(version), 0) FROM {meta}.versions")  # noqa: S608 (names are quoted)
     branches = cursor.rows(f"SELECT name, version FROM {meta}.branches ORDER BY name")  # noqa: S608
-    if (META, "following") in _tables(cursor, name):  # copies of release 0.4 lack it
+    if (META, "following") in _list_tables(cursor, name):  # copies of release 0.4 lack it
         following = f"SELECT name, greatest(version, {version}) FROM {meta}.following"  # noqa: S608
         branches = sorted([*branches, *cursor.rows(following)])
     return DatabaseCopy(
@@ -72,7 +72,7 @@ def _content(cursor: Cursor, name: str) -> DatabaseCopy:
     )
 
 
-def _tables(cursor: Cursor, name: str) -> list[tuple[str, str]]:
+def _list_tables(cursor: Cursor, name: str) -> list[tuple[str, str]]:
     rows = cursor.rows(
         "SELECT schema_name, table_name FROM duckdb_tables() WHERE database_name = ? ORDER BY ALL", [name]
     )

@@ -183,7 +183,7 @@ class DescribedQuery(PlainQuery):
         finally:
             connection.execute(text(f"DROP {kind} {name}"))
             connection.rollback()
-        return index_columns((column["name"], _column_of(column["type"])) for column in found)
+        return index_columns((column["name"], _convert_sqlalchemy_type(column["type"])) for column in found)
 
 
 _EMPTY_TABLE = ("TABLE", "SELECT * FROM ({}\n) source WHERE 1 = 0")
@@ -218,7 +218,7 @@ class PostgresQuery(TableQuery):
 
     def read_row(self, connection: Connection, sql: str) -> tuple[object, ...]:
         """Return the row of a statement that scans the query. Like a copy, it is not logged as a slow statement."""
-        with _driver_cursor(connection) as cursor:
+        with _open_driver_cursor(connection) as cursor:
             row = tuple(cursor.execute(sql).fetchone())
         self.relations_read(connection)
         return row
@@ -236,9 +236,11 @@ class PostgresQuery(TableQuery):
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
-        with _driver_cursor(connection) as cursor:
+        with _open_driver_cursor(connection) as cursor:
             cursor.execute(f"SELECT * FROM ({self.sql}\n) AS source LIMIT 0")
-            return index_columns((column.name, _postgres_column(column.type_display)) for column in cursor.description)
+            return index_columns(
+                (column.name, _convert_postgres_type(column.type_display)) for column in cursor.description
+            )
 
     @override
     def copy(
@@ -252,7 +254,7 @@ class PostgresQuery(TableQuery):
         copy = f"COPY ({query}) TO STDOUT (FORMAT csv, ENCODING 'UTF8')"
         kinds = {name: sent[name].type for name in table.columns}
         with (
-            _driver_cursor(connection) as cursor,
+            _open_driver_cursor(connection) as cursor,
             pipe_into(lambda path: rows.read_csv(path, kinds)) as pipe,
             cursor.copy(copy) as blocks,
         ):
@@ -279,7 +281,7 @@ def read_truth_value(value: Any) -> object:
     return {0: False, 1: True}.get(value, value)
 
 
-def _driver_cursor(connection: Connection) -> Any:
+def _open_driver_cursor(connection: Connection) -> Any:
     """Return a cursor of psycopg, for what SQLAlchemy does not have."""
     driver: Any = connection.connection.driver_connection
     return driver.cursor()
@@ -295,7 +297,7 @@ def index_columns(columns: Any) -> dict[str, QueryColumn]:
     return found
 
 
-def _postgres_column(kind: str) -> QueryColumn:
+def _convert_postgres_type(kind: str) -> QueryColumn:
     """Return the column for a type as PostgreSQL writes it, such as ``numeric(12,2)``."""
     name = re.sub(r"\(.*\)", "", kind)  # an array of numeric(12,2) is an array
     if name == "numeric":
@@ -309,7 +311,7 @@ def _postgres_column(kind: str) -> QueryColumn:
     )
 
 
-def _column_of(kind: types.TypeEngine[Any]) -> QueryColumn:
+def _convert_sqlalchemy_type(kind: types.TypeEngine[Any]) -> QueryColumn:
     """Return the column for a type of SQLAlchemy."""
     if isinstance(kind, types.NullType):
         return QueryColumn(None, NO_TYPE)

@@ -123,11 +123,11 @@ class SqlTableQueries(TableQueries):
                 except OperationalError as error:
                     _logger.warning("the columns of table %r are those of the last start: %s", table.name, error.orig)
                 except SourceUnavailableError as error:
-                    problems.append(_problem(table, "sql", f"the query cannot be used: {error}"))
+                    problems.append(_build_problem(table, "sql", f"the query cannot be used: {error}"))
                 else:
-                    problems += _column_problems(table, query, columns)
+                    problems += _find_column_problems(table, query, columns)
                     if source.follows:
-                        problems += _follow_problems(table, source.follows, recording, columns)
+                        problems += _find_follow_problems(table, source.follows, recording, columns)
                     found[table.name] = {
                         name: table.columns.get(name, column.type.sql if column.type else "")
                         for name, column in columns.items()
@@ -148,10 +148,12 @@ class SqlTableQueries(TableQueries):
             return
         url = self._databases[name].settings.url
         if not has_blocking_driver(convert_to_blocking(url)):
-            yield _problem(table, "sql", f"the driver {url.drivername} cannot send many rows. Use the default one")
+            yield _build_problem(
+                table, "sql", f"the driver {url.drivername} cannot send many rows. Use the default one"
+            )
         if source.follows and url.get_backend_name() != "postgresql":
             text = "only PostgreSQL records changes. Set `every` without `follows`: all rows are read again"
-            yield _problem(table, "follows", text)
+            yield _build_problem(table, "follows", text)
 
 
 def create_query(database: SqlDatabase, sql: str, models: Sequence[MetaData] = ()) -> TableQuery:
@@ -160,7 +162,7 @@ def create_query(database: SqlDatabase, sql: str, models: Sequence[MetaData] = (
     return SqliteQuery(database, sql, models) if system == "sqlite" else _QUERIES.get(system, PlainQuery)(database, sql)
 
 
-def _follow_problems(
+def _find_follow_problems(
     table: Table, followed: str, recording: Recording, columns: Mapping[str, QueryColumn]
 ) -> Iterator[ModelProblem]:
     """Yield a problem if the changes of a table are not recorded, or with the values of another column than its key."""
@@ -168,19 +170,21 @@ def _follow_problems(
     recorded = recording.key
     migration = f'Add a migration with `follow("{followed}", key="{key}")`'
     if recording.is_absent:
-        yield _problem(table, "follows", recording.gap)
+        yield _build_problem(table, "follows", recording.gap)
     elif not recording.has_key:
-        yield _problem(table, "follows", recording.warning)
+        yield _build_problem(table, "follows", recording.warning)
     elif recorded != key and recorded in columns:  # the query may give the recorded column another name
         text = f"the changes of table {followed!r} are recorded by {recorded!r}, and the key is {key!r}. {migration}"
-        yield _problem(table, "follows", text)
+        yield _build_problem(table, "follows", text)
     elif key in columns and not columns[key].can_be_followed:
         cast = f"cast({quote(key)} as text) as {quote(key)}"
         text = f"column {key!r} needs to be text, so that changed rows are found by it. Write `{cast}`"
-        yield _problem(table, "sql", text)
+        yield _build_problem(table, "sql", text)
 
 
-def _column_problems(table: Table, query: TableQuery, columns: Mapping[str, QueryColumn]) -> Iterator[ModelProblem]:
+def _find_column_problems(
+    table: Table, query: TableQuery, columns: Mapping[str, QueryColumn]
+) -> Iterator[ModelProblem]:
     """Yield the columns whose type must be declared, and the declared types that do not suit the query."""
     for name, column in columns.items():
         declared = table.columns.get(name)
@@ -203,5 +207,5 @@ def _column_problems(table: Table, query: TableQuery, columns: Mapping[str, Quer
             yield ModelProblem(path, "TYPE_DIFFERS", f"the query has {kind}, which cannot become {declared_type.name}")
 
 
-def _problem(table: Table, setting: str, text: str) -> ModelProblem:
+def _build_problem(table: Table, setting: str, text: str) -> ModelProblem:
     return ModelProblem((*table.path, "source", setting), "INVALID_QUERY", text)

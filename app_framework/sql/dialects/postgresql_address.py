@@ -73,7 +73,9 @@ def split_parameters(url: URL, wait_s: int = 10) -> tuple[URL, dict[str, Any]]:
     }
     if given.get("sslmode", "prefer") not in SSL_MODES:
         raise ValueError(f"has sslmode={given['sslmode']}. Write one of {', '.join(SSL_MODES)}")
-    arguments = _for_asyncpg(given, wait_s) if driver == "asyncpg" else _for_psycopg(given, wait_s)
+    arguments = (
+        _build_asyncpg_arguments(given, wait_s) if driver == "asyncpg" else _build_psycopg_arguments(given, wait_s)
+    )
     return url.difference_update_query([name for name in url.query if name not in _OF_SQLALCHEMY]), arguments
 
 
@@ -83,7 +85,7 @@ def convert_for_libpq(url: URL) -> URL:
         return url
     given = {"dbname" if name == "database" else name: values[-1] for name, values in url.normalized_query.items()}
     _read_ssl(given)
-    query = {name: url.query.get(name, given[name]) for name in sorted(given.keys() & _libpq_names())}
+    query = {name: url.query.get(name, given[name]) for name in sorted(given.keys() & _list_libpq_names())}
     return url.set(drivername="postgresql+psycopg", query=query)
 
 
@@ -94,22 +96,22 @@ def has_open_choice(url: URL) -> bool:
     return url.get_backend_name() == "postgresql" and "," in hosts and not is_chosen
 
 
-def _for_psycopg(given: dict[str, str], wait_s: int) -> dict[str, Any]:
+def _build_psycopg_arguments(given: dict[str, str], wait_s: int) -> dict[str, Any]:
     threshold = given.pop("prepare_threshold", "none")
     _read_ssl(given)
-    _refuse_unknown(given, {*_libpq_names(), "prepare_threshold"}, "psycopg")
+    _refuse_unknown(given, {*_list_libpq_names(), "prepare_threshold"}, "psycopg")
     prepared = None if threshold.lower() == "none" else _read_number("prepare_threshold", threshold)
     return {"connect_timeout": wait_s, **LOST_SERVER, **given, "prepare_threshold": prepared}
 
 
-def _for_asyncpg(given: dict[str, str], wait_s: int) -> dict[str, Any]:
+def _build_asyncpg_arguments(given: dict[str, str], wait_s: int) -> dict[str, Any]:
     _read_ssl(given)
     for name, values in _MET_BY_ASYNCPG.items():
         if given.get(name, "").lower() in values:
             del given[name]
     known = {*_IN_ASYNCPG_ADDRESS, *_OF_ASYNCPG, *_ASYNCPG_NUMBERS, "connect_timeout", "direct_tls"}
     for name in given.keys() - known:
-        if name in _libpq_names() or name == "prepare_threshold":
+        if name in _list_libpq_names() or name == "prepare_threshold":
             raise ValueError(
                 f"has {name}={given[name]}, which the driver asyncpg does not support. Remove the parameter, or use "
                 "psycopg: begin the address with postgresql://"
@@ -167,7 +169,7 @@ def _refuse_unknown(given: Collection[str], known: Collection[str], driver: str)
             raise ValueError(f"has the parameter `{name}`, which the driver {driver} does not know: {hint}remove it")
 
 
-def _libpq_names() -> set[str]:
+def _list_libpq_names() -> set[str]:
     from psycopg import pq
 
     return {option.keyword.decode() for option in pq.Conninfo.get_defaults()}

@@ -196,7 +196,7 @@ class SqliteFile:
         for statement in ("BEGIN IMMEDIATE" if is_locked else "BEGIN", *use.savepoints):
             _execute(connection, statement)
         with self._mutex:
-            use.driver = _driver_of(connection)
+            use.driver = _get_driver_connection(connection)
             use.is_locked = is_locked
             use.has_yielded = False
             self._uses.add(use)
@@ -318,7 +318,7 @@ def _execute(connection: Connection, statement: str) -> CursorResult[Any]:
     return connection.exec_driver_sql(statement, execution_options={_USE: True})
 
 
-def _driver_of(connection: Connection) -> sqlite3.Connection:
+def _get_driver_connection(connection: Connection) -> sqlite3.Connection:
     """Return the connection of Python's driver, which any thread can roll back. aiosqlite has no public name for it."""
     driver: Any = connection.connection.driver_connection
     found: sqlite3.Connection = getattr(driver, "_conn", driver)

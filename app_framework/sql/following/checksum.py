@@ -57,18 +57,18 @@ def _write_value(name: str, sent: DataType | None, stored: DataType) -> tuple[st
     if stored.family == "text" and (sent is None or family in ("text", "uuid")):
         # `concat` writes what COPY sends. A cast would remove the spaces of a char(n), and add the mask of an inet.
         sent_text = f'CASE WHEN num_nulls({name}) = 0 THEN concat({name}) COLLATE "C" END'
-        return _in_quotes(sent_text), _in_quotes(f"{name}::VARCHAR")
+        return _add_quotes(sent_text), _add_quotes(f"{name}::VARCHAR")
     if family in ("integer", "decimal") and stored.family in ("integer", "decimal"):
         digits = f"rtrim(rtrim({name}::VARCHAR, '0'), '.')" if stored.scale else f"{name}::VARCHAR"
         whole = f"{name}::bigint" if family == "integer" else f"trim_scale({name})"
-        return _without_leading_zero(f"{whole}::text"), _without_leading_zero(digits)
+        return _strip_leading_zero(f"{whole}::text"), _strip_leading_zero(digits)
     if stored.family == "float" and family in ("integer", "decimal", "float"):
         return _write_bits(name, stored)
     if family in ("date", "timestamp", "zoned") and stored.family in ("date", "timestamp", "zoned"):
-        there = f"CASE WHEN isfinite({name}) THEN {_microseconds(name)} ELSE {name}::text END"
+        there = f"CASE WHEN isfinite({name}) THEN {_write_microseconds(name)} ELSE {name}::text END"
         return there, f"CASE WHEN isfinite({name}) THEN epoch_us({name})::VARCHAR ELSE {name}::VARCHAR END"
     if family == stored.family == "time":
-        return _microseconds(name), f"epoch_us({name})::VARCHAR"
+        return _write_microseconds(name), f"epoch_us({name})::VARCHAR"
     if family == stored.family and family in ("boolean", "uuid"):
         return f"{name}::text", f"{name}::VARCHAR"
     if sent is not None and family == stored.family == "array":
@@ -96,14 +96,14 @@ def _write_array(name: str, sent: DataType, stored: DataType) -> tuple[str, str]
     return f"cardinality({name}) || '[' || {there}", f"len({name}) || '[' || {here}"
 
 
-def _without_leading_zero(digits: str) -> str:
+def _strip_leading_zero(digits: str) -> str:
     """Return a number as DuckDB writes it if its type has no digit before the point: ``-.5``."""
     return f"'#' || replace(ltrim({digits}, '0'), '-0.', '-.')"
 
 
-def _microseconds(name: str) -> str:
+def _write_microseconds(name: str) -> str:
     return f"trunc(extract(epoch FROM {name}) * 1000000)::text"
 
 
-def _in_quotes(value: str) -> str:
+def _add_quotes(value: str) -> str:
     return f"""'"' || replace({value}, '"', '""') || '"'"""

@@ -86,8 +86,8 @@ class OwnEnvironment:
         Raises:
             MigrationError: when the script tries it, even if it catches the error.
         """
-        if not event.contains(Engine, "before_cursor_execute", _before_statement):
-            event.listen(Engine, "before_cursor_execute", _before_statement)
+        if not event.contains(Engine, "before_cursor_execute", _check_statement):
+            event.listen(Engine, "before_cursor_execute", _check_statement)
         guard = _Guard(self, connection, waits)
         connection.commit()  # scripts expect a connection without a transaction, and no lock on an SQLite file
         _Guard.active, token = guard, _is_inside.set(True)
@@ -177,7 +177,7 @@ def hide_own_tables(migration: MigrationContext) -> None:
     )
 
 
-def _before_statement(connection: Connection, _cursor: object, statement: str, *_: object) -> None:
+def _check_statement(connection: Connection, _cursor: object, statement: str, *_: object) -> None:
     if (guard := _Guard.active) is not None:
         guard.check(connection, statement)
 

@@ -106,7 +106,7 @@ def create(connection: duckdb.DuckDBPyConnection) -> Names:
     _load(connection, "types", relations()["pg_catalog", "pg_type"])
     _load(connection, "functions", relations()["pg_catalog", "pg_proc"])
     for relation in relations().values():
-        connection.execute(_definition(connection, relation))
+        connection.execute(_write_definition(connection, relation))
     oids = dict(connection.execute("SELECT typname, oid FROM rows.types").fetchall())
     _add(
         connection,
@@ -138,7 +138,9 @@ def add_cubes(connection: duckdb.DuckDBPyConnection, owner: int, cubes: Iterable
     tables = []
     for oid, cube in enumerate(cubes, _FIRST_OID):
         columns = [
-            _CatalogColumn(column.name, oid_of(arrow_type(column.type)), _modifier(column.type), column.description)
+            _CatalogColumn(
+                column.name, oid_of(arrow_type(column.type)), _encode_modifier(column.type), column.description
+            )
             for column in cube.columns
         ]
         tables.append(_CatalogTable(oid, "public", cube.name, "r", columns, cube.description))
@@ -207,7 +209,7 @@ def _add(connection: duckdb.DuckDBPyConnection, owner: int, tables: Sequence[_Ca
     )
 
 
-def _modifier(type_name: str) -> int:
+def _encode_modifier(type_name: str) -> int:
     """Return the digits of a decimal as PostgreSQL encodes them, -1 for other types."""
     kind = DataType.parse(type_name)
     return (kind.width << 16 | kind.scale) + 4 if kind.family == "decimal" else -1
@@ -224,7 +226,7 @@ def _load(connection: duckdb.DuckDBPyConnection, name: str, relation: Relation) 
     connection.execute(f"DROP TABLE rows.text_{name}")
 
 
-def _definition(connection: duckdb.DuckDBPyConnection, relation: Relation) -> str:
+def _write_definition(connection: duckdb.DuckDBPyConnection, relation: Relation) -> str:
     """Return the statement that creates a relation: a view if its rows depend on the connection or the time."""
     name = f'{SCHEMAS[relation.schema]}."{relation.name}"'
     if not relation.rows:
@@ -234,14 +236,14 @@ def _definition(connection: duckdb.DuckDBPyConnection, relation: Relation) -> st
     unknown = set(given) - relation.columns.keys()
     assert not unknown, f"{relation.name} has no columns {', '.join(sorted(unknown))}"
     values = ", ".join(
-        f"{_cast(_quoted(column) if column in given else _DEFAULTS.get(kind, 'NULL'), kind)} AS {_quoted(column)}"
+        f"{_cast(_quote(column) if column in given else _DEFAULTS.get(kind, 'NULL'), kind)} AS {_quote(column)}"
         for column, kind in relation.columns.items()
     )
     form = "VIEW" if "getvariable" in relation.rows or "now()" in relation.rows else "TABLE"
     return f"CREATE {form} {name} AS SELECT {values} FROM ({relation.rows})"  # noqa: S608
 
 
-def _quoted(name: str) -> str:
+def _quote(name: str) -> str:
     return f'"{name}"'
 
 

@@ -69,10 +69,10 @@ class StatementLimits:
 
     def check_arguments(self, tree: Node, arguments: Sequence[object]) -> None:
         """Refuse values that are too large when they are written wherever the statement has their parameters."""
-        uses = Counter(_parameter_numbers(tree))
+        uses = Counter(_find_parameter_numbers(tree))
         count = size = 0
         for number, argument in enumerate(arguments, 1):
-            values = list(_values(argument))
+            values = list(_flatten_values(argument))
             count += uses[number] * len(values)
             size += uses[number] * sum(len(item) for item in values if isinstance(item, str | bytes))
         # A written value has a comma beside it, so it is two tokens.
@@ -95,7 +95,7 @@ def check_command(text: SqlText) -> None:
 
 def check_parameter_numbers(tree: Node) -> None:
     """Refuse a parameter whose number no client can send."""
-    for number in _parameter_numbers(tree):
+    for number in _find_parameter_numbers(tree):
         if not 1 <= number <= PARAMETERS_MAX:
             raise SqlError(
                 f"There is no parameter ${number}: they have the numbers 1 to {PARAMETERS_MAX:,}.", TOO_LARGE
@@ -104,7 +104,7 @@ def check_parameter_numbers(tree: Node) -> None:
 
 def memory_of(value: object) -> int:
     """Return about how many bytes the value of a parameter takes in Python."""
-    return sum(TOKEN_BYTES + (len(item) if isinstance(item, str | bytes) else 0) for item in _values(value))
+    return sum(TOKEN_BYTES + (len(item) if isinstance(item, str | bytes) else 0) for item in _flatten_values(value))
 
 
 @contextmanager
@@ -116,11 +116,11 @@ def bound_errors() -> Iterator[None]:
         raise SqlError(str(error), TOO_LARGE) from None
 
 
-def _parameter_numbers(tree: Node) -> Iterator[int]:
+def _find_parameter_numbers(tree: Node) -> Iterator[int]:
     return (int(node["identifier"][:20]) for node in nodes(tree) if node.get("class") == "PARAMETER")
 
 
-def _values(value: object) -> Iterator[object]:
+def _flatten_values(value: object) -> Iterator[object]:
     left = [value]
     while left:
         item = left.pop()

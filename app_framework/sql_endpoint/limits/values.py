@@ -37,9 +37,9 @@ def bounded_sql(connection: duckdb.DuckDBPyConnection, statement: Node) -> str:
     originals: list[tuple[Node, Node]] = []
     try:
         for check in checks:
-            node = _checked_node(check)
+            node = _choose_checked_node(check)
             originals.append((node, dict(node)))
-            wrapped = tree.replaced(node, _checking(check, {**node, "alias": ""}))
+            wrapped = tree.replaced(node, _wrap_in_check(check, {**node, "alias": ""}))
             node.clear()
             node.update(wrapped)
         return sql_of(connection, statement)
@@ -59,7 +59,7 @@ def check_sizes(statement: Node) -> None:
         check_values(statement["statements"][0]["node"])
 
 
-def _checked_node(check: RunTimeCheck) -> Node:
+def _choose_checked_node(check: RunTimeCheck) -> Node:
     """Return the node to wrap. A series is checked in an argument, because DuckDB computes constant calls early."""
     if check.kind != "series":
         return check.node
@@ -67,7 +67,7 @@ def _checked_node(check: RunTimeCheck) -> Node:
     return next((argument for argument in arguments if tree.text_of(argument) is None), arguments[0])
 
 
-def _checking(check: RunTimeCheck, value: Node) -> Node:
+def _wrap_in_check(check: RunTimeCheck, value: Node) -> Node:
     reason = tree.text(REFUSAL + _REASONS[check.kind].format(function=check.function, limit=check.limit))
     arguments = [value, tree.number(check.limit), reason]
     if check.kind == "series":
@@ -85,7 +85,7 @@ def read_rows(connection: duckdb.DuckDBPyConnection, sql: str, bytes_max: int, r
     size = 0
     count = 0
     with connection.sql(sql).to_arrow_reader(BATCH_ROWS) as reader:
-        for batch in _batches(reader):
+        for batch in _read_batches(reader):
             batches.append(batch)
             size = size + batch.nbytes
             count = count + batch.num_rows
@@ -102,7 +102,7 @@ def read_rows(connection: duckdb.DuckDBPyConnection, sql: str, bytes_max: int, r
     return rows
 
 
-def _batches(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
+def _read_batches(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
     """Yield the batches of a result. Arrow passes on only the text of an error, so its class is restored."""
     try:
         yield from reader

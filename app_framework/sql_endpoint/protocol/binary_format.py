@@ -50,7 +50,7 @@ def binary_values(column: pa.Array) -> Values:
     if pa.types.is_dictionary(column.type):
         column = column.dictionary_decode()
     if is_array(column.type):
-        return _arrays(column)
+        return _encode_arrays(column)
     kind = postgres_type(column.type)
     convert = _CONVERSIONS.get(kind)
     if convert is None:
@@ -96,20 +96,20 @@ def _filled(column: pa.Array) -> np.ndarray[Any, Any]:
     return found
 
 
-def _booleans(column: pa.Array) -> Values:
+def _encode_booleans(column: pa.Array) -> Values:
     return _filled(column.cast(pa.uint8()))
 
 
-def _dates(column: pa.Array) -> Values:
+def _encode_dates(column: pa.Array) -> Values:
     days = _filled(column.cast(pa.date32()).cast(pa.int32()))
-    return _since_2000(days, EPOCH_DAYS).astype(">i4")
+    return _count_from_2000(days, EPOCH_DAYS).astype(">i4")
 
 
-def _timestamps(column: pa.Array) -> Values:
-    return _since_2000(_filled(microseconds(column).cast(pa.int64())), EPOCH_US).astype(">i8")
+def _encode_timestamps(column: pa.Array) -> Values:
+    return _count_from_2000(_filled(microseconds(column).cast(pa.int64())), EPOCH_US).astype(">i8")
 
 
-def _since_2000(values: np.ndarray[Any, Any], epoch: int) -> np.ndarray[Any, Any]:
+def _count_from_2000(values: np.ndarray[Any, Any], epoch: int) -> np.ndarray[Any, Any]:
     """Count from 2000 instead of 1970. The ends of the range are infinity, in DuckDB as in PostgreSQL."""
     bounds = np.iinfo(values.dtype)
     shifted: np.ndarray[Any, Any] = values - values.dtype.type(epoch)
@@ -129,7 +129,7 @@ def _times(column: pa.Array) -> Values:
 _SENT_INTERVAL = np.dtype([("us", ">i8"), ("days", ">i4"), ("months", ">i4")])
 
 
-def _intervals(column: pa.Array) -> Values:
+def _encode_intervals(column: pa.Array) -> Values:
     parts = interval_parts(column)
     sent = np.empty(len(column), _SENT_INTERVAL)
     for name in ("us", "days", "months"):
@@ -137,21 +137,21 @@ def _intervals(column: pa.Array) -> Values:
     return sent
 
 
-def _bytes(column: pa.Array) -> Values:
+def _encode_bytes(column: pa.Array) -> Values:
     return column.cast(pa.binary())
 
 
-def _uuids(column: pa.Array) -> Values:
+def _encode_uuids(column: pa.Array) -> Values:
     return column.storage.cast(pa.binary())
 
 
-def _numerics(column: pa.Array) -> Values:
+def _encode_numerics(column: pa.Array) -> Values:
     """Return decimals in digits to the base 10000, without zeros at either end."""
     if not pa.types.is_decimal(column.type):  # the largest integers
         column = column.cast(pa.decimal128(20, 0))
-    digits = _small_digits(column)
+    digits = _compute_small_digits(column)
     if digits is None:
-        digits = _all_digits(column)
+        digits = _compute_all_digits(column)
     behind = -(-column.type.scale // _DIGITS)  # those behind the point
     is_used = digits != 0
     is_significant = np.maximum.accumulate(is_used, 1) & np.maximum.accumulate(is_used[:, ::-1], 1)[:, ::-1]
@@ -171,7 +171,7 @@ def _numerics(column: pa.Array) -> Values:
     return pc.if_else(column.is_valid(), values, None)
 
 
-def _small_digits(column: pa.Array) -> np.ndarray[Any, Any] | None:
+def _compute_small_digits(column: pa.Array) -> np.ndarray[Any, Any] | None:
     """Return the digits of decimals that fit into 64 bits, None if one does not. It is several times as fast."""
     if not pa.types.is_decimal128(column.type):
         return None
@@ -189,7 +189,7 @@ def _small_digits(column: pa.Array) -> np.ndarray[Any, Any] | None:
     return digits
 
 
-def _all_digits(column: pa.Array) -> np.ndarray[Any, Any]:
+def _compute_all_digits(column: pa.Array) -> np.ndarray[Any, Any]:
     """Return the digits of any decimals, from their texts."""
     scale = column.type.scale
     rows = len(column)
@@ -207,7 +207,7 @@ _NUMERIC_HEAD = 4
 """The numbers before the digits: count, weight, sign and scale."""
 
 
-def _arrays(column: pa.Array) -> Values:
+def _encode_arrays(column: pa.Array) -> Values:
     """Return lists as arrays with one dimension. An empty one has none."""
     column = column.cast(pa.list_(column.type.value_type))
     elements = column.flatten()
@@ -233,21 +233,21 @@ _DIMENSION = np.dtype([("length", ">i4"), ("first", ">i4")])
 
 _CONVERSIONS: Mapping[PostgresType, Callable[[pa.Array], Values]] = MappingProxyType(
     {
-        types.BOOL: _booleans,
+        types.BOOL: _encode_booleans,
         types.INT2: _numbers(pa.int16(), ">i2"),
         types.INT4: _numbers(pa.int32(), ">i4"),
         types.INT8: _numbers(pa.int64(), ">i8"),
         types.OID: _numbers(pa.uint32(), ">u4"),
         types.FLOAT4: _numbers(pa.float32(), ">f4"),
         types.FLOAT8: _numbers(pa.float64(), ">f8"),
-        types.NUMERIC: _numerics,
-        types.DATE: _dates,
+        types.NUMERIC: _encode_numerics,
+        types.DATE: _encode_dates,
         types.TIME: _times,
-        types.TIMESTAMP: _timestamps,
-        types.TIMESTAMPTZ: _timestamps,
-        types.INTERVAL: _intervals,
-        types.BYTEA: _bytes,
-        types.UUID: _uuids,
+        types.TIMESTAMP: _encode_timestamps,
+        types.TIMESTAMPTZ: _encode_timestamps,
+        types.INTERVAL: _encode_intervals,
+        types.BYTEA: _encode_bytes,
+        types.UUID: _encode_uuids,
     }
 )
 """Other types are sent as texts in both formats."""

@@ -78,12 +78,12 @@ async def read_command(session: SqlSession, text: SqlText, parameters: Sequence[
 
 
 async def _query(session: SqlSession, text: SqlText | None, parameters: Sequence[int]) -> ParsedCommand:
-    statement = await _statement(session, text, parameters)
+    statement = await _check_query(session, text, parameters)
     columns = statement.columns
 
     async def run(arguments: Sequence[object]) -> CommandResult:
         # Since it was prepared, cubes and settings may have changed. The reader knows it if nothing has.
-        present = await _statement(session, text, parameters)
+        present = await _check_query(session, text, parameters)
         if present.columns != columns:
             raise OutdatedStatementError
         rows = await present.run(arguments)
@@ -92,14 +92,14 @@ async def _query(session: SqlSession, text: SqlText | None, parameters: Sequence
         session.warnings.extend(present.notices)
         return CommandResult("SELECT", rows)
 
-    return ParsedCommand(run, columns, _oids(statement, parameters))
+    return ParsedCommand(run, columns, _resolve_oids(statement, parameters))
 
 
-async def _statement(session: SqlSession, text: SqlText | None, parameters: Sequence[int]) -> CheckedStatement:
+async def _check_query(session: SqlSession, text: SqlText | None, parameters: Sequence[int]) -> CheckedStatement:
     """Return the statement of a query, which may be a part of another statement."""
     if text is None:
         raise SqlError("The query is missing.", SYNTAX_ERROR)
-    if text.first_word == "WITH" and (written := _written_by(text.words)):
+    if text.first_word == "WITH" and (written := _find_writing_command(text.words)):
         raise _read_only(written)
     try:
         return await session.reader.read(text.sql, [arrow_type(oid) for oid in parameters], session.settings.snapshot())
@@ -109,7 +109,7 @@ async def _statement(session: SqlSession, text: SqlText | None, parameters: Sequ
         raise
 
 
-def _oids(statement: CheckedStatement, given: Sequence[int]) -> Sequence[int]:
+def _resolve_oids(statement: CheckedStatement, given: Sequence[int]) -> Sequence[int]:
     """Return the types of the parameters. Those that the client has named stay."""
     return [
         given[number] if number < len(given) and given[number] else oid_of(kind)
@@ -121,7 +121,7 @@ def _read_only(word: str) -> SqlError:
     return SqlError(f"Cubes are only read here: {word} is not possible.", READ_ONLY)
 
 
-def _written_by(words: Sequence[str]) -> str | None:
+def _find_writing_command(words: Sequence[str]) -> str | None:
     """Return the command behind `WITH …` if it writes."""
     depth = 0
     for word in words:
@@ -136,31 +136,35 @@ async def _explain(session: SqlSession, text: SqlText, parameters: Sequence[int]
     words = text.words
     first = 1
     if words[1:2] == ("(",) and words[2:3] not in {(word,) for word in _QUERIES}:
-        first = _closing(words, 1) + 1
+        first = _find_closing_parenthesis(words, 1) + 1
         if "FORMAT" in words[:first] and "TEXT" not in words[:first]:
             raise SqlError("EXPLAIN answers only in the format TEXT.", UNSUPPORTED)
     while words[first : first + 1] in {("ANALYZE",), ("VERBOSE",)}:
         first += 1
-    statement = await _statement(session, text.part(first), parameters)
+    statement = await _check_query(session, text.part(first), parameters)
 
     async def run(arguments: Sequence[object]) -> CommandResult:
-        present = await _statement(session, text.part(first), parameters)
+        present = await _check_query(session, text.part(first), parameters)
         return CommandResult("EXPLAIN", pa.table({"QUERY PLAN": (await present.explain(arguments)).splitlines()}))
 
-    return ParsedCommand(run, pa.schema({"QUERY PLAN": pa.string()}), _oids(statement, parameters))
+    return ParsedCommand(run, pa.schema({"QUERY PLAN": pa.string()}), _resolve_oids(statement, parameters))
 
 
 async def _copy(session: SqlSession, text: SqlText, parameters: Sequence[int]) -> ParsedCommand:
     """COPY (query) TO STDOUT [option …], or COPY table [(column, …)] TO STDOUT [option …]."""
     words = text.words
     is_query = words[1:2] == ("(",)
-    end = _closing(words, 1) + 1 if is_query else next((n for n, word in enumerate(words) if word in _TO), len(words))
+    end = (
+        _find_closing_parenthesis(words, 1) + 1
+        if is_query
+        else next((n for n, word in enumerate(words) if word in _TO), len(words))
+    )
     if words[end : end + 1] == ("FROM",):
         raise _read_only("COPY … FROM")
     if words[end : end + 2] != ("TO", "STDOUT"):
         raise SqlError("COPY sends rows only TO STDOUT.", UNSUPPORTED)
     form = CopyFormat.of(_copy_options(text.tokens[end + 2 :]))
-    command = await _query(session, text.part(2, end - 1) if is_query else _table_query(text, end), parameters)
+    command = await _query(session, text.part(2, end - 1) if is_query else _build_table_query(text, end), parameters)
 
     async def run(arguments: Sequence[object]) -> CommandResult:
         return replace(await command.run(arguments), tag="COPY")
@@ -171,7 +175,7 @@ async def _copy(session: SqlSession, text: SqlText, parameters: Sequence[int]) -
 _TO = frozenset({"TO", "FROM"})
 
 
-def _closing(words: Sequence[str], first: int) -> int:
+def _find_closing_parenthesis(words: Sequence[str], first: int) -> int:
     """Return the place of the parenthesis that closes another one, or the end of the statement."""
     depth = 0
     for number, word in enumerate(words[first:], first):
@@ -181,7 +185,7 @@ def _closing(words: Sequence[str], first: int) -> int:
     return len(words)
 
 
-def _table_query(text: SqlText, end: int) -> SqlText | None:
+def _build_table_query(text: SqlText, end: int) -> SqlText | None:
     """Return the query for the table before the place `end`, which may have columns behind it."""
     begin = text.words.index("(") if "(" in text.words[:end] else end
     table = text.part(1, begin)
@@ -218,7 +222,7 @@ async def _prepare(session: SqlSession, text: SqlText, _parameters: Sequence[int
         raise incomplete(text)
     first = text.words.index("AS", 2)
     name = text.tokens[1].name
-    command = await _query(session, text.part(first + 1), await _types(session, text.tokens[3 : first - 1]))
+    command = await _query(session, text.part(first + 1), await _read_types(session, text.tokens[3 : first - 1]))
 
     async def run(_: Sequence[object]) -> CommandResult:
         session.add_statement(name, command)
@@ -227,7 +231,7 @@ async def _prepare(session: SqlSession, text: SqlText, _parameters: Sequence[int
     return ParsedCommand(run)
 
 
-async def _types(session: SqlSession, tokens: Sequence[SqlToken]) -> Sequence[int]:
+async def _read_types(session: SqlSession, tokens: Sequence[SqlToken]) -> Sequence[int]:
     """Return the types that a statement names. They are read as those of columns."""
     if not tokens:
         return ()

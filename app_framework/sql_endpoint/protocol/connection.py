@@ -272,7 +272,7 @@ class SqlConnection:
             SqlError: the connection ends.
         """
         is_late = self._work is not None and self._work.expired()
-        error = self._interruption or _timeout(self._session.settings) if is_late else sql_error_of(failure)
+        error = self._interruption or _build_timeout_error(self._session.settings) if is_late else sql_error_of(failure)
         if error is self._end:
             raise error from None
         self._session.fail()
@@ -348,7 +348,7 @@ class SqlConnection:
         self._setup.limits.statement.check_size(size, "The parameters have")
 
         def read() -> tuple[list[object], int]:
-            typed = zip(values, command.parameters, _formats(value_formats, len(values)), strict=True)
+            typed = zip(values, command.parameters, _expand_formats(value_formats, len(values)), strict=True)
             found = [
                 None if raw is None else parameter_value(raw, oid, is_binary=bool(form)) for raw, oid, form in typed
             ]
@@ -356,7 +356,7 @@ class SqlConnection:
 
         arguments, needed = read() if size <= SHORT_CHARS else await asyncio.to_thread(read)
         reservation = self._setup.memory.reserve(needed) if needed > SHORT_CHARS else None
-        formats = _formats(message.int16s(), len(command.columns or ()))
+        formats = _expand_formats(message.int16s(), len(command.columns or ()))
         self._session.add_portal(name, Portal(command, arguments, formats, reservation=reservation))
         self._stream.send(messages.BIND_COMPLETE)
 
@@ -483,7 +483,7 @@ def _description(command: ParsedCommand, formats: Sequence[int]) -> bytes:
     return messages.row_description(command.columns, formats)
 
 
-def _formats(given: Sequence[int], count: int) -> Sequence[int]:
+def _expand_formats(given: Sequence[int], count: int) -> Sequence[int]:
     """Return the format of each value. None means text for all, and a single one holds for all."""
     if len(given) <= 1:
         return list(given or [TEXT_FORMAT]) * count
@@ -492,6 +492,6 @@ def _formats(given: Sequence[int], count: int) -> Sequence[int]:
     return given
 
 
-def _timeout(settings: ConnectionSettings) -> SqlError:
+def _build_timeout_error(settings: ConnectionSettings) -> SqlError:
     limit = f"statement_timeout ({settings['statement_timeout']})"
     return SqlError(f"The statement took longer than {limit}.", INTERRUPTED)

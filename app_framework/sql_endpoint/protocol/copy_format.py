@@ -53,11 +53,11 @@ class CopyFormat:
                 case "NULL" if name != "binary":
                     found = replace(found, null=value)
                 case "DELIMITER" if name != "binary":
-                    found = replace(found, delimiter=_character(option, value))
+                    found = replace(found, delimiter=_require_character(option, value))
                 case "QUOTE" if name == "csv":
-                    found = replace(found, quote=_character(option, value), escape=options.get("ESCAPE", value))
+                    found = replace(found, quote=_require_character(option, value), escape=options.get("ESCAPE", value))
                 case "ESCAPE" if name == "csv":
-                    found = replace(found, escape=_character(option, value))
+                    found = replace(found, escape=_require_character(option, value))
                 case _:
                     raise SqlError(
                         f"COPY in the format {name} has no option {option} {value}".rstrip() + ".", UNSUPPORTED
@@ -72,7 +72,7 @@ class CopyFormat:
     def messages(self, table: pa.Table, zone: str) -> Iterator[bytes | memoryview]:
         """Yield the messages with the rows of a table, one for each row, many in each part."""
         if self.name == "binary":
-            yield from _binary(table)
+            yield from _encode_binary(table)
             return
         if self.has_header:
             names = pa.table([pa.array([name]) for name in table.column_names], names=table.column_names)
@@ -105,23 +105,23 @@ class CopyFormat:
         return pc.if_else(special, pc.binary_join_element_wise(self.quote, doubled, self.quote, ""), texts)
 
 
-def _character(option: str, value: str) -> str:
+def _require_character(option: str, value: str) -> str:
     if len(value.encode()) != 1 or value in "\r\n":
         raise SqlError(f"{option} of COPY must be a single character.", INVALID_VALUE)
     return value
 
 
-def _binary(table: pa.Table) -> Iterator[bytes | memoryview]:
+def _encode_binary(table: pa.Table) -> Iterator[bytes | memoryview]:
     """Yield rows in binary format. The head and the first row are one message, as some drivers expect."""
     head = _SIGNATURE
     for batch in batches(table):
-        first = messages(b"d", _row_parts(batch.slice(0, 1)))
+        first = messages(b"d", _encode_row_parts(batch.slice(0, 1)))
         yield message(b"d", head, bytes(first[_MESSAGE_HEAD:]))
         head = b""
         if batch.num_rows > 1:
-            yield messages(b"d", _row_parts(batch.slice(1)))
+            yield messages(b"d", _encode_row_parts(batch.slice(1)))
     yield message(b"d", head, _TRAILER)
 
 
-def _row_parts(batch: pa.RecordBatch) -> Sequence[np.ndarray | pa.Array]:
+def _encode_row_parts(batch: pa.RecordBatch) -> Sequence[np.ndarray | pa.Array]:
     return row_parts(batch, [BINARY_FORMAT] * batch.num_columns)

@@ -45,7 +45,7 @@ def parameter_value(raw: bytes, oid: int, *, is_binary: bool) -> object:
     kind = element or types.BY_OID.get(oid, types.TEXT)
     try:
         if element is not None:
-            return list(_binary_elements(raw) if is_binary else _text_elements(raw.decode(), element))
+            return list(_decode_binary_elements(raw) if is_binary else _parse_text_elements(raw.decode(), element))
         return _BINARY.get(kind, bytes.decode)(raw) if is_binary else _TEXT.get(kind, str)(raw.decode())
     except (ValueError, ArithmeticError, struct.error):
         name = f"{kind.name}[]" if element else kind.name
@@ -58,7 +58,7 @@ SHOWN_MAX = 100
 _DATED = frozenset({types.DATE, types.TIMESTAMP, types.TIMESTAMPTZ})
 
 
-def _boolean(text: str) -> bool:
+def _parse_boolean(text: str) -> bool:
     word = text.strip().lower()
     if word in {"t", "true", "y", "yes", "on", "1"}:
         return True
@@ -67,7 +67,7 @@ def _boolean(text: str) -> bool:
     raise ValueError(text)
 
 
-def _integer(size: int) -> Callable[[str], int]:
+def _build_integer_parser(size: int) -> Callable[[str], int]:
     def read(text: str) -> int:
         value = int(text)
         value.to_bytes(size, signed=True)
@@ -76,7 +76,7 @@ def _integer(size: int) -> Callable[[str], int]:
     return read
 
 
-def _bytes(text: str) -> bytes:
+def _parse_bytes(text: str) -> bytes:
     r"""Return bytes in hexadecimal digits, or with escapes such as `\000`."""
     if text.startswith("\\x"):
         return bytes.fromhex(text[2:])
@@ -93,10 +93,10 @@ def _date(text: str) -> date:
 
 
 def _timestamp(text: str) -> datetime:
-    return _moment(text).replace(tzinfo=None)
+    return _parse_moment(text).replace(tzinfo=None)
 
 
-def _moment(text: str) -> datetime:
+def _parse_moment(text: str) -> datetime:
     """Return a moment. Without an offset, the statement reads it in the time zone of the connection."""
     # JDBC's `setDate` sends a date with an offset, which Python would refuse, or take for a time of day.
     return datetime.fromisoformat(re.sub(r"^(\d{4}-\d\d-\d\d) *(?=[+Z-])", r"\1 00:00", text.strip()))
@@ -111,21 +111,21 @@ def _interval(text: str) -> object:
     except duckdb.ConversionException as error:
         raise ValueError(text) from error
     months, days, ns = row["v"][0].as_py()
-    return _duration(months, days, ns // 1000)
+    return _build_duration(months, days, ns // 1000)
 
 
-def _duration(months: int, days: int, us: int) -> object:
+def _build_duration(months: int, days: int, us: int) -> object:
     """Keep the parts apart where a timedelta would not: 24 hours are not a day when the clocks change."""
     if months or not 0 <= us < _DAY_MICROSECONDS:
         return pa.MonthDayNano([months, days, us * 1000])
     return timedelta(days=days, microseconds=us)
 
 
-def _text_elements(text: str, kind: PostgresType) -> Iterator[object]:
+def _parse_text_elements(text: str, kind: PostgresType) -> Iterator[object]:
     return (None if element is None else _TEXT.get(kind, str)(element) for element in array_elements(text))
 
 
-def _binary_elements(raw: bytes) -> Iterator[object]:
+def _decode_binary_elements(raw: bytes) -> Iterator[object]:
     """Yield the elements of an array with one dimension."""
     dimensions, _, oid = struct.unpack_from("!iiI", raw)
     if dimensions not in (0, 1):
@@ -147,7 +147,7 @@ _ARRAY_HEAD_BYTES = 20
 """Dimensions, flags, the type of the elements, their number, and the index of the first."""
 
 
-def _unpacked(form: str) -> Callable[[bytes], object]:
+def _build_unpacker(form: str) -> Callable[[bytes], object]:
     return lambda raw: struct.unpack(f"!{form}", raw)[0]
 
 
@@ -166,22 +166,22 @@ def _numeric(raw: bytes) -> Decimal:
 _SPECIAL = {0xC000: "NaN", 0xD000: "Infinity", 0xF000: "-Infinity"}
 
 
-def _microseconds(raw: bytes) -> timedelta:
+def _decode_microseconds(raw: bytes) -> timedelta:
     return timedelta(microseconds=struct.unpack("!q", raw)[0])
 
 
-def _interval_parts(raw: bytes) -> object:
+def _decode_interval(raw: bytes) -> object:
     us, days, months = struct.unpack("!qii", raw)
-    return _duration(months, days, us)
+    return _build_duration(months, days, us)
 
 
 _TEXT: Mapping[PostgresType, Callable[[str], object]] = MappingProxyType(
     {
-        types.BOOL: _boolean,
-        types.BYTEA: _bytes,
-        types.INT2: _integer(2),
-        types.INT4: _integer(4),
-        types.INT8: _integer(8),
+        types.BOOL: _parse_boolean,
+        types.BYTEA: _parse_bytes,
+        types.INT2: _build_integer_parser(2),
+        types.INT4: _build_integer_parser(4),
+        types.INT8: _build_integer_parser(8),
         types.OID: int,
         types.FLOAT4: float,
         types.FLOAT8: float,
@@ -189,7 +189,7 @@ _TEXT: Mapping[PostgresType, Callable[[str], object]] = MappingProxyType(
         types.DATE: _date,
         types.TIME: time.fromisoformat,
         types.TIMESTAMP: _timestamp,
-        types.TIMESTAMPTZ: _moment,
+        types.TIMESTAMPTZ: _parse_moment,
         types.INTERVAL: _interval,
         types.UUID: uuid.UUID,
     }
@@ -197,20 +197,20 @@ _TEXT: Mapping[PostgresType, Callable[[str], object]] = MappingProxyType(
 
 _BINARY: Mapping[PostgresType, Callable[[bytes], object]] = MappingProxyType(
     {
-        types.BOOL: _unpacked("?"),
+        types.BOOL: _build_unpacker("?"),
         types.BYTEA: bytes,
-        types.INT2: _unpacked("h"),
-        types.INT4: _unpacked("i"),
-        types.INT8: _unpacked("q"),
-        types.OID: _unpacked("I"),
-        types.FLOAT4: _unpacked("f"),
-        types.FLOAT8: _unpacked("d"),
+        types.INT2: _build_unpacker("h"),
+        types.INT4: _build_unpacker("i"),
+        types.INT8: _build_unpacker("q"),
+        types.OID: _build_unpacker("I"),
+        types.FLOAT4: _build_unpacker("f"),
+        types.FLOAT8: _build_unpacker("d"),
         types.NUMERIC: _numeric,
         types.DATE: lambda raw: _EPOCH.date() + timedelta(days=struct.unpack("!i", raw)[0]),
-        types.TIME: lambda raw: (_EPOCH + _microseconds(raw)).time(),
-        types.TIMESTAMP: lambda raw: _EPOCH + _microseconds(raw),
-        types.TIMESTAMPTZ: lambda raw: _EPOCH.replace(tzinfo=UTC) + _microseconds(raw),
-        types.INTERVAL: _interval_parts,
+        types.TIME: lambda raw: (_EPOCH + _decode_microseconds(raw)).time(),
+        types.TIMESTAMP: lambda raw: _EPOCH + _decode_microseconds(raw),
+        types.TIMESTAMPTZ: lambda raw: _EPOCH.replace(tzinfo=UTC) + _decode_microseconds(raw),
+        types.INTERVAL: _decode_interval,
         types.UUID: lambda raw: uuid.UUID(bytes=raw),
     }
 )

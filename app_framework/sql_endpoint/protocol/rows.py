@@ -80,14 +80,14 @@ def _joined(parts: Sequence[Values]) -> Iterator[Values]:
             fixed.append(part)
             continue
         if fixed:
-            yield _records(fixed)
+            yield _pack_records(fixed)
             fixed = []
         yield part
     if fixed:
-        yield _records(fixed)
+        yield _pack_records(fixed)
 
 
-def _records(columns: Sequence[np.ndarray[Any, Any]]) -> np.ndarray[Any, Any]:
+def _pack_records(columns: Sequence[np.ndarray[Any, Any]]) -> np.ndarray[Any, Any]:
     records = np.empty(len(columns[0]), [(f"f{number}", column.dtype) for number, column in enumerate(columns)])
     for number, column in enumerate(columns):
         records[f"f{number}"] = column

@@ -116,7 +116,11 @@ class SqlSession:
     @property
     def status(self) -> Status:
         """The state of the transaction."""
-        return "I" if self.transaction is None else "E" if self._has_failed else "T"
+        if self.transaction is None:
+            return "I"
+        if self._has_failed:
+            return "E"
+        return "T"
 
     async def run(self, portal: Portal, *, can_go_back: bool = True) -> None:
         """Run the command of a portal, unless it has run.
@@ -130,7 +134,7 @@ class SqlSession:
             self.check_transaction()
         result = await portal.command.run(portal.arguments)
         if result.rows is not None:
-            rows = _as_described(result.rows, portal.command.columns)
+            rows = _cast_as_described(result.rows, portal.command.columns)
             portal.cursor = self._memory.keep(ResultCursor(rows, can_go_back=can_go_back))
         portal.tag = result.tag
 
@@ -248,7 +252,7 @@ class SqlSession:
             self.portals = {name: portal for name, portal in self.portals.items() if portal.is_held}
 
 
-def _as_described(rows: pa.Table, columns: pa.Schema | None) -> pa.Table:
+def _cast_as_described(rows: pa.Table, columns: pa.Schema | None) -> pa.Table:
     """Return rows with the types that were described to the client before the statement ran.
 
     Raises:
@@ -258,10 +262,10 @@ def _as_described(rows: pa.Table, columns: pa.Schema | None) -> pa.Table:
     if columns is None or rows.schema.types == columns.types:
         return rows
     pairs = zip(rows.columns, columns.types, strict=True)
-    return pa.Table.from_arrays([_as_type(column, kind) for column, kind in pairs], columns.names)
+    return pa.Table.from_arrays([_cast_column(column, kind) for column, kind in pairs], columns.names)
 
 
-def _as_type(column: pa.ChunkedArray, kind: pa.DataType) -> pa.ChunkedArray:
+def _cast_column(column: pa.ChunkedArray, kind: pa.DataType) -> pa.ChunkedArray:
     if oid_of(column.type) == oid_of(kind):
         return column
     if not (_is_number(column.type) and _is_number(kind)):

@@ -67,17 +67,17 @@ def _read_modes(session: SqlSession, words: Sequence[str], text: SqlText, *, is_
 
 def _commit(session: SqlSession, text: SqlText) -> ParsedCommand:
     """{COMMIT | END} [WORK | TRANSACTION]."""
-    return _ending(session, text, commits=True)
+    return _parse_transaction_end(session, text, commits=True)
 
 
 def _rollback(session: SqlSession, text: SqlText) -> ParsedCommand:
     """{ROLLBACK | ABORT} [WORK | TRANSACTION] [TO [SAVEPOINT] name]."""
     if "TO" not in text.words:
-        return _ending(session, text, commits=False)
+        return _parse_transaction_end(session, text, commits=False)
     return done(lambda: session.return_to(text.tokens[-1].name), "ROLLBACK", ends_transaction=True)
 
 
-def _ending(session: SqlSession, text: SqlText, *, commits: bool) -> ParsedCommand:
+def _parse_transaction_end(session: SqlSession, text: SqlText, *, commits: bool) -> ParsedCommand:
     if set(text.words[1:]) - {"WORK", "TRANSACTION", "AND", "NO", "CHAIN"} or text.words[-2:] == ("AND", "CHAIN"):
         raise incomplete(text)
 
@@ -117,7 +117,7 @@ def _set(session: SqlSession, text: SqlText) -> ParsedCommand:
             raise SqlError("A connection keeps its user.", "42501", "Connect again as the other one.")
         case ["SESSION" | "LOCAL", *_]:
             first = 2
-    name, values = _assignment(text.tokens[first:])
+    name, values = _split_assignment(text.tokens[first:])
     if not name or not values:
         raise incomplete(text)
     value = (
@@ -129,7 +129,7 @@ def _set(session: SqlSession, text: SqlText) -> ParsedCommand:
     return done(lambda: session.settings.set(name, value, is_local=is_local), "SET")
 
 
-def _assignment(tokens: Sequence[SqlToken]) -> tuple[str, Sequence[SqlToken]]:
+def _split_assignment(tokens: Sequence[SqlToken]) -> tuple[str, Sequence[SqlToken]]:
     """Return the name of a setting and the tokens of its value."""
     match [token.word for token in tokens[:2]]:
         case ["TIME", "ZONE"]:
@@ -148,7 +148,7 @@ def _value(tokens: Sequence[SqlToken]) -> str:
 def _reset(session: SqlSession, text: SqlText) -> ParsedCommand:
     if text.words[1:] == ("ALL",):
         return done(session.settings.reset, "RESET")
-    name, _ = _assignment(text.tokens[1:])
+    name, _ = _split_assignment(text.tokens[1:])
     if not name:
         raise incomplete(text)
     return done(lambda: session.settings.set(name, None), "RESET")
@@ -157,8 +157,8 @@ def _reset(session: SqlSession, text: SqlText) -> ParsedCommand:
 def _show(session: SqlSession, text: SqlText) -> ParsedCommand:
     """SHOW name, or SHOW ALL."""
     if text.words[1:] == ("ALL",):
-        return _rows(lambda: _all_settings(session), pa.schema({"name": pa.string(), "setting": pa.string()}), "SHOW")
-    name = _SHOWN.get(text.words[1:]) or _assignment(text.tokens[1:])[0]
+        return _rows(lambda: _list_settings(session), pa.schema({"name": pa.string(), "setting": pa.string()}), "SHOW")
+    name = _SHOWN.get(text.words[1:]) or _split_assignment(text.tokens[1:])[0]
     if not name:
         raise incomplete(text)
     session.settings.show(name)
@@ -175,7 +175,7 @@ _SHOWN = MappingProxyType(
 _TITLES = MappingProxyType({"datestyle": "DateStyle", "intervalstyle": "IntervalStyle", "timezone": "TimeZone"})
 
 
-def _all_settings(session: SqlSession) -> pa.Table:
+def _list_settings(session: SqlSession) -> pa.Table:
     return pa.table({"name": list(session.settings), "setting": list(session.settings.values())})
 
 

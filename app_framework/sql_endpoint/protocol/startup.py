@@ -67,7 +67,7 @@ async def read_startup(stream: ClientStream, tls: ssl.SSLContext | None) -> Star
     options = [name for name in parameters if name.startswith(_PROTOCOL_OPTION)]
     if code != PROTOCOL or options:
         stream.send(negotiate_version(options))
-    return _startup(parameters)
+    return _build_startup(parameters)
 
 
 def _parameters(message: MessageReader) -> dict[str, str]:
@@ -77,7 +77,7 @@ def _parameters(message: MessageReader) -> dict[str, str]:
     return found
 
 
-def _startup(parameters: Mapping[str, str]) -> Startup:
+def _build_startup(parameters: Mapping[str, str]) -> Startup:
     if parameters.get("replication", "false").lower() not in {"false", "off", "no", "0"}:
         raise SqlError("Cubes have no replication.", UNSUPPORTED)
     if not parameters.get("user"):

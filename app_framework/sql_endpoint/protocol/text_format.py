@@ -41,10 +41,10 @@ def text_values(column: pa.Array, zone: str = UTC) -> pa.Array:
     if pa.types.is_dictionary(column.type):
         column = column.dictionary_decode()
     if is_array(column.type):
-        return _arrays(column, zone)
+        return _format_arrays(column, zone)
     kind = postgres_type(column.type)
     if kind is types.TIMESTAMPTZ:
-        return _moments(column, zone)
+        return _format_moments(column, zone)
     convert = _CONVERSIONS.get(kind)
     if convert is not None:
         return convert(column)
@@ -81,11 +81,11 @@ def is_negative(column: pa.Array) -> pa.Array:
     return pc.less(column, pa.scalar(Decimal(0), column.type))
 
 
-def _booleans(column: pa.Array) -> pa.Array:
+def _format_booleans(column: pa.Array) -> pa.Array:
     return pc.if_else(column, "t", "f")
 
 
-def _floats(column: pa.Array) -> pa.Array:
+def _format_floats(column: pa.Array) -> pa.Array:
     texts = column.cast(pa.string())
     if pc.all(pc.is_finite(column), min_count=0).as_py():
         return texts
@@ -94,7 +94,7 @@ def _floats(column: pa.Array) -> pa.Array:
     return texts
 
 
-def _decimals(column: pa.Array) -> pa.Array:
+def _format_decimals(column: pa.Array) -> pa.Array:
     texts = column.cast(pa.string())
     if not pa.types.is_decimal(column.type) or not pc.any(pc.match_substring(texts, "E")).as_py():
         return texts
@@ -106,35 +106,35 @@ def _decimals(column: pa.Array) -> pa.Array:
     return pc.binary_join_element_wise(sign, parts[0], ".", parts[1], "")
 
 
-def _dates(column: pa.Array) -> pa.Array:
+def _format_dates(column: pa.Array) -> pa.Array:
     column = column.cast(pa.date32())
-    return _calendar_text(column, column.cast(pa.int32()), 1)
+    return _format_calendar_values(column, column.cast(pa.int32()), 1)
 
 
-def _timestamps(column: pa.Array) -> pa.Array:
+def _format_timestamps(column: pa.Array) -> pa.Array:
     column = microseconds(column)
-    return _calendar_text(column, column.cast(pa.int64()), _DAY_US)
+    return _format_calendar_values(column, column.cast(pa.int64()), _DAY_US)
 
 
-def _moments(column: pa.Array, zone: str) -> pa.Array:
+def _format_moments(column: pa.Array, zone: str) -> pa.Array:
     """Return moments in a time zone with its offset, such as `2024-07-01 12:00:00+02`."""
     moments = microseconds(column).cast(pa.int64())
     if zone == UTC:
-        return _calendar_text(moments.cast(pa.timestamp("us")), moments, _DAY_US, "+00")
+        return _format_calendar_values(moments.cast(pa.timestamp("us")), moments, _DAY_US, "+00")
     # Arrow knows the offsets of the years that it can write. Others have the offset of the nearest one.
     known = pc.min_element_wise(moments, (_LAST_DAY - 1) * _DAY_US, skip_nulls=False)
     known = pc.max_element_wise(known, (_FIRST_DAY + 1) * _DAY_US, skip_nulls=False)
     offsets = pc.subtract(pc.local_timestamp(known.cast(pa.timestamp("us", zone))).cast(pa.int64()), known)
     local = pc.if_else(_is_finite(moments), pc.add(pc.if_else(_is_finite(moments), moments, 0), offsets), moments)
     found = offsets.dictionary_encode()
-    names = pa.array([_offset_text(offset // 1_000_000) for offset in found.dictionary.to_pylist()], pa.string())
-    return _calendar_text(local.cast(pa.timestamp("us")), local, _DAY_US, names.take(found.indices))
+    names = pa.array([_format_offset(offset // 1_000_000) for offset in found.dictionary.to_pylist()], pa.string())
+    return _format_calendar_values(local.cast(pa.timestamp("us")), local, _DAY_US, names.take(found.indices))
 
 
-def _offset_text(seconds: int) -> str:
+def _format_offset(seconds: int) -> str:
     """Return the offset of a time zone.
 
-    >>> _offset_text(7200), _offset_text(-12600), _offset_text(3921)
+    >>> _format_offset(7200), _format_offset(-12600), _format_offset(3921)
     ('+02', '-03:30', '+01:05:21')
     """
     minutes, rest = divmod(abs(seconds), 60)
@@ -150,7 +150,7 @@ def _is_finite(moments: pa.Array) -> pa.Array:
     return pc.and_(pc.less(moments, end), pc.greater(moments, -end))
 
 
-def _calendar_text(column: pa.Array, numbers: pa.Array, day: int, offset: pa.Array | str = "") -> pa.Array:
+def _format_calendar_values(column: pa.Array, numbers: pa.Array, day: int, offset: pa.Array | str = "") -> pa.Array:
     """Return dates or timestamps as texts, also those before the year 1 and after 9999.
 
     Args:
@@ -161,15 +161,15 @@ def _calendar_text(column: pa.Array, numbers: pa.Array, day: int, offset: pa.Arr
     """
     ends = pc.min_max(numbers).as_py()
     if ends["min"] is None or (_FIRST_DAY * day <= ends["min"] and ends["max"] < (_LAST_DAY + 1) * day):
-        texts = _without_zeros(column.cast(pa.string()))
+        texts = _strip_zeros(column.cast(pa.string()))
         return pc.binary_join_element_wise(texts, offset, "") if isinstance(offset, pa.Array) or offset else texts
     # DuckDB writes 0044-03-15 (BC) 12:00:00.
-    texts = pc.binary_join_element_wise(_by_duckdb(column, "CAST(v AS VARCHAR)"), offset, "")
+    texts = pc.binary_join_element_wise(_evaluate_in_duckdb(column, "CAST(v AS VARCHAR)"), offset, "")
     texts = pc.replace_substring_regex(texts, r"^(.*) \(BC\)(.*)$", r"\1\2 BC")
     return pc.replace_substring_regex(texts, "^(-?infinity).*$", r"\1")
 
 
-def _without_zeros(texts: pa.Array) -> pa.Array:
+def _strip_zeros(texts: pa.Array) -> pa.Array:
     """Return times without zeros at the end of their fractions, as PostgreSQL writes them."""
     if not pc.any(pc.match_substring(texts, ".")).as_py():
         return texts
@@ -177,19 +177,19 @@ def _without_zeros(texts: pa.Array) -> pa.Array:
 
 
 def _times(column: pa.Array) -> pa.Array:
-    return _without_zeros(column.cast(pa.time64("us"), safe=column.type != pa.time64("ns")).cast(pa.string()))
+    return _strip_zeros(column.cast(pa.time64("us"), safe=column.type != pa.time64("ns")).cast(pa.string()))
 
 
-def _intervals(column: pa.Array) -> pa.Array:
+def _format_intervals(column: pa.Array) -> pa.Array:
     """Return intervals such as `1 year 2 mons 3 days 04:05:06.5`."""
-    return _by_duckdb(column, text_template("interval").replace("$1", "CAST(v AS INTERVAL)"))
+    return _evaluate_in_duckdb(column, text_template("interval").replace("$1", "CAST(v AS INTERVAL)"))
 
 
-def _documents(column: pa.Array) -> pa.Array:
-    return column if pa.types.is_string(column.type) else _by_duckdb(column, "CAST(to_json(v) AS VARCHAR)")
+def _format_documents(column: pa.Array) -> pa.Array:
+    return column if pa.types.is_string(column.type) else _evaluate_in_duckdb(column, "CAST(to_json(v) AS VARCHAR)")
 
 
-def _bytes(column: pa.Array) -> pa.Array:
+def _format_bytes(column: pa.Array) -> pa.Array:
     r"""Return bytes in hexadecimal digits behind `\x`."""
     column = column.cast(pa.binary())
     offsets = np.frombuffer(column.buffers()[1], "i4")[column.offset :][: len(column) + 1]
@@ -203,8 +203,8 @@ def _bytes(column: pa.Array) -> pa.Array:
 _HEXADECIMAL = np.array([f"{value:02x}".encode() for value in range(256)], "S2")
 
 
-def _uuids(column: pa.Array) -> pa.Array:
-    digits = pc.utf8_slice_codeunits(_bytes(column.storage), 2)
+def _format_uuids(column: pa.Array) -> pa.Array:
+    digits = pc.utf8_slice_codeunits(_format_bytes(column.storage), 2)
     ends = (0, 8, 12, 16, 20, 32)
     parts = [pc.utf8_slice_codeunits(digits, start, stop) for start, stop in pairwise(ends)]
     return pc.binary_join_element_wise(*parts, "-")
@@ -214,7 +214,7 @@ _QUOTED = r'^$|[{}",\\\s]|^(?i:null)$'
 """The elements of an array that are written in quotes."""
 
 
-def _arrays(column: pa.Array, zone: str) -> pa.Array:
+def _format_arrays(column: pa.Array, zone: str) -> pa.Array:
     """Return lists such as `{1,2,NULL,"a b"}`."""
     column = column.cast(pa.list_(column.type.value_type))
     elements = text_values(column.flatten(), zone)
@@ -234,7 +234,7 @@ def lists_of(column: pa.Array, elements: pa.Array) -> pa.Array:
     return pc.if_else(column.is_valid(), lists, None)
 
 
-def _by_duckdb(column: pa.Array, expression: str) -> pa.Array:
+def _evaluate_in_duckdb(column: pa.Array, expression: str) -> pa.Array:
     """Return the result of an expression of DuckDB for the values `v`, for types that Arrow cannot write."""
     relation = database().cursor().from_arrow(pa.table({"v": column}))
     return relation.project(expression).to_arrow_table().column(0).combine_chunks().cast(pa.string())
@@ -251,16 +251,16 @@ _PLAIN = frozenset({types.BOOL, types.INT2, types.INT4, types.INT8, types.FLOAT4
 
 _CONVERSIONS: Mapping[PostgresType, Callable[[pa.Array], pa.Array]] = MappingProxyType(
     {
-        types.BOOL: _booleans,
-        types.FLOAT4: _floats,
-        types.FLOAT8: _floats,
-        types.NUMERIC: _decimals,
-        types.DATE: _dates,
+        types.BOOL: _format_booleans,
+        types.FLOAT4: _format_floats,
+        types.FLOAT8: _format_floats,
+        types.NUMERIC: _format_decimals,
+        types.DATE: _format_dates,
         types.TIME: _times,
-        types.TIMESTAMP: _timestamps,
-        types.INTERVAL: _intervals,
-        types.BYTEA: _bytes,
-        types.UUID: _uuids,
-        types.JSON: _documents,
+        types.TIMESTAMP: _format_timestamps,
+        types.INTERVAL: _format_intervals,
+        types.BYTEA: _format_bytes,
+        types.UUID: _format_uuids,
+        types.JSON: _format_documents,
     }
 )

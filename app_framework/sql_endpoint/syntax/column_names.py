@@ -66,26 +66,26 @@ def _name(node: Node, statement: bytes) -> tuple[str, bool]:
             name = node["column_names"][-1]
             return (name.lower() if name.lower() in CALLS_WITHOUT_BRACKETS else name), True
         case "FUNCTION":
-            name = _of_call(node, statement)
+            name = _name_call(node, statement)
             return name, bool(name)
         case "WINDOW":
             return name_of(node)[-1].replace("count_star", "count"), True
         case "CAST":
-            return _of_cast(node, statement)
+            return _name_cast(node, statement)
         case "COLLATE":
             return _name(node["child"], statement)
         case "CASE":
             name, is_good = _name(node["else_expr"], statement)
             return (name, True) if is_good else ("case", False)
         case "SUBQUERY":
-            return _of_subquery(node, statement)
+            return _name_subquery(node, statement)
         case "OPERATOR":
-            return _of_operator(node, statement)
+            return _name_operator(node, statement)
         case _:
             return "", False
 
 
-def _of_call(node: Node, statement: bytes) -> str:
+def _name_call(node: Node, statement: bytes) -> str:
     name = name_of(node)[-1]
     if name == "timezone":
         return name
@@ -104,7 +104,7 @@ def _of_call(node: Node, statement: bytes) -> str:
     return "" if node["is_operator"] or name.startswith("regexp_") else name
 
 
-def _of_cast(node: Node, statement: bytes) -> tuple[str, bool]:
+def _name_cast(node: Node, statement: bytes) -> tuple[str, bool]:
     written = _CALL.match(statement, place_of(node) or 0)
     if written and written[1].lower() == b"date":  # the parser reads date(x) as a cast
         return "date", True
@@ -122,7 +122,7 @@ def _of_cast(node: Node, statement: bytes) -> tuple[str, bool]:
     return _TYPES.get(found, found), False
 
 
-def _of_subquery(node: Node, statement: bytes) -> tuple[str, bool]:
+def _name_subquery(node: Node, statement: bytes) -> tuple[str, bool]:
     if node["subquery_type"] == "EXISTS":
         return "exists", True
     if node["subquery_type"] != "SCALAR":
@@ -137,7 +137,7 @@ def _of_subquery(node: Node, statement: bytes) -> tuple[str, bool]:
     return (first["alias"], True) if first["alias"] else _name(first, statement)
 
 
-def _of_operator(node: Node, statement: bytes) -> tuple[str, bool]:
+def _name_operator(node: Node, statement: bytes) -> tuple[str, bool]:
     match node["type"]:
         case "OPERATOR_COALESCE":
             return "coalesce", True

@@ -29,22 +29,22 @@ def column(*names: str) -> Node:
 
 def text(value: str) -> Node:
     """Return a string."""
-    return _constant("STRING", value)
+    return _build_constant("STRING", value)
 
 
 def number(value: int | str) -> Node:
     """Return a number, from its digits if it has a fraction."""
-    return _constant("INTEGER" if isinstance(value, int) else "NUMERIC", str(value))
+    return _build_constant("INTEGER" if isinstance(value, int) else "NUMERIC", str(value))
 
 
 def null() -> Node:
     """Return NULL."""
-    return _constant("NULL_LITERAL", "")
+    return _build_constant("NULL_LITERAL", "")
 
 
 def boolean(value: bool) -> Node:
     """Return true or false."""
-    return _constant("BOOLEAN", "true" if value else "false")
+    return _build_constant("BOOLEAN", "true" if value else "false")
 
 
 def operator(kind: str, *operands: Node) -> Node:
@@ -59,15 +59,15 @@ def compare(kind: str, left: Node, right: Node) -> Node:
 
 def all_of(conditions: Sequence[Node]) -> Node:
     """Return the condition that all of some others hold."""
-    return _conjunction("CONJUNCTION_AND", conditions or [boolean(True)])
+    return _build_conjunction("CONJUNCTION_AND", conditions or [boolean(True)])
 
 
 def any_of(conditions: Sequence[Node]) -> Node:
     """Return the condition that one of some others holds."""
-    return _conjunction("CONJUNCTION_OR", conditions or [boolean(False)])
+    return _build_conjunction("CONJUNCTION_OR", conditions or [boolean(False)])
 
 
-def _conjunction(kind: str, conditions: Sequence[Node]) -> Node:
+def _build_conjunction(kind: str, conditions: Sequence[Node]) -> Node:
     if len(conditions) == 1:
         return conditions[0]
     return {"class": "CONJUNCTION", "type": kind, "alias": "", "children": list(conditions)}
@@ -290,7 +290,7 @@ def limited_nesting() -> Iterator[None]:
         raise SqlError(NESTED_TOO_DEEPLY, TOO_LARGE) from None
 
 
-def _constant(kind: str, value: str) -> Node:
+def _build_constant(kind: str, value: str) -> Node:
     return {
         "class": "CONSTANT",
         "type": "VALUE_CONSTANT",

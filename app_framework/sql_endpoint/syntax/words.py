@@ -78,12 +78,12 @@ def _tokens(sql: str) -> Iterator[re.Match[str]]:
     while token := _TOKENS.search(sql, place):
         place = token.end()
         if token[0] == "/*":
-            place = _end_of_comment(sql, place)
+            place = _find_comment_end(sql, place)
         else:
             yield token
 
 
-def _end_of_comment(sql: str, place: int) -> int:
+def _find_comment_end(sql: str, place: int) -> int:
     """Return the place behind a comment, which can have comments in it."""
     depth = 1
     while depth and (delimiter := _COMMENT.search(sql, place)):

@@ -62,7 +62,7 @@ class AggregateWriter:
         if function.startswith("quantile_"):
             return self._percentile(call, arguments[0], orders[0])
         if len(arguments) != 1:
-            raise _refusal(call)
+            raise _build_refusal(call)
         if not self._has_measure(arguments[0]):
             return self._of_levels(call, arguments[0], where)
         if function == "sum" and not call["distinct"] and uncast(arguments[0])["class"] != "COLUMN_REF":
@@ -71,7 +71,7 @@ class AggregateWriter:
 
     def count_rows(self, where: Node | None) -> Node:
         """Return the number of rows of a group that pass a condition."""
-        return _or_zero(self._measure("", where)) if where else self._measure("", None)
+        return _default_to_zero(self._measure("", where)) if where else self._measure("", None)
 
     # Measures
 
@@ -79,7 +79,7 @@ class AggregateWriter:
         function = name_of(call)[-1]
         if argument["class"] == "COLUMN_REF":
             found = self._measure(self._checked(call, argument, is_lenient=self._is_lenient), where)
-            return _or_zero(found) if function == "count" and where else found
+            return _default_to_zero(found) if function == "count" and where else found
         if argument["class"] != "CASE" or len(argument["case_checks"]) != 1:
             raise self._no_identity(call, argument)
         (check,) = argument["case_checks"]
@@ -87,7 +87,7 @@ class AggregateWriter:
         when = check["when_expr"]
         then = uncast(check["then_expr"])
         if tree.is_null(otherwise) and self._has_measure(then) and not self._has_measure(when):
-            return self._of_measure(call, then, _both(where, when))
+            return self._of_measure(call, then, _add_condition(where, when))
         tested = when["children"][0] if when["type"] == "OPERATOR_IS_NULL" else {}
         name = tested.get("column_names", [""])[-1]
         is_distinct = self._kinds.get(name) == "count_distinct"
@@ -135,10 +135,10 @@ class AggregateWriter:
             when = check["when_expr"]
             if self._has_measure(when):
                 raise self._no_identity(call, case)
-            before.append(_both(rest, when))
+            before.append(_add_condition(rest, when))
             if not tree.is_null(check["then_expr"]):
                 parts.append(self._sum(call, check["then_expr"], before[-1]))
-            rest = _both(rest, tree.compare("COMPARE_DISTINCT_FROM", self._copy(when), tree.boolean(True)))
+            rest = _add_condition(rest, tree.compare("COMPARE_DISTINCT_FROM", self._copy(when), tree.boolean(True)))
         otherwise = case["else_expr"]
         if reads_columns(otherwise):
             parts.append(self._sum(call, otherwise, rest))
@@ -148,7 +148,7 @@ class AggregateWriter:
         if len(parts) == 1:
             return parts[0]
         known = tree.any_of([tree.operator("OPERATOR_IS_NOT_NULL", self._copy(part)) for part in parts])
-        return tree.case([(known, reduce(lambda a, b: tree.call("+", arguments=[a, b]), map(_or_zero, parts)))])
+        return tree.case([(known, reduce(lambda a, b: tree.call("+", arguments=[a, b]), map(_default_to_zero, parts)))])
 
     def _checked(self, call: Node, column: Node, *, is_lenient: bool) -> str:
         """Return the measure that an aggregate function reads, if the function is that measure's aggregation."""
@@ -168,12 +168,12 @@ class AggregateWriter:
         raise SqlError(text, UNSUPPORTED, hint, locate(call))
 
     def _no_identity(self, call: Node, argument: Node) -> SqlError:
-        name = next(filter(self._kinds.__contains__, _columns_of(argument)))
+        name = next(filter(self._kinds.__contains__, _list_columns(argument)))
         text = f"{name!r} is a measure, and {name_of(call)[-1].upper()} cannot compute with it row by row."
         return SqlError(text, UNSUPPORTED, "Write MEASURE(…) and compute with its value.", locate(call))
 
     def _has_measure(self, node: Node) -> bool:
-        return any(column in self._kinds for column in _columns_of(node))
+        return any(column in self._kinds for column in _list_columns(node))
 
     # Levels
 
@@ -181,7 +181,7 @@ class AggregateWriter:
         function = name_of(call)[-1]
         is_distinct = bool(call["distinct"])
         if function not in OF_LEVELS:
-            raise _refusal(call)
+            raise _build_refusal(call)
         if reads_columns(argument):
             return self._level(LevelRead("", function, argument, is_distinct and function not in OF_MEMBERS, where))
         rows = self.count_rows(where)
@@ -191,7 +191,7 @@ class AggregateWriter:
         if function == "sum" and not is_distinct:
             return self._times(argument, rows)
         if function not in ("sum", "avg", *OF_MEMBERS):
-            raise _refusal(call)
+            raise _build_refusal(call)
         return self._if_rows(argument, where)
 
     def _percentile(self, call: Node, fraction: Node, order: Node) -> Node:
@@ -200,7 +200,7 @@ class AggregateWriter:
         if self._has_measure(argument):
             raise self._no_identity(call, argument)
         if not written or order["type"] == "DESCENDING" or not reads_columns(argument):
-            raise _refusal(call)
+            raise _build_refusal(call)
         return self._level(
             LevelRead("", name_of(call)[-1], argument, where=call.get("filter"), fraction=float(written))
         )
@@ -210,7 +210,7 @@ class AggregateWriter:
         value, *others = arguments
         is_own_order = all(key_of(order["expression"]) == key_of(value) for order in orders)
         if self._has_measure(value) or not reads_columns(value) or reads_columns(others) or not is_own_order:
-            raise _refusal(call)
+            raise _build_refusal(call)
         members = self._level(LevelRead("", "list", value, distinct=True, where=call.get("filter")))
         source = tree.subquery(tree.select(tree.call("unnest", arguments=[members])), "members", ["member"])
         sort = [{**order, "expression": tree.column("members", "member")} for order in orders or [_ASCENDING]]
@@ -250,19 +250,19 @@ class AggregateWriter:
 _ASCENDING = {"type": "ORDER_DEFAULT", "null_order": "ORDER_DEFAULT"}
 
 
-def _columns_of(node: Node) -> list[str]:
+def _list_columns(node: Node) -> list[str]:
     return [part["column_names"][-1] for part in own_nodes(node) if part.get("class") == "COLUMN_REF"]
 
 
-def _both(where: Node | None, condition: Node) -> Node:
+def _add_condition(where: Node | None, condition: Node) -> Node:
     return tree.all_of([where, condition]) if where else condition
 
 
-def _or_zero(value: Node) -> Node:
+def _default_to_zero(value: Node) -> Node:
     return tree.operator("OPERATOR_COALESCE", value, tree.number(0))
 
 
-def _refusal(call: Node) -> RowsNeededError:
+def _build_refusal(call: Node) -> RowsNeededError:
     name = name_of(call)[-1].replace("quantile_", "percentile_")
     text = f"This form of {name} over the rows of a cube is not supported with these measures."
     return RowsNeededError(text, UNSUPPORTED, "Compute it in a subquery of its own, without measures.", locate(call))

@@ -104,13 +104,15 @@ class Constants:
         kinds = node.get(COMPARISONS) or [node["comparison_type"]] * len(sides)
         if len(sides) == 1:
             return _compare_with_any(sides[0], kinds[0], rows.column(0))
-        values = dict.fromkeys(zip(*(_values_of(column) for column in rows.columns), strict=True))
+        values = dict.fromkeys(zip(*(_read_values(column) for column in rows.columns), strict=True))
         parts = [
             (side, kind, arrow_type) for side, kind, arrow_type in zip(sides, kinds, rows.schema.types, strict=False)
         ]
         return tree.any_of(
             [
-                tree.all_of([tree.compare(k, side, _literal(v, t)) for (side, k, t), v in zip(parts, row, strict=True)])
+                tree.all_of(
+                    [tree.compare(k, side, _build_literal(v, t)) for (side, k, t), v in zip(parts, row, strict=True)]
+                )
                 for row in values
             ]
         )
@@ -130,27 +132,29 @@ class Constants:
             return {**node, "column_names": [name(node["column_names"][-1])]}
         if "class" in node and not _is_literal(node) and not reads_columns(node):
             found = self._computed(node)
-            return _literal(_values_of(found)[0], found.type, is_cast=True)
+            return _build_literal(_read_values(found)[0], found.type, is_cast=True)
         return {key: self.folded(value, name) for key, value in node.items()}
 
 
 def _compare_with_any(side: Node, kind: str, column: pa.ChunkedArray) -> Node:
     """Return the condition that a comparison holds with one of some values. It reads `side` even without values."""
-    values = list(dict.fromkeys(_values_of(column)))
+    values = list(dict.fromkeys(_read_values(column)))
     known = [value for value in values if value is not None]
     never = tree.all_of([tree.operator("OPERATOR_IS_NULL", side), tree.boolean(False)])
     if kind == "COMPARE_EQUAL":
         return (
-            tree.operator("COMPARE_IN", side, *(_literal(value, column.type) for value in values)) if values else never
+            tree.operator("COMPARE_IN", side, *(_build_literal(value, column.type) for value in values))
+            if values
+            else never
         )
     if kind == "COMPARE_NOT_DISTINCT_FROM":  # only where null counts as false
         among = _compare_with_any(side, "COMPARE_EQUAL", column.drop_null())
         return tree.any_of([among, tree.operator("OPERATOR_IS_NULL", side)]) if None in values else among
     deciding = [*([min(known), max(known)] if known else []), *([None] if None in values else [])]
-    return tree.any_of([tree.compare(kind, side, _literal(value, column.type)) for value in deciding] or [never])
+    return tree.any_of([tree.compare(kind, side, _build_literal(value, column.type)) for value in deciding] or [never])
 
 
-def _values_of(column: pa.ChunkedArray) -> list[Any]:
+def _read_values(column: pa.ChunkedArray) -> list[Any]:
     try:
         return list(column.to_pylist())
     except OverflowError:
@@ -164,11 +168,13 @@ def _is_literal(node: Node) -> bool:
     return bool(node["class"] == "CONSTANT")
 
 
-def _literal(value: object, arrow: pa.DataType, *, is_cast: bool = False) -> Node:
+def _build_literal(value: object, arrow: pa.DataType, *, is_cast: bool = False) -> Node:
     """Return a value as an expression. Numbers in comparisons need no cast."""
     kind = type_of_arrow(arrow)
     if isinstance(value, list):
-        return tree.call("list_value", arguments=[_literal(item, arrow.value_type, is_cast=True) for item in value])
+        return tree.call(
+            "list_value", arguments=[_build_literal(item, arrow.value_type, is_cast=True) for item in value]
+        )
     if isinstance(value, bool):
         return tree.boolean(value)
     if kind.family == "text" and value is not None:

@@ -67,13 +67,13 @@ def sql_errors() -> Iterator[None]:
             raise SqlError(text, TOO_LARGE) from error
         if text.startswith("More than one row returned"):
             raise SqlError("A subquery that is used as a value returns more than one row.", SEVERAL_ROWS) from error
-        if (invalid := _invalid_value(text)) is not None:
+        if (invalid := _translate_cast_error(text)) is not None:
             raise invalid from error
         state = next((state for kind, state in _STATES if isinstance(error, kind)), SYNTAX_ERROR)
         raise SqlError(text, state) from error
 
 
-def _invalid_value(text: str) -> SqlError | None:
+def _translate_cast_error(text: str) -> SqlError | None:
     """Return the error for a failed cast of a text, from DuckDB's message. None for other messages."""
     if refused := re.search(f"Could not convert string '({INVALID_ARGUMENT}[^']*)'", text):
         return SqlError(f"{refused[1]}.", INVALID_VALUE)
@@ -284,7 +284,7 @@ class CubeResults:
         try:
             cells = await self._manager.query_arrow(name, query)
         except QueryError as error:
-            raise _invalid_value(str(error)) or error from None
+            raise _translate_cast_error(str(error)) or error from None
         self._accept_warnings(cells.missing)
         table = to_table(cells)
         audited.note(table.num_rows)
@@ -300,7 +300,7 @@ class CubeResults:
         """Return rows of the cube. Of its measures, only sums and counts have values."""
         cube = read.cube
         builder = await self.in_thread(lambda: self._begin_query(read, read.conditions, defines=False))
-        needed = {name for condition in builder.left for name in _columns_of(condition)}
+        needed = {name for condition in builder.left for name in _list_columns(condition)}
         levels = [name for name in dict.fromkeys([*read.columns, *sorted(needed)]) if name in cube.levels]
         levels = levels or [next(iter(cube.levels))]
         shared = [name for name in read.columns if cube.kinds.get(name) in SHARED_KINDS]
@@ -368,11 +368,11 @@ class CubeResults:
         return self.rows(write_aggregates(read, groups, names))
 
 
-def _columns_of(node: object) -> list[str]:
+def _list_columns(node: object) -> list[str]:
     if isinstance(node, list):
-        return [name for item in node for name in _columns_of(item)]
+        return [name for item in node for name in _list_columns(item)]
     if not isinstance(node, dict):
         return []
     if node.get("class") == "COLUMN_REF":
         return [node["column_names"][-1]]
-    return [name for value in node.values() for name in _columns_of(value)]
+    return [name for value in node.values() for name in _list_columns(value)]

@@ -269,7 +269,10 @@ class CubeStatement:
         """Limit the time of a block, and let it wait for other long statements if this one is long."""
         timeout_s = self._cursor.limits.timeout_s
         try:
-            async with asyncio.timeout(timeout_s) as limit, self._cursor.threads.turn(self._chars + _chars(arguments)):
+            async with (
+                asyncio.timeout(timeout_s) as limit,
+                self._cursor.threads.turn(self._chars + _estimate_chars(arguments)),
+            ):
                 yield
         except TimeoutError:
             if not limit.expired():
@@ -321,6 +324,6 @@ class CubeStatement:
             self._results.forget()
 
 
-def _chars(arguments: Sequence[object]) -> int:
+def _estimate_chars(arguments: Sequence[object]) -> int:
     """Return about how long the values of parameters are when they are written into a statement."""
     return 2 * memory_of(arguments) // TOKEN_BYTES

@@ -78,7 +78,7 @@ class FilterReader:
             return ALL_ROWS if self._constants.value(condition) is wanted else NO_ROWS
         if condition["class"] == "CONJUNCTION":
             found = [self.read(child, wanted=wanted) for child in children]
-            return _intersection(found) if (kind == "CONJUNCTION_AND") == wanted else _union(found)
+            return _intersect_filters(found) if (kind == "CONJUNCTION_AND") == wanted else _unite_filters(found)
         if condition["class"] == "COMPARISON":
             return self._comparison(condition, wanted)
         if kind == "COMPARE_BETWEEN" and wanted:
@@ -87,7 +87,7 @@ class FilterReader:
             return name, [] if None in bounds else {"from": bounds[0], "to": bounds[1]}
         if kind == "COMPARE_IN":
             name = self._level(children[0])
-            return name, _among([self._value(name, child) for child in children[1:]], wanted)
+            return name, _build_member_filter([self._value(name, child) for child in children[1:]], wanted)
         if kind in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"):
             return self._level(children[0]), [None] if (kind == "OPERATOR_IS_NULL") == wanted else {"not": [None]}
         if condition["class"] == "COLUMN_REF":
@@ -105,12 +105,12 @@ class FilterReader:
             left, right, bound = right, left, _TURNED.get(bound, "")
         if kind in ("COMPARE_DISTINCT_FROM", "COMPARE_NOT_DISTINCT_FROM"):
             same = self._same(left, right)
-            return same if (kind == "COMPARE_NOT_DISTINCT_FROM") == wanted else _complement(same)
+            return same if (kind == "COMPARE_NOT_DISTINCT_FROM") == wanted else _negate_filter(same)
         name = self._level(left, is_range=bool(bound))
         value = self._value(name, right)
         if bound:
             return name, [] if value is None else {bound if wanted else _NEGATED[bound]: value}
-        return name, _among([value], (kind == "COMPARE_EQUAL") == wanted)
+        return name, _build_member_filter([value], (kind == "COMPARE_EQUAL") == wanted)
 
     def _same(self, left: Node, right: Node) -> LevelFilter:
         """Return the filter for `IS NOT DISTINCT FROM`, as which the parser also reads `IS TRUE` and `IS FALSE`."""
@@ -166,14 +166,14 @@ class FilterReader:
         return value
 
 
-def _among(values: Sequence[object], wanted: bool) -> Filter:
+def _build_member_filter(values: Sequence[object], wanted: bool) -> Filter:
     """Return the filter for the members that are in a list, or are known not to be."""
     if wanted:
         return [value for value in values if value is not None]
     return [] if None in values else {"not": [*values, None]}
 
 
-def _complement(found: LevelFilter) -> LevelFilter:
+def _negate_filter(found: LevelFilter) -> LevelFilter:
     name, filter_ = found
     if isinstance(filter_, list):
         return name, {"not": filter_}
@@ -182,16 +182,16 @@ def _complement(found: LevelFilter) -> LevelFilter:
     return name, filter_["not"]
 
 
-def _union(found: Sequence[LevelFilter]) -> LevelFilter:
+def _unite_filters(found: Sequence[LevelFilter]) -> LevelFilter:
     if ALL_ROWS in found:
         return ALL_ROWS
     found = [level_filter for level_filter in found if level_filter[1] != []]
     if len(found) < 2:
         return found[0] if found else NO_ROWS
-    return _complement(_intersection([_complement(level_filter) for level_filter in found]))
+    return _negate_filter(_intersect_filters([_negate_filter(level_filter) for level_filter in found]))
 
 
-def _intersection(found: Sequence[LevelFilter]) -> LevelFilter:
+def _intersect_filters(found: Sequence[LevelFilter]) -> LevelFilter:
     if NO_ROWS in found:
         return NO_ROWS
     found = [level_filter for level_filter in found if level_filter != ALL_ROWS]
@@ -202,7 +202,10 @@ def _intersection(found: Sequence[LevelFilter]) -> LevelFilter:
     name = found[0][0]
     lists = [filter_ for _, filter_ in found if isinstance(filter_, list)]
     left_out = dict.fromkeys(
-        member for level_filter in found if isinstance(level_filter[1], dict) for member in _complement(level_filter)[1]
+        member
+        for level_filter in found
+        if isinstance(level_filter[1], dict)
+        for member in _negate_filter(level_filter)[1]
     )
     if not lists:
         return name, {"not": list(left_out)}

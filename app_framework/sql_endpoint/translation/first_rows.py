@@ -18,7 +18,7 @@ def first_rows(select: Node, read: CubeRead) -> FirstRows | None:
         return None
     count = _count(select["modifiers"][-1])
     orders = select["modifiers"][0]["orders"] if len(kinds) > 1 else []
-    order = [_order(item, select["select_list"], read) for item in orders]
+    order = [_resolve_order(item, select["select_list"], read) for item in orders]
     if count is None or None in order:
         return None
     return FirstRows(count, tuple(key for key in order if key is not None))
@@ -36,7 +36,7 @@ def _count(limit: Node) -> int | None:
     return sum(int(literal["text"]) for literal in literals)
 
 
-def _order(order: Node, items: list[Node], read: CubeRead) -> tuple[str, bool, bool] | None:
+def _resolve_order(order: Node, items: list[Node], read: CubeRead) -> tuple[str, bool, bool] | None:
     """Return an entry of `ORDER BY` as a column of the result, None if it is something else.
 
     PostgreSQL puts null first in a descending order.

@@ -35,7 +35,7 @@ def write_aggregates(read: CubeRead, main: str, members: Sequence[str]) -> str:
     joined = f"{quote(main)} AS groups"
     for number, (level, table) in enumerate(zip(read.levels, members, strict=True)):
         by = f" GROUP BY {groups}" if groups else ""
-        columns = f"{groups}, {_aggregate(level)}" if groups else _aggregate(level)
+        columns = f"{groups}, {_write_aggregate(level)}" if groups else _write_aggregate(level)
         same = [f"groups.{quote(name)} IS NOT DISTINCT FROM own{number}.{quote(name)}" for name in read.groups]
         repeated = f", range({quote(ROWS)})" if level.function in OF_ROWS and not level.distinct else ""
         own = f"(SELECT {columns} FROM {quote(table)}{repeated}{by}) AS own{number}"  # noqa: S608 - names are quoted
@@ -53,7 +53,7 @@ def _columns(read: CubeRead) -> list[tuple[str, str]]:
     return [(quote(level.column), level.function) for level in read.levels]
 
 
-def _aggregate(level: LevelRead) -> str:
+def _write_aggregate(level: LevelRead) -> str:
     """Return the SQL of an aggregate over the members of a level, each with its number of rows."""
     value = quote(ARGUMENT)
     rows = quote(ROWS)

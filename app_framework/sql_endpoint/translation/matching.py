@@ -34,7 +34,7 @@ def replace_choosing_join(select: Node, named: Mapping[str, Node]) -> None:
     query = query_behind(chosen, named)
     if CUBE not in cube or query is None or reads_table([select[part] for part in OWN_PARTS], chosen["alias"]):
         return
-    matches = _matches(parts_of(join["condition"]), cube["alias"])
+    matches = _read_matches(parts_of(join["condition"]), cube["alias"])
     if matches and _is_unique(query, chosen["column_name_alias"], [tree.uncast(key) for _, _, key in matches]):
         condition = _is_among(matches, {**tree.select(tree.null()), "from_table": chosen})
         select["where_clause"] = tree.all_of([*parts_of(select["where_clause"]), condition])
@@ -49,7 +49,7 @@ def replace_exists(select: Node) -> None:
         if not query.get(ROW_BY_ROW) or reads_table([query["from_table"], query["cte_map"]], alias):
             continue
         conditions = parts_of(query["where_clause"])
-        matches = _matches([condition for condition in conditions if reads_table(condition, alias)], alias)
+        matches = _read_matches([condition for condition in conditions if reads_table(condition, alias)], alias)
         if matches:
             own = tree.all_of([condition for condition in conditions if not reads_table(condition, alias)])
             among = _is_among(matches, {**query, "where_clause": own})
@@ -57,7 +57,7 @@ def replace_exists(select: Node) -> None:
             node.update(tree.compare("COMPARE_NOT_DISTINCT_FROM", among, tree.boolean(True)))
 
 
-def _matches(conditions: Sequence[Node], cube: str) -> list[Match] | None:
+def _read_matches(conditions: Sequence[Node], cube: str) -> list[Match] | None:
     """Return conditions as equalities between a cube and other tables, None if one is something else."""
     found = []
     for condition in conditions:

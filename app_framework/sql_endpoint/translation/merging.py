@@ -134,7 +134,9 @@ def merge_subquery(select: Node, named: Mapping[str, Node], budget: CopyBudget) 
         select
     )
     if inner["modifiers"] and keeps_order:  # editors put a LIMIT around a sorted statement
-        orders = [{**order, "expression": _sorted_by(order, inner)} for order in inner["modifiers"][0]["orders"]]
+        orders = [
+            {**order, "expression": _resolve_sort_expression(order, inner)} for order in inner["modifiers"][0]["orders"]
+        ]
         select["modifiers"].insert(0, moved({**inner["modifiers"][0], "orders": orders}))
 
 
@@ -194,7 +196,7 @@ def _merge_table(select: Node, source: Node, nulling: Sequence[Node], inner: Nod
     source.update(inner["from_table"])
 
 
-def _sorted_by(order: Node, select: Node) -> Node:
+def _resolve_sort_expression(order: Node, select: Node) -> Node:
     position = tree.integer_of(order["expression"])
     found: Node = order["expression"] if position is None else select["select_list"][position - 1]
     return {**found, "alias": ""}

@@ -62,7 +62,7 @@ def rebuild_rows(select: Node, cubes: Mapping[str, CubeNames], reads: list[CubeR
             read.measures += [MeasureRead(f"value {n}", name) for n, name in enumerate(names, 1) if name in cube.kinds]
         else:
             read.null_measures = [name for name in names if name in cube.kinds]
-        rows = _rows_of(read, [*names], are_repeated=_counts_rows(select, alias, cube))
+        rows = _select_rows(read, [*names], are_repeated=_counts_rows(select, alias, cube))
         source.clear()
         source.update(tree.subquery(rows, alias))
         reads.append(read)
@@ -112,7 +112,7 @@ def _is_random(select: Node) -> bool:
     return any(node.get("function_name") in RANDOM for node in nodes(select))
 
 
-def _rows_of(read: CubeRead, names: list[str], *, are_repeated: bool) -> Node:
+def _select_rows(read: CubeRead, names: list[str], *, are_repeated: bool) -> Node:
     """Return the query of some columns of a cube's rows, over the result of a read."""
     groups = f"groups of {read.table}"
     copies = f"copies of {read.table}"

@@ -45,7 +45,7 @@ def find_row_errors(read: CubeRead) -> list[RowError]:
         SqlError: there are too many.
     """
     found: dict[str, RowError] = {}
-    for row_error in _of_read(read):
+    for row_error in _find_read_errors(read):
         found.setdefault(key_of([*row_error.conditions]), row_error)
         if len(found) > CHECKS_MAX:
             text = (
@@ -55,47 +55,47 @@ def find_row_errors(read: CubeRead) -> list[RowError]:
     return [*found.values()]
 
 
-def _of_read(read: CubeRead) -> Iterator[RowError]:
-    yield from _of_conditions(read.conditions, ())
+def _find_read_errors(read: CubeRead) -> Iterator[RowError]:
+    yield from _find_condition_errors(read.conditions, ())
     for group in read.groups.values():
-        yield from _of_value(group, read.conditions)
+        yield from _find_value_errors(group, read.conditions)
     for where in (*(measure.where for measure in read.measures), *(level.where for level in read.levels)):
-        yield from _of_conditions(parts_of(where), read.conditions)
+        yield from _find_condition_errors(parts_of(where), read.conditions)
     for level in read.levels:
-        yield from _of_value(level.argument, (*read.conditions, *parts_of(level.where)))
+        yield from _find_value_errors(level.argument, (*read.conditions, *parts_of(level.where)))
 
 
-def _of_conditions(conditions: Sequence[Node], reached: tuple[Node, ...]) -> Iterator[RowError]:
+def _find_condition_errors(conditions: Sequence[Node], reached: tuple[Node, ...]) -> Iterator[RowError]:
     """Yield the errors of required conditions. PostgreSQL leaves their order undefined, so safe ones come first."""
-    may_fail = [next(_of_value(condition, ()), None) is not None for condition in conditions]
+    may_fail = [next(_find_value_errors(condition, ()), None) is not None for condition in conditions]
     reached += tuple(condition for condition, fails in zip(conditions, may_fail, strict=True) if not fails)
     for condition, fails in zip(conditions, may_fail, strict=True):
         if fails:
-            yield from _of_value(condition, reached)
+            yield from _find_value_errors(condition, reached)
             reached += (condition,)
 
 
-def _of_value(node: Node, reached: tuple[Node, ...]) -> Iterator[RowError]:
+def _find_value_errors(node: Node, reached: tuple[Node, ...]) -> Iterator[RowError]:
     """Yield the errors of an expression that is computed for the rows which pass `reached`."""
     if node.get("class") == "CASE":
         for check in node["case_checks"]:
-            yield from _of_value(check["when_expr"], reached)
-            yield from _of_value(check["then_expr"], (*reached, check["when_expr"]))
+            yield from _find_value_errors(check["when_expr"], reached)
+            yield from _find_value_errors(check["then_expr"], (*reached, check["when_expr"]))
             reached += (_is_not(check["when_expr"], value=True),)
-        yield from _of_value(node["else_expr"], reached)
+        yield from _find_value_errors(node["else_expr"], reached)
         return
     for child in tree.children(node):
         if child is not node.get("subquery"):
-            yield from _of_value(child, reached)
+            yield from _find_value_errors(child, reached)
         if node.get("class") == "CONJUNCTION":
             reached += (_is_not(child, value=node["type"] == "CONJUNCTION_OR"),)
         elif node.get("type") == "OPERATOR_COALESCE":
             reached += (tree.operator("OPERATOR_IS_NULL", child),)
-    if node.get("class") == "FUNCTION" and (failing := _failing(node)) and reads_columns(node):
+    if node.get("class") == "FUNCTION" and (failing := _list_failure_conditions(node)) and reads_columns(node):
         yield RowError(node, (*reached, *failing))
 
 
-def _failing(call: Node) -> Sequence[Node]:
+def _list_failure_conditions(call: Node) -> Sequence[Node]:
     """Return the conditions under which a call has no result, none if it always has one."""
     arguments = list_operands(call)
     if call.get(HAS_DOMAIN):

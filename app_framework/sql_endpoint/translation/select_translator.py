@@ -58,7 +58,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
     if not any(CUBE in node for node in nodes(root)):
         return []
     named = named_queries(root)
-    for select in _selects(root):
+    for select in _list_selects(root):
         merge_subquery(select, named, statement.budget)
         merge_for_measures(select, named, statement.budget)
         replace_choosing_join(select, named)
@@ -70,7 +70,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
         for query in queries_of(root):
             query["cte_map"]["map"] = [entry for entry in query["cte_map"]["map"] if entry["key"] in used]
     reads: list[CubeRead] = []
-    for select in _selects(root):
+    for select in _list_selects(root):
         source = select["from_table"]
         if CUBE in source and select.get(HAS_INTERVALS) and rebuild_rows(select, cubes, reads):
             continue
@@ -89,7 +89,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
     return reads
 
 
-def _selects(root: Node) -> list[Node]:
+def _list_selects(root: Node) -> list[Node]:
     return [query for query in queries_of(root) if query["type"] == "SELECT_NODE"]
 
 
@@ -145,7 +145,7 @@ class _CubeSelect:
             elif table_of(node) == self._table:
                 node["column_names"] = node["column_names"][1:]
             elif table_of(node):
-                raise _correlated(node)
+                raise _build_correlation_error(node)
         return found
 
     def _detach(self, node: Node) -> None:
@@ -158,7 +158,7 @@ class _CubeSelect:
         ]
         tables = {part["alias"] for part in nodes(query) if "alias" in part and "class" not in part}
         if outer := next((part for part in nodes(query) if table_of(part) and table_of(part) not in tables), None):
-            raise _correlated(outer)
+            raise _build_correlation_error(outer)
 
     # Groups
 
@@ -267,6 +267,6 @@ def _joined(cube: Node) -> RowsNeededError:
     return RowsNeededError(text, UNSUPPORTED, hint, locate(cube))
 
 
-def _correlated(column: Node) -> RowsNeededError:
+def _build_correlation_error(column: Node) -> RowsNeededError:
     text = f"A subquery cannot use {column['column_names'][-1]!r} of the query around it to filter or group a cube."
     return RowsNeededError(text, UNSUPPORTED, "Use IN, or join subqueries that have GROUP BY.", locate(column))

@@ -125,7 +125,7 @@ class Casts:
             kind = numeric(0) if kind.name == "numeric" else kind
             return TypedValue(tree.cast(value.node, kind.node(), keeps_value=True), kind, parameter=value.parameter)
         if kind.element is not None:
-            return replace(self.read(replace(value, items=_items(value.text)), kind), text=None)
+            return replace(self.read(replace(value, items=_parse_array_items(value.text)), kind), text=None)
         return read_literal(value.text, kind)
 
     def array(self, items: Sequence[TypedValue], element: SqlType | None = None) -> TypedValue:
@@ -210,7 +210,7 @@ class Casts:
         Raises:
             SqlError: there is no such type.
         """
-        kind = _written_type(written)
+        kind = _resolve_written_type(written)
         sizes = [] if kind.element else [_size(child) for child in written["children"]]
         if kind.name == "numeric" and sizes:
             return self._limit_digits(value, sizes[0], sizes[1] if len(sizes) > 1 else 0)
@@ -297,7 +297,7 @@ def _is_constant(value: TypedValue) -> bool:
     return value.text is not None or bool(value.parameter) or tree.is_null(value.node)
 
 
-def _items(written: str) -> tuple[TypedValue, ...]:
+def _parse_array_items(written: str) -> tuple[TypedValue, ...]:
     """Return the values of an array such as `{a,"b c",NULL}`."""
     try:
         texts = list(array_elements(written))
@@ -306,10 +306,10 @@ def _items(written: str) -> tuple[TypedValue, ...]:
     return tuple(TypedValue(tree.null() if text is None else tree.text(text), UNKNOWN, text) for text in texts)
 
 
-def _written_type(written: Node) -> SqlType:
+def _resolve_written_type(written: Node) -> SqlType:
     *schema, name = name_of(written)
     if name == "list":
-        return _written_type(written["children"][0]).array
+        return _resolve_written_type(written["children"][0]).array
     kind = named_type(name)
     if not is_supported(kind) or schema not in ([], ["pg_catalog"], ["information_schema"]):
         raise SqlError(f"There is no type {'.'.join((*schema, name))!r}.", UNKNOWN_TYPE)

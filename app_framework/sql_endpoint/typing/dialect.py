@@ -34,7 +34,7 @@ def parse(connection: duckdb.DuckDBPyConnection, sql: str) -> Node:
         if parsed["error"] and (text := with_hidden_keywords(sql)) != sql:
             parsed = json.loads(shown(serialized(connection, text)))
         if parsed["error"]:
-            raise _refusal(parsed, text)
+            raise _build_refusal(parsed, text)
         if len(parsed["statements"]) != 1:
             raise SqlError("Send one statement at a time.")
         return _StatementTranslation(text).of(parsed)
@@ -53,18 +53,18 @@ def sql_of(connection: duckdb.DuckDBPyConnection, parsed: Node) -> str:
     return cast(str, text)
 
 
-def _refusal(parsed: Node, sql: str) -> SqlError:
+def _build_refusal(parsed: Node, sql: str) -> SqlError:
     if parsed["error_type"] == "not implemented":
         return SqlError("Only statements that read rows are possible.", READ_ONLY)
     message = parsed["error_message"]
     if message.startswith("Max expression depth"):
         return SqlError(NESTED_TOO_DEEPLY, TOO_LARGE)
     where = parsed.get("position")
-    position = _position(sql.encode(), int(where)) if where else 0
+    position = _locate_character(sql.encode(), int(where)) if where else 0
     return SqlError(f"{message[:1].upper()}{message[1:]}.", position=position)
 
 
-def _position(statement: bytes, offset: int) -> int:
+def _locate_character(statement: bytes, offset: int) -> int:
     """Return the number of a character from the offset of its first byte."""
     return len(statement[:offset].decode(errors="ignore")) + 1
 
@@ -123,7 +123,7 @@ class _StatementTranslation:
     def _renamed(self, node: Node) -> Node:
         kind = node.get("class")
         if kind == "PARAMETER" and not node["identifier"].isdecimal():
-            position = _position(self._statement, place_of(node) or 0)
+            position = _locate_character(self._statement, place_of(node) or 0)
             raise SqlError(f"Parameters are numbers, such as $1, not ${node['identifier']}.", position=position)
         if kind in ("FUNCTION", "WINDOW", "TYPE"):
             path = node["qualified_name"]["path"]
@@ -133,7 +133,7 @@ class _StatementTranslation:
             if kind == "TYPE" and place is not None and (digits := _PRECISION.match(self._statement, place)):
                 node["children"] = [tree.number(int(digits[1]))]  # the parser keeps only seconds, ms, µs or ns
                 path[-1] = "timestamp" if path[-1].lower().startswith("timestamp_") else path[-1]
-            path[-1] = _type_name(node, written) if kind == "TYPE" else _function_name(node, written)
+            path[-1] = _name_type(node, written) if kind == "TYPE" else _name_function(node, written)
         return node
 
     def _column(self, node: Node) -> Node:
@@ -153,7 +153,7 @@ class _StatementTranslation:
         return "" if is_named or is_column else column_name(item, self._statement)
 
 
-def _function_name(call: Node, written: str) -> str:
+def _name_function(call: Node, written: str) -> str:
     """Return the name of a function or operator. `written` is the word at its place in the statement."""
     name = tree.name_of(call)[-1]
     if name == "date_part" and written == "extract":
@@ -163,7 +163,7 @@ def _function_name(call: Node, written: str) -> str:
     return _FUNCTIONS.get(name, name)
 
 
-def _type_name(kind: Node, written: str) -> str:
+def _name_type(kind: Node, written: str) -> str:
     """Return the name of a type. The parser has one for `real` and `float`, and one for `char` and `varchar`."""
     name: str = kind["qualified_name"]["path"][-1]
     if name == "FLOAT":

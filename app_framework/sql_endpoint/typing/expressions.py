@@ -171,7 +171,7 @@ class ExpressionTyper:
         self.last_parameter = max(self.last_parameter, number)
         kind = known.types[number - 1] if number <= len(known.types) else None
         if known.values is not None:
-            found = _argument(known.values[number - 1])
+            found = _convert_argument(known.values[number - 1])
         else:
             found = TypedValue({**node, "alias": ""} if known.are_kept else tree.null(), UNKNOWN, parameter=number)
         return found if kind is None else self._casts.read(found, kind)
@@ -242,7 +242,7 @@ class ExpressionTyper:
         written = [node["else_expr"], *(check["then_expr"] for check in node["case_checks"])]
         otherwise, *results = self._casts.unify([self.value(branch, scope) for branch in written], "CASE")
         branches = [(when, then.node) for when, then in zip(conditions, results, strict=True)]
-        found = TypedValue(tree.case(branches, otherwise.node), _result_type([otherwise, *results]))
+        found = TypedValue(tree.case(branches, otherwise.node), _choose_result_type([otherwise, *results]))
 
         def choose(scales: list[Node]) -> Node:
             return tree.case([*zip(self._budget.copy(conditions), scales[1:], strict=True)], scales[0])
@@ -251,7 +251,9 @@ class ExpressionTyper:
 
     def _coalesce(self, given: Sequence[TypedValue]) -> TypedValue:
         values = self._casts.unify(given, "COALESCE")
-        found = TypedValue(tree.operator("OPERATOR_COALESCE", *(value.node for value in values)), _result_type(values))
+        found = TypedValue(
+            tree.operator("OPERATOR_COALESCE", *(value.node for value in values)), _choose_result_type(values)
+        )
 
         def choose(scales: list[Node]) -> Node:
             known = [tree.operator("OPERATOR_IS_NOT_NULL", self._budget.copy(value.node)) for value in values[:-1]]
@@ -306,7 +308,7 @@ class ExpressionTyper:
     def _query(self, node: Node, scope: Scope) -> TypedValue:
         kind = node["subquery_type"]
         left = self.value(node["child"], scope) if kind == "ANY" else None
-        if left is not None and (array := _unnested(node["subquery"]["node"])) is not None:
+        if left is not None and (array := _find_unnested_array(node["subquery"]["node"])) is not None:
             return self._compare_with_array(node, left, self.value(array, scope))
         query, columns = self._subquery(node["subquery"]["node"], scope, kind != "EXISTS")
         found = {**node, "alias": "", "subquery": {**node["subquery"], "node": query}}
@@ -334,7 +336,7 @@ class ExpressionTyper:
 
     def _call(self, node: Node, scope: Scope) -> TypedValue:
         name = name_of(node)[-1]
-        if name in _LIKES and (patterns := _patterns_of(arguments_of(node)[-1])) is not None:
+        if name in _LIKES and (patterns := _find_like_patterns(arguments_of(node)[-1])) is not None:
             return self._match_patterns(node, *patterns, scope)
         if name not in (*MARKERS, *_COMPARISONS, "row", "list_value"):
             self._calls.check_name(name_of(node))
@@ -430,22 +432,22 @@ def _refuse(node: Node, scope: Scope) -> TypedValue:
     raise SqlError("This kind of expression is not supported.", UNSUPPORTED)
 
 
-def _result_type(values: Sequence[TypedValue]) -> SqlType:
+def _choose_result_type(values: Sequence[TypedValue]) -> SqlType:
     """Return the type of a choice between unified values."""
     return UNTYPED if any(value.type == UNTYPED for value in values) else values[0].type
 
 
-def _argument(value: object) -> TypedValue:
+def _convert_argument(value: object) -> TypedValue:
     """Return the value of a parameter as a string or a list of them, which its type will read."""
     if isinstance(value, list):
-        return TypedValue(tree.null(), UNKNOWN, items=tuple(map(_argument, value)))
+        return TypedValue(tree.null(), UNKNOWN, items=tuple(map(_convert_argument, value)))
     if value is None:
         return TypedValue(tree.null(), UNKNOWN)
     text = write_literal(value)
     return TypedValue(tree.text(text), UNKNOWN, text)
 
 
-def _unnested(query: Node) -> Node | None:
+def _find_unnested_array(query: Node) -> Node | None:
     """Return the array of `SELECT unnest(array)`, as which DuckDB's parser reads `ANY(array)`."""
     items = query.get("select_list", ())
     if len(items) != 1 or items[0]["class"] != "FUNCTION" or query["from_table"]["type"] != "EMPTY":
@@ -455,7 +457,7 @@ def _unnested(query: Node) -> Node | None:
     return arguments[0] if is_plain and name_of(items[0]) == ("unnest",) and len(arguments) == 1 else None
 
 
-def _patterns_of(node: Node) -> tuple[str, Node] | None:
+def _find_like_patterns(node: Node) -> tuple[str, Node] | None:
     """Return the word and the array of `ANY (array)` behind LIKE, which the parser gets as a call."""
     is_list = node["class"] == "FUNCTION" and name_of(node)[-1] in QUANTIFIERS and len(arguments_of(node)) == 1
     return (name_of(node)[-1], arguments_of(node)[0]) if is_list else None

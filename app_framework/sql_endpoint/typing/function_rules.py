@@ -142,14 +142,16 @@ def _match_similar(call: RuleCall) -> TypedValue:
     return call.write("CASE WHEN $2 IS NOT NULL THEN regexp_full_match($1, $3, 's') END", tree.text(pattern))
 
 
-def _pattern(value: TypedValue, *, is_test: bool = False) -> Node:
+def _translate_pattern_value(value: TypedValue, *, is_test: bool = False) -> Node:
     return value.node if value.text is None else tree.text(translate_pattern(value.text, is_test=is_test))
 
 
 def _match_pattern(call: RuleCall) -> TypedValue:
     value, pattern, *flags = call.arguments
     options = tree.text("si" if "*" in call.name or any(flag.text == "i" for flag in flags) else "s")
-    found = tree.call("regexp_matches", arguments=[value.node, _pattern(pattern, is_test=True), options])
+    found = tree.call(
+        "regexp_matches", arguments=[value.node, _translate_pattern_value(pattern, is_test=True), options]
+    )
     return TypedValue(tree.operator("OPERATOR_NOT", found) if "!" in call.name else found, call.result)
 
 
@@ -157,7 +159,7 @@ def _find_first_match(call: RuleCall) -> TypedValue:
     """Return the first group of a pattern, or the whole match if it has none."""
     has_group = count_groups(call.constant(1, "pattern")) > 0 and call.name == "substring"
     template = "CASE WHEN regexp_matches($1, $3, 's') THEN regexp_extract($1, $3, $4, 's') END"
-    return call.write(template, _pattern(call.arguments[1]), tree.number(int(has_group)))
+    return call.write(template, _translate_pattern_value(call.arguments[1]), tree.number(int(has_group)))
 
 
 def _find_groups(call: RuleCall) -> TypedValue:
@@ -171,17 +173,20 @@ def _find_groups(call: RuleCall) -> TypedValue:
     value = call.arguments[0].node
     groups = [
         tree.call(
-            "regexp_extract", arguments=[copy(value), _pattern(call.arguments[1]), tree.number(n), tree.text("s")]
+            "regexp_extract",
+            arguments=[copy(value), _translate_pattern_value(call.arguments[1]), tree.number(n), tree.text("s")],
         )
         for n in range(1, count_groups(pattern) + 1) or [0]
     ]
     found = tree.operator("ARRAY_CONSTRUCTOR", *groups)
-    return call.write("CASE WHEN regexp_matches($1, $3, 's') THEN $4 END", _pattern(call.arguments[1]), found)
+    return call.write(
+        "CASE WHEN regexp_matches($1, $3, 's') THEN $4 END", _translate_pattern_value(call.arguments[1]), found
+    )
 
 
 def _count_matches(call: RuleCall) -> TypedValue:
     template = "CAST(length(regexp_replace($1, $3, 'x', 'sg')) - length(regexp_replace($1, $3, '', 'sg')) AS INTEGER)"
-    return call.write(template, _pattern(call.arguments[1]))
+    return call.write(template, _translate_pattern_value(call.arguments[1]))
 
 
 def _count_nulls(call: RuleCall) -> TypedValue:
@@ -240,7 +245,9 @@ def _replace_matches(call: RuleCall) -> TypedValue:
     value, pattern, new, *options = call.arguments
     written = new.node if new.text is None else tree.text(re.sub(r"\\.", lambda e: e[0].replace("&", "0"), new.text))
     flags = tree.text("s" + "".join(option.text or "" for option in options))
-    return TypedValue(tree.call("regexp_replace", arguments=[value.node, _pattern(pattern), written, flags]), TEXT)
+    return TypedValue(
+        tree.call("regexp_replace", arguments=[value.node, _translate_pattern_value(pattern), written, flags]), TEXT
+    )
 
 
 def _build_json_object(call: RuleCall) -> TypedValue:

@@ -57,7 +57,7 @@ def read_number(written: str) -> TypedValue:
 
 def _read_numeric(written: str) -> TypedValue:
     if not _NUMBER.fullmatch(written):
-        raise _invalid(written, INEXACT)
+        raise _build_invalid_error(written, INEXACT)
     value = Decimal(written)
     scale = max(0, -int(value.as_tuple().exponent))
     if scale > SCALE_MAX or value.adjusted() + 1 + scale > DIGITS_MAX:
@@ -81,33 +81,33 @@ def read_literal(written: str, kind: SqlType) -> TypedValue:
         return _read_numeric(text)
     if family == "bool":
         if text.lower() not in (*_TRUE, *_FALSE):
-            raise _invalid(written, kind)
+            raise _build_invalid_error(written, kind)
         return TypedValue(tree.boolean(text.lower() in _TRUE), BOOL)
     if family in INTEGERS:
         if not _INTEGER.fullmatch(text):
-            raise _invalid(written, kind)
+            raise _build_invalid_error(written, kind)
         return TypedValue(tree.cast(tree.number(int(text)), kind.node(), keeps_value=True), kind, str(int(text)))
     if family in (*MOMENTS, "time") and text.lower() in _RELATIVE:
-        return TypedValue(tree.cast(_relative_moment(text.lower(), family), kind.node()), kind)
+        return TypedValue(tree.cast(_build_relative_moment(text.lower(), family), kind.node()), kind)
     if family in MOMENTS:
-        text = _iso_moment(text, family)
+        text = _format_iso_moment(text, family)
     elif family == "time" and (found := re.fullmatch(r"(\d\d?(?::[\d:.]+)?) ?([ap]m)", text, re.IGNORECASE)):
-        text = _in_24_hours(found[1], found[2])
+        text = _convert_to_24_hours(found[1], found[2])
     elif family == "interval":
-        text = _iso_interval(text)
+        text = _translate_iso_interval(text)
     elif family == "bytea" and text.startswith("\\x"):
         text = re.sub("..", r"\\x\g<0>", text[2:])
     return TypedValue(tree.cast(tree.text(text), kind.node()), kind)
 
 
-def _relative_moment(word: str, family: str) -> Node:
+def _build_relative_moment(word: str, family: str) -> Node:
     now = tree.call("now")
     if word == "now":
         return now if family == "timestamptz" else tree.cast(now, "TIMESTAMP")
     return tree.call("+", arguments=[tree.cast(now, "DATE"), tree.number(_RELATIVE[word])])
 
 
-def _iso_moment(text: str, family: str) -> str:
+def _format_iso_moment(text: str, family: str) -> str:
     """Return a date or a timestamp in ISO format, without the parts that its type ignores."""
     match = _MOMENT.fullmatch(text)
     if match is None:
@@ -123,21 +123,21 @@ def _iso_moment(text: str, family: str) -> str:
         return day
     time = match["time"] or "00:00"
     if match["half"]:
-        time = _in_24_hours(time, match["half"])
+        time = _convert_to_24_hours(time, match["half"])
     zone = match["zone"] if family == "timestamptz" and match["zone"] else ""
     if zone.isalpha():  # DuckDB takes CET for a place, which has daylight saving time
         zone = f"{known // 3600:+03}" if isinstance(known := read_zone(zone), int) else f" {known}"
     return f"{day} {time}{':00' * (2 - time.count(':'))}{re.sub(r'(?<=[+-])(?=[0-9](:|$))', '0', zone)}"
 
 
-def _in_24_hours(time: str, half: str) -> str:
+def _convert_to_24_hours(time: str, half: str) -> str:
     hour, _, rest = time.partition(":")
     if int(hour) > 12:
-        raise _invalid(f"{time} {half}", SqlType("time"))
+        raise _build_invalid_error(f"{time} {half}", SqlType("time"))
     return f"{int(hour) % 12 + 12 * (half.lower() == 'pm')}:{rest or '00'}"
 
 
-def _iso_interval(text: str) -> str:
+def _translate_iso_interval(text: str) -> str:
     """Return an interval in the words that DuckDB reads."""
     if match := _ISO_INTERVAL.fullmatch(text):
         return " ".join(f"{count} {unit}" for unit, count in match.groupdict().items() if count)
@@ -156,5 +156,5 @@ def write_literal(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def _invalid(written: str, kind: SqlType) -> SqlError:
+def _build_invalid_error(written: str, kind: SqlType) -> SqlError:
     return SqlError(f"{written[:_SHOWN_MAX]!r} is not a valid value of type {kind}.", INVALID_TEXT)

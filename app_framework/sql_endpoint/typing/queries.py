@@ -185,7 +185,7 @@ class _QueryTyper:
         """Return a column in another type, and change the items of select lists that it comes from."""
         for item in column.items:
             own = column.value if len(column.items) == 1 else replace(column.value, node={**item, "alias": ""})
-            written = _item(self._casts.convert(own, kind), item["alias"])
+            written = _build_select_item(self._casts.convert(own, kind), item["alias"])
             item.clear()
             item.update(written)
         node = {**column.items[0], "alias": ""}
@@ -231,7 +231,7 @@ class _QueryTyper:
         if measure is not None and tree.uncast(value.node)["class"] != "COLUMN_REF":
             measure = replace(measure, is_computed=True)
         name = item["alias"] or self._sources.column_name(item, scope)
-        return ResultColumn(name, value, (_item(value, name),), measure)
+        return ResultColumn(name, value, (_build_select_item(value, name),), measure)
 
     def _group(self, node: Node, items: Sequence[Node], scope: Scope) -> Node:
         """Return the expression that `GROUP BY` means by a position, a column, or a name in the select list."""
@@ -245,7 +245,7 @@ class _QueryTyper:
         scope.has_intervals |= value.type.name == "interval"
         if value.unrounded or value.row_scale:
             scope.groups.add(tree.key_of(value.node))
-        return _item(value, "")
+        return _build_select_item(value, "")
 
     def _modifier(self, node: Node, scope: Scope, columns: Sequence[ResultColumn]) -> Node:
         if node["type"] == "ORDER_MODIFIER":
@@ -275,12 +275,12 @@ class _QueryTyper:
         if position is not None:
             _refuse_measures([columns[_place(position, len(columns), clause, node)]], clause)
             return tree.number(position)
-        found = _item(self.expressions.settled(node, scope), "")
+        found = _build_select_item(self.expressions.settled(node, scope), "")
         scope.refuse_measures(clause)
         return found
 
 
-def _item(value: TypedValue, alias: str) -> Node:
+def _build_select_item(value: TypedValue, alias: str) -> Node:
     """Return an item of a select list. A number gets a cast, so that it is nowhere taken for a position."""
     is_bare = value.node["class"] == "CONSTANT" and value.type.family not in ("unknown", "untyped")
     return {**(tree.cast(value.node, value.type.node(), keeps_value=True) if is_bare else value.node), "alias": alias}

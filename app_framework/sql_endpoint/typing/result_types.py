@@ -43,18 +43,18 @@ def as_numerics(columns: pa.Schema, types: Sequence[SqlType]) -> pa.Schema:
 def with_numerics(rows: pa.Table, columns: pa.Schema) -> pa.Table:
     """Return rows in the described columns. A numeric keeps the scale that its values need."""
     found = [
-        _decimals(values) if pa.types.is_decimal(_element(field.type)) else values.cast(field.type)
+        _convert_to_decimals(values) if pa.types.is_decimal(_get_element_type(field.type)) else values.cast(field.type)
         for values, field in zip(rows.columns, columns, strict=True)
     ]
     schema = pa.schema([field.with_type(values.type) for field, values in zip(columns, found, strict=True)])
     return pa.Table.from_arrays(found, schema=schema)
 
 
-def _element(kind: pa.DataType) -> pa.DataType:
+def _get_element_type(kind: pa.DataType) -> pa.DataType:
     return kind.value_type if pa.types.is_list(kind) else kind
 
 
-def _decimals(values: pa.ChunkedArray) -> pa.ChunkedArray:
+def _convert_to_decimals(values: pa.ChunkedArray) -> pa.ChunkedArray:
     if pa.types.is_integer(values.type):
         return values.cast(pa.decimal128(DIGITS_MAX, 0))
     if not pa.types.is_floating(values.type):

@@ -88,7 +88,12 @@ class Scope:
     def unknown(self, path: Sequence[str]) -> SqlError:
         """Return the error for a name that means nothing."""
         *before, name = path
-        table = self.table(before[-1]) if before else self.tables[0] if len(self.tables) == 1 else None
+        if before:
+            table = self.table(before[-1])
+        elif len(self.tables) == 1:
+            table = self.tables[0]
+        else:
+            table = None
         if before and table is None:
             return SqlError(f"There is no table {before[-1]!r} in FROM.", UNKNOWN_TABLE)
         candidates = table.columns if table else self.columns

@@ -106,13 +106,14 @@ def choose_signature(name: str, given: tuple[SqlType, ...], word: str | None = N
     best: tuple[tuple[int, ...], ChosenSignature] | None = None
     for signature in signatures().get(name, ()):
         parameters = signature.parameters_for(len(given))
-        if parameters is None or (common := _common(parameters, given)) is None:
+        if parameters is None or (common := _find_common_type(parameters, given)) is None:
             continue
         arrays = [given_type for parameter, given_type in zip(parameters, given, strict=True) if parameter == "T[]"]
         if name == "||" and arrays and not any(array.element for array in arrays):
             continue  # a string beside || is no array
         fits = [
-            _fit(parameter, given_type, common, word) for parameter, given_type in zip(parameters, given, strict=True)
+            _classify_fit(parameter, given_type, common, word)
+            for parameter, given_type in zip(parameters, given, strict=True)
         ]
         if None not in fits:
             score = (parameters == (assumed, assumed), *(fits.count(fit) for fit in _FITS))
@@ -121,7 +122,7 @@ def choose_signature(name: str, given: tuple[SqlType, ...], word: str | None = N
     return best[1] if best else None
 
 
-def _common(parameters: Sequence[str], given: Sequence[SqlType]) -> SqlType | None:
+def _find_common_type(parameters: Sequence[str], given: Sequence[SqlType]) -> SqlType | None:
     """Return the type that T stands for, None if the arguments have none."""
     found = []
     for parameter, given_type in zip(parameters, given, strict=True):
@@ -139,7 +140,7 @@ _FITS = ("exact", "preferred", "as text", "as preferred")
 """The ways in which an argument can fit a parameter, the best first."""
 
 
-def _fit(parameter: str, given: SqlType, common: SqlType, word: str | None) -> str | None:
+def _classify_fit(parameter: str, given: SqlType, common: SqlType, word: str | None) -> str | None:
     """Return one of `_FITS`, "" if an argument fits in another way, and None if it does not fit."""
     if parameter.startswith("'"):
         return "" if word is None or word in parameter.strip("'").split("|") else None
@@ -147,7 +148,11 @@ def _fit(parameter: str, given: SqlType, common: SqlType, word: str | None) -> s
         return None if parameter == "string" and given.element else ""
     wanted = {"T": common.family, "T[]": "array", "exact": "numeric"}.get(parameter, parameter)
     if given in (UNKNOWN, UNTYPED):
-        return "as text" if parameter == "text" else "as preferred" if parameter in _PREFERRED else ""
+        if parameter == "text":
+            return "as text"
+        if parameter in _PREFERRED:
+            return "as preferred"
+        return ""
     if wanted in (given.family, given.name):
         return "exact"
     if not converts(given.family, wanted):

@@ -102,7 +102,9 @@ class SourceTyper:
 
     def name_query(self, name: str, columns: Sequence[ResultColumn], names: Sequence[str]) -> NamedQuery:
         """Return a query of `WITH`, which has other names for its first columns."""
-        return NamedQuery(name, _renamed([(column.name, column.type, column.measure) for column in columns], names))
+        return NamedQuery(
+            name, _rename_columns([(column.name, column.type, column.measure) for column in columns], names)
+        )
 
     def source(self, node: Node, scope: Scope) -> Node:
         """Return a part of `FROM`, and add its tables and columns to a scope."""
@@ -131,7 +133,7 @@ class SourceTyper:
         """Return a table under a unique alias, and add it to a scope."""
         name = node["alias"] or name
         alias = self.unique_name(name)
-        shown = _renamed(columns, node.get("column_name_alias") or ())
+        shown = _rename_columns(columns, node.get("column_name_alias") or ())
         stored = (
             [column_name for column_name, _, _ in columns]
             if cube
@@ -242,7 +244,12 @@ class SourceTyper:
             conditions.append(self._expressions.compare("COMPARE_EQUAL", *values[:2]))
             first, second = self._casts.unify(values[2:], "USING")
             both = tree.operator("OPERATOR_COALESCE", first.node, second.node)
-            value = both if kind in ("FULL", "OUTER") else second.node if kind == "RIGHT" else first.node
+            if kind in ("FULL", "OUTER"):
+                value = both
+            elif kind == "RIGHT":
+                value = second.node
+            else:
+                value = first.node
             shared.append(ScopeColumn(one.name, first.type, value))
         return tree.all_of(conditions), [*shared, *(column for column in (*left, *right) if id(column) not in used)]
 
@@ -273,9 +280,13 @@ class SourceTyper:
     @staticmethod
     def column_name(item: Node, scope: Scope) -> str:
         """Return the name of an item without an alias: that of its column, as its table writes it."""
-        path = item.get("column_names")
+        path: list[str] | None = item.get("column_names")
         column = scope.find(path) if path else None
-        return column.name if column else path[-1] if path else UNNAMED
+        if column:
+            return column.name
+        if path:
+            return path[-1]
+        return UNNAMED
 
 
 def check_width(count: int) -> None:
@@ -284,7 +295,7 @@ def check_width(count: int) -> None:
         raise SqlError(f"A query has at most {COLUMNS_MAX:,} columns.", TOO_LARGE)
 
 
-def _renamed(columns: Columns, names: Sequence[str]) -> Columns:
+def _rename_columns(columns: Columns, names: Sequence[str]) -> Columns:
     if len(names) > len(columns):
         raise SqlError(f"The table has {len(columns)} columns, but {len(names)} names are given for them.")
     return [*((name, *column[1:]) for name, column in zip(names, columns, strict=False)), *columns[len(names) :]]

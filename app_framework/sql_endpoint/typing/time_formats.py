@@ -83,7 +83,7 @@ def time_format(pattern: str) -> str:
     >>> time_format('YYYY-MM-DD"T"HH24:MI')
     '%Y-%m-%dT%H:%M'
     """
-    return "".join(_code(part, pattern) for part in _PART.finditer(pattern))
+    return "".join(_translate_part(part, pattern) for part in _PART.finditer(pattern))
 
 
 def read_time(text: str, codes: str) -> datetime:
@@ -138,10 +138,14 @@ def write_time(value: Node, pattern: str, templates: Templates) -> Node:
     before = ""
     for part in _PART.finditer(pattern):
         word = part["word"] or ""
-        template = _ordinal(word) if word in ("th", "TH") and before.upper() in ("DD", "FMDD") else _template(word)
+        template = (
+            _write_ordinal_suffix(word)
+            if word in ("th", "TH") and before.upper() in ("DD", "FMDD")
+            else _write_computed_part(word)
+        )
         before = word
         if not template:
-            codes += _code(part, pattern)
+            codes += _translate_part(part, pattern)
             continue
         if codes:
             add("strftime($1, $2)", tree.text(codes))
@@ -155,7 +159,7 @@ def write_time(value: Node, pattern: str, templates: Templates) -> Node:
     return found
 
 
-def _ordinal(word: str) -> str:
+def _write_ordinal_suffix(word: str) -> str:
     """Return the SQL for the letters behind the day of a month, as in 1st."""
     text = (
         "CASE WHEN day($1) IN (1, 21, 31) THEN 'st' WHEN day($1) IN (2, 22) THEN 'nd' WHEN day($1) IN (3, 23) THEN 'rd'"
@@ -164,17 +168,20 @@ def _ordinal(word: str) -> str:
     return text.upper() if word.isupper() else text
 
 
-def _template(word: str) -> str:
+def _write_computed_part(word: str) -> str:
     """Return the SQL for a part of a format that `strftime` does not have, "" for other parts."""
     name = word[2:] if word.upper().startswith(("FM", "TM")) else word
     if word in _CODES or name.upper() not in _NAMES:
         return _COMPUTED.get(word.upper(), "")
     text = f"strftime($1, '{_NAMES[name.upper()]}')"
-    text = f"upper({text})" if name.isupper() else f"lower({text})" if name.islower() else text
+    if name.isupper():
+        text = f"upper({text})"
+    elif name.islower():
+        text = f"lower({text})"
     return f"rpad({text}, 9, ' ')" if word.upper() in ("MONTH", "DAY") else text
 
 
-def _code(part: re.Match[str], pattern: str) -> str:
+def _translate_part(part: re.Match[str], pattern: str) -> str:
     if part["word"] is None:
         return (part["quoted"] or part["other"] or "").replace("%", "%%")
     code = _CODES.get(part["word"])

@@ -98,7 +98,12 @@ def choose_for_range(compare: str, period: RelativePeriod, days: DayRange, unit:
     own = period.unit
     if period.is_fixed:
         is_months = unit != "week" and days.first.day == (days.last + DAY).day == 1
-        own = "month" if is_months else "week" if unit == "week" else "day"
+        if is_months:
+            own = "month"
+        elif unit == "week":
+            own = "week"
+        else:
+            own = "day"
         count = round(days.length / UNIT_DAYS[own])
     if compare != "year":
         return UnitShift(count * MONTHS[own], "month") if own in MONTHS else UnitShift(count, own)
@@ -135,7 +140,12 @@ def write_moved(level: TimeLevel, day: str, shift: Shift, days: DayRange) -> str
         return _write_computed(level, day, shift)
     cases = [f"WHEN {day} < DATE '{move_range(shift, days).first}' THEN NULL"]
     for member, own in groupby(days.list_days(), level.find_member):
-        text = "NULL" if member is None else str(member) if isinstance(member, int | float) else literal(str(member))
+        if member is None:
+            text = "NULL"
+        elif isinstance(member, int | float):
+            text = str(member)
+        else:
+            text = literal(str(member))
         kind = level.type if isinstance(level, GregorianLevel) else "DATE"
         value = f"CAST({text} AS {kind})" if isinstance(member, date) else text
         cases.append(f"WHEN {day} <= DATE '{shift.move_end(max(own))}' THEN {value}")
