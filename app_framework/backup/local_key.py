@@ -42,7 +42,7 @@ def provide_key(folder: Path) -> Path:
 
 def require_proof(path: Path, proof: str) -> None:
     """Raise `LocalKeyError` unless a client has read the key in a file."""
-    if not (proof.isascii() and secrets.compare_digest(proof, _digest(path))):
+    if not (proof.isascii() and secrets.compare_digest(proof, _hash_file(path))):
         raise LocalKeyError(path)
 
 
@@ -55,9 +55,9 @@ def read_proof(file: str) -> str:
     """Return the proof for the key in a file that a node has named; empty if this user cannot read it."""
     if Path(file).name == FILE and not file.replace("\\", "/").startswith("//"):  # never a network share
         with suppress(OSError):
-            return _digest(Path(file))
+            return _hash_file(Path(file))
     return ""
 
 
-def _digest(path: Path) -> str:
+def _hash_file(path: Path) -> str:
     return hashlib.sha256(path.read_bytes()).hexdigest()

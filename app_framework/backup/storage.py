@@ -216,7 +216,7 @@ class BucketStorage(Storage):
     def _objects(self, path: str) -> Iterator[tuple[str, int]]:
         """Yield the objects of a file with their sizes. All but the last one have the largest size."""
         for number in count(1):
-            info = self._files.get_file_info(f"{self._root}/{_object_name(path, number)}")
+            info = self._files.get_file_info(f"{self._root}/{_name_object(path, number)}")
             if info.type == self._fs.FileType.File:
                 yield info.path, info.size
             if info.size != OBJECT_BYTES_MAX:
@@ -233,7 +233,7 @@ class BucketStorage(Storage):
         for file in sorted(folder.iterdir(), key=lambda file: file.name == MANIFEST):
             with self._reaching(), file.open("rb") as source:
                 for number in range(1, file.stat().st_size // OBJECT_BYTES_MAX + 2):
-                    target = f"{self._root}/{path}/{_object_name(file.name, number)}"
+                    target = f"{self._root}/{path}/{_name_object(file.name, number)}"
                     with self._files.open_output_stream(target) as copy:
                         left = OBJECT_BYTES_MAX
                         while left and (piece := source.read(min(left, PIECE_BYTES))):
@@ -286,5 +286,5 @@ class BucketStorage(Storage):
             raise BackupAddressError(self.address, str(error)) from None
 
 
-def _object_name(name: str, number: int) -> str:
+def _name_object(name: str, number: int) -> str:
     return f"{name}.{number}" if number > 1 else name

@@ -43,7 +43,7 @@ class Address:
             host = parts.hostname
             port = parts.port
         except ValueError:
-            raise AddressError(_without_password(text)) from None
+            raise AddressError(_hide_password(text)) from None
         if (
             parts.scheme not in ("http", "https")
             or not host
@@ -51,7 +51,7 @@ class Address:
             or parts.query
             or " " in given
         ):
-            raise AddressError(_without_password(text))
+            raise AddressError(_hide_password(text))
         name = f"[{host}]" if ":" in host else host
         url = f"{parts.scheme}://{name}" + (f":{port}" if port is not None else "") + parts.path.rstrip("/")
         password = unquote(parts.password) if parts.password is not None else None
@@ -98,6 +98,6 @@ def is_same_node(one: str, other: str) -> bool:
     return named_alike and len({(parts.scheme, parts.port, parts.path.rstrip("/")) for parts in (first, second)}) == 1
 
 
-def _without_password(text: str) -> str:
+def _hide_password(text: str) -> str:
     """Return an address for error messages, without the text before an @, which may contain a password."""
     return text if "@" not in text else f"…@{text.rpartition('@')[2]}"

@@ -175,7 +175,7 @@ class _Chart:
                 path,
                 measure,
                 [groups[path][point][place[measure]] if point in groups[path] else None for point in points],
-                _color_of(path, positions),
+                _choose_color(path, positions),
             )
             for measure in self._measures
             for path in paths
@@ -200,7 +200,7 @@ class _Chart:
             if self._others or self._kind == "histogram":
                 return one.measure == other.measure
             least, most = sorted([one.largest, other.largest])
-            return _unit_of(one.measure) == _unit_of(other.measure) and most <= SCALE_RATIO_MAX * least
+            return _extract_unit(one.measure) == _extract_unit(other.measure) and most <= SCALE_RATIO_MAX * least
 
         panels: list[list[_ChartSeries]] = []
         for series in self._series:
@@ -224,11 +224,11 @@ class _Chart:
         is_horizontal = self._kind == "horizontal"
         is_shared = not self._others and any(len(panel) > 1 for panel in panels)
         for at, series in enumerate(series for panel in panels for series in panel if is_shared):
-            series.color = _color_at(at)
+            series.color = _pick_color_at(at)
         point, value = "yx" if is_horizontal else "xy"
         places = [self._date_of(members) for members in self._points] if self._is_time else _make_labels(self._names)
         gaps = _find_gaps([*map(str, places)], self._parts[-1] if self._parts else "") if self._is_time else []
-        along = {"type": "date"} if self._is_time else _category_axis(places, is_reversed=is_horizontal)
+        along = {"type": "date"} if self._is_time else _build_category_axis(places, is_reversed=is_horizontal)
         layout: Settings = {
             f"{point}axis": {**along, "anchor": value if is_horizontal or len(panels) == 1 else f"y{len(panels)}"},
             "barmode": {"stacked": "relative", "histogram": "overlay"}.get(self._kind, "group"),
@@ -244,7 +244,7 @@ class _Chart:
             is_stacked = self._is_stacked(panel)
             start = (at if is_horizontal else len(panels) - 1 - at) * (size + gap)
             caption = ", ".join(dict.fromkeys(self._caption(series.measure) for series in panel))
-            axis = _value_axis(panel[0].measure, caption)
+            axis = _build_value_axis(panel[0].measure, caption)
             domain = [start, min(1, start + size)]
             if self._kind == "histogram":
                 layout[f"xaxis{number}"] = {**axis, "anchor": f"y{number}"}
@@ -266,7 +266,7 @@ class _Chart:
                     "hoverinfo": "text",
                 }
                 if self._kind in ("line", "area"):
-                    data.append(_with_gaps(trace | self._line_style(series, is_stacked=is_stacked), gaps))
+                    data.append(_insert_gaps(trace | self._line_style(series, is_stacked=is_stacked), gaps))
                     continue
                 if len(panel) == 1 and not series.path and any((amount or 0) < 0 for amount in series.values):
                     trace["marker"] = {
@@ -300,7 +300,7 @@ class _Chart:
             for up in self._series
             if up.measure == self._measures[1] and up.path in across
         ]
-        xaxis, yaxis = (_value_axis(measure, self._caption(measure)) for measure in self._measures)
+        xaxis, yaxis = (_build_value_axis(measure, self._caption(measure)) for measure in self._measures)
         return data, {"xaxis": xaxis, "yaxis": yaxis}
 
     def _draw_heat(self) -> tuple[list[Settings], Settings]:
@@ -321,9 +321,9 @@ class _Chart:
             **scale,
             "z": [[*row] for row in zip(*(line.values for line in series), strict=True)],
             "hovertext": [[*row] for row in zip(*map(self._hover_texts, series), strict=True)],
-            "colorbar": {"tickformat": _value_axis(series[0].measure, "").get("tickformat")},
+            "colorbar": {"tickformat": _build_value_axis(series[0].measure, "").get("tickformat")},
         }
-        return [trace], {"xaxis": _category_axis(x), "yaxis": _category_axis(y, is_reversed=True)}
+        return [trace], {"xaxis": _build_category_axis(x), "yaxis": _build_category_axis(y, is_reversed=True)}
 
 
 def _find_gaps(places: Sequence[str], part: str) -> list[str]:
@@ -345,7 +345,7 @@ def _find_gaps(places: Sequence[str], part: str) -> list[str]:
     return sorted({str(day) for first, last in ends if first <= last for day in (first, last)})
 
 
-def _with_gaps(line: Settings, gaps: Sequence[str]) -> Settings:
+def _insert_gaps(line: Settings, gaps: Sequence[str]) -> Settings:
     """Return a line that is interrupted at some dates. A point between two gaps needs a marker to be seen."""
     if not gaps:
         return line
@@ -369,16 +369,16 @@ def _make_labels(names: Sequence[str]) -> list[str]:
     return labels
 
 
-def _category_axis(labels: Sequence[str | None], *, is_reversed: bool = False) -> Settings:
+def _build_category_axis(labels: Sequence[str | None], *, is_reversed: bool = False) -> Settings:
     order = {"autorange": "reversed"} if is_reversed else {}
     return {"type": "category", "categoryorder": "array", "categoryarray": labels, "showgrid": False, **order}
 
 
-def _value_axis(measure: Column, caption: str) -> Settings:
-    return {"title": {"text": _escape(caption)}, **({"tickformat": ",.2~%"} if "%" in _unit_of(measure) else {})}
+def _build_value_axis(measure: Column, caption: str) -> Settings:
+    return {"title": {"text": _escape(caption)}, **({"tickformat": ",.2~%"} if "%" in _extract_unit(measure) else {})}
 
 
-def _unit_of(measure: Column) -> str:
+def _extract_unit(measure: Column) -> str:
     return re.sub(r"[#0.,]+", "", measure.format or "")
 
 
@@ -386,7 +386,7 @@ def _sort_key(path: Key, positions: Sequence[Mapping[str, int]]) -> list[int]:
     return [known.get(str(member), len(known)) for member, known in zip(path, positions, strict=True)]
 
 
-def _color_of(path: Key, positions: Sequence[Mapping[str, int]]) -> str:
+def _choose_color(path: Key, positions: Sequence[Mapping[str, int]]) -> str:
     """Return the colour of some members, which follows from their positions among all members of their levels."""
     if path == (None,):
         return NEUTRAL
@@ -397,10 +397,10 @@ def _color_of(path: Key, positions: Sequence[Mapping[str, int]]) -> str:
         for letter in name:
             own = (own * 31 + ord(letter)) % 9973
         position = position * (len(known) + 1) + known.get(name, len(PALETTE) + own)
-    return _color_at(position)
+    return _pick_color_at(position)
 
 
-def _color_at(position: int) -> str:
+def _pick_color_at(position: int) -> str:
     if position < len(PALETTE):
         return PALETTE[position]
     return f"hsl({int(position * 137.508) % 360},58%,{42 + position % 3 * 9}%)"

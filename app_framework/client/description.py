@@ -54,7 +54,7 @@ class MeasureNames(list[str]):
         """Report a measure that does not exist, with similar names."""
         if name.startswith("_"):
             raise AttributeError(name)
-        raise AttributeError(_unknown(self._cube, "measure", name, self))
+        raise AttributeError(_explain_unknown(self._cube, "measure", name, self))
 
 
 class LevelTypes(dict[str, str]):
@@ -81,7 +81,7 @@ class LevelTypes(dict[str, str]):
     def __missing__(self, name: str) -> str:
         if name in self._full_names:
             return self[self._full_names[name]]
-        raise KeyError(_unknown(self._cube, "level", name, self._full_names))
+        raise KeyError(_explain_unknown(self._cube, "level", name, self._full_names))
 
     def __getattr__(self, name: str) -> str:
         """Return the name of a level for a query."""
@@ -89,7 +89,7 @@ class LevelTypes(dict[str, str]):
             raise AttributeError(name)
         if name in self._full_names:
             return name
-        raise AttributeError(_unknown(self._cube, "level", name, self._full_names))
+        raise AttributeError(_explain_unknown(self._cube, "level", name, self._full_names))
 
     def __dir__(self) -> list[str]:
         return [*super().__dir__(), *self._full_names]
@@ -121,7 +121,7 @@ def cube_text(cube: Document, width: int | None = None) -> str:
         cube: the description from the node.
         width: the characters of a line.
     """
-    groups = _groups(cube)
+    groups = _group_fields(cube)
     rows = [part for parts in groups.values() for part in parts[:LISTED_MAX]]
     # Names and types have room at any width, so each row is one line.
     lines = iter(text_table(rows[0], rows[1:], width=width and max(width - 4, NARROWEST)).splitlines())
@@ -149,7 +149,10 @@ def cubes_text(cubes: Sequence[Document], width: int | None = None) -> str:
 
 def cube_html(cube: Document, *, is_open: bool = True) -> str:
     """Return a cube as an HTML tree of its measures, dimensions and levels. All texts are escaped."""
-    parts = [_branch(escape(heading), [_item(*part) for part in parts]) for heading, parts in _groups(cube).items()]
+    parts = [
+        _branch(escape(heading), [_render_item(*part) for part in parts])
+        for heading, parts in _group_fields(cube).items()
+    ]
     return _branch(f"<b>{escape(_title(cube))}</b>", parts, is_open=is_open)
 
 
@@ -165,7 +168,7 @@ def cubes_in(catalogs: Document) -> list[Document]:
     ]
 
 
-def _groups(cube: Document) -> dict[str, list[tuple[str, str, str]]]:
+def _group_fields(cube: Document) -> dict[str, list[tuple[str, str, str]]]:
     """Return the visible measures, and the visible levels of each dimension, as name, type and description."""
     measures = [
         (measure["name"], measure["type"], description_of(measure))
@@ -186,7 +189,7 @@ def _names(dimension: str, hierarchy: str, level: Document) -> Iterator[str]:
     yield level["full_name"]
 
 
-def _unknown(cube: str, kind: str, name: str, known: Iterable[str]) -> str:
+def _explain_unknown(cube: str, kind: str, name: str, known: Iterable[str]) -> str:
     hint = did_you_mean(near_matches(name, known))
     return f"cube {cube!r} has no {kind} {name!r}." + (f" {hint}?" if hint else "")
 
@@ -198,11 +201,11 @@ def _title(cube: Document) -> str:
 
 def description_of(part: Document) -> str:
     """Return caption and description, as far as they say more than the name, and for cubes over nodes their rows."""
-    texts = (part.get("caption"), part.get("description"), _rows_of(part))
+    texts = (part.get("caption"), part.get("description"), _describe_rows(part))
     return ". ".join(dict.fromkeys(str(text) for text in texts if text and text != part["name"]))
 
 
-def _rows_of(part: Document) -> str:
+def _describe_rows(part: Document) -> str:
     """Return whose rows a cube of a cluster counts, because two cubes often differ only in that."""
     if part.get("kind") == "data cube":
         return "Rows of this node only"
@@ -220,5 +223,5 @@ def _branch(title: str, items: Sequence[str], *, is_open: bool = True) -> str:
     return f"<details{' open' if is_open else ''}><summary>{title}</summary><ul>{shown}{rest}</ul></details>"
 
 
-def _item(name: str, kind: str, about: str) -> str:
+def _render_item(name: str, kind: str, about: str) -> str:
     return f"<code>{escape(name)}</code> <small>{escape(kind)}</small>" + (f" {escape(about)}" if about else "")

@@ -58,8 +58,8 @@ def to_arrow(
     Raises:
         MissingLibraryError: if pyarrow is not installed.
     """
-    arrow = _library("pyarrow", "Arrow tables")
-    fields = [arrow.field(name, _arrow_type(arrow, kind)) for name, kind in columns]
+    arrow = _import_library("pyarrow", "Arrow tables")
+    fields = [arrow.field(name, _choose_arrow_type(arrow, kind)) for name, kind in columns]
     arrays = [
         arrow.array([_value(kind, row[place]) for row in rows], field.type)
         for place, ((_, kind), field) in enumerate(zip(columns, fields, strict=True))
@@ -74,14 +74,14 @@ def read_arrow(stream: bytes) -> pyarrow.Table:
     Raises:
         MissingLibraryError: if pyarrow is not installed.
     """
-    arrow = _library("pyarrow", "Arrow tables")
+    arrow = _import_library("pyarrow", "Arrow tables")
     table: pyarrow.Table = arrow.ipc.open_stream(stream).read_all()
     return table
 
 
 def write_arrow(rows: object) -> bytes:
     """Return a table or a data frame as an Arrow IPC stream, without the unnamed index of pandas."""
-    arrow = _library("pyarrow", "Arrow tables")
+    arrow = _import_library("pyarrow", "Arrow tables")
     table = arrow.table(include_index(rows))
     sink = arrow.BufferOutputStream()
     table = table.drop_columns([name for name in table.column_names if name.startswith("__index_level_")])
@@ -96,7 +96,7 @@ def to_polars(table: pyarrow.Table) -> polars.DataFrame:
     Raises:
         MissingLibraryError: if polars is not installed.
     """
-    frame: polars.DataFrame = _library("polars", "polars frames").from_arrow(table)
+    frame: polars.DataFrame = _import_library("polars", "polars frames").from_arrow(table)
     return frame
 
 
@@ -112,13 +112,13 @@ def to_pandas(table: pyarrow.Table, levels: int, *, exact: bool) -> pandas.DataF
     Raises:
         MissingLibraryError: if pandas is not installed.
     """
-    library = _library("pandas", "pandas frames")
-    arrow = _library("pyarrow", "Arrow tables")
+    library = _import_library("pandas", "pandas frames")
+    arrow = _import_library("pyarrow", "Arrow tables")
     frame: pandas.DataFrame
     if exact:
         frame = table.to_pandas(integer_object_nulls=True)
         return frame
-    frame = _with_floats(table, levels).to_pandas(date_as_object=False)
+    frame = _convert_decimals(table, levels).to_pandas(date_as_object=False)
     for place, field in enumerate(table.schema):
         if place < levels and arrow.types.is_integer(field.type) and table.column(place).null_count:
             frame[field.name] = library.array(table.column(place).to_pylist(), dtype="Int64")
@@ -154,7 +154,7 @@ def pivot(frame: pandas.DataFrame, levels: Sequence[str], count: int) -> pandas.
         levels: the levels that become columns. With one measure, its name is left out of the columns.
         count: the number of first rows that decide the rows and columns. Later ones only fill their cells.
     """
-    library = _library("pandas", "pandas frames")
+    library = _import_library("pandas", "pandas frames")
     remaining = [name for name in frame.index.names if name not in levels]
     places = {
         key: place for place, key in enumerate(zip(_members(frame, remaining), _members(frame, levels), strict=True))
@@ -170,9 +170,9 @@ def pivot(frame: pandas.DataFrame, levels: Sequence[str], count: int) -> pandas.
             cells = values.reindex([places.get((row, column), -1) for row in rows])
             found[column if len(frame.columns) == 1 else (measure, *column)] = cells.array
     wide: pandas.DataFrame = library.DataFrame(dict(enumerate(found.values())))
-    wide.columns = _axis(library, [*found], [*levels] if len(frame.columns) == 1 else [None, *levels])
+    wide.columns = _build_axis(library, [*found], [*levels] if len(frame.columns) == 1 else [None, *levels])
     if remaining:
-        wide.index = _axis(library, rows, remaining)
+        wide.index = _build_axis(library, rows, remaining)
     return wide
 
 
@@ -218,18 +218,18 @@ def order_keys(pairs: Iterable[tuple[Key, Key]]) -> list[Key]:
     return found
 
 
-def _axis(pandas: Any, keys: Sequence[Key], names: Sequence[str | None]) -> Any:
+def _build_axis(pandas: Any, keys: Sequence[Key], names: Sequence[str | None]) -> Any:
     if len(names) == 1:
         return pandas.Index([key[0] for key in keys], name=names[0])
     return pandas.MultiIndex.from_tuples(keys, names=names)
 
 
-def _with_floats(table: pyarrow.Table, levels: int) -> pyarrow.Table:
+def _convert_decimals(table: pyarrow.Table, levels: int) -> pyarrow.Table:
     """Return a table with floats instead of decimals, and warn of numbers that lose digits.
 
     pandas also makes floats of integers if some of them are missing.
     """
-    arrow = _library("pyarrow", "Arrow tables")
+    arrow = _import_library("pyarrow", "Arrow tables")
     for place, field in enumerate(table.schema):
         column = table.column(place)
         is_decimal = arrow.types.is_decimal(field.type)
@@ -237,7 +237,9 @@ def _with_floats(table: pyarrow.Table, levels: int) -> pyarrow.Table:
             # Through text, because the direct cast is not always the nearest float.
             table = table.set_column(place, field.name, column.cast(arrow.string()).cast(arrow.float64()))
         if is_decimal or (place >= levels and arrow.types.is_integer(field.type) and column.null_count):
-            numbers = [value for value in _library("pyarrow.compute", "").min_max(column).as_py().values() if value]
+            numbers = [
+                value for value in _import_library("pyarrow.compute", "").min_max(column).as_py().values() if value
+            ]
             digits = max((len(value.as_tuple().digits) for value in map(Decimal, numbers)), default=0)
             if digits > FLOAT_DIGITS:
                 warn(f"{field.name!r} has numbers with more digits than a float; to_pandas(exact=True) keeps them")
@@ -254,16 +256,16 @@ def warn(text: str) -> None:
     warnings.warn(text, AnswerWarning, stacklevel=depth)
 
 
-def _library(name: str, wanted: str) -> Any:
+def _import_library(name: str, wanted: str) -> Any:
     try:
         return importlib.import_module(name)
     except ModuleNotFoundError as error:
         raise MissingLibraryError(error.name or name, wanted) from error
 
 
-def _arrow_type(arrow: Any, kind: str) -> Any:
+def _choose_arrow_type(arrow: Any, kind: str) -> Any:
     if kind.endswith("[]"):
-        return arrow.list_(_arrow_type(arrow, kind.removesuffix("[]")))
+        return arrow.list_(_choose_arrow_type(arrow, kind.removesuffix("[]")))
     if decimal := _DECIMAL.fullmatch(kind):
         return arrow.decimal128(int(decimal[1]), int(decimal[2]))
     if kind.startswith("timestamp["):

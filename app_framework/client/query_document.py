@@ -117,7 +117,7 @@ def json_value(value: object) -> Any:
         return str(value)
     if isinstance(value, set | frozenset):
         return sorted(map(json_value, value), key=str)
-    return _foreign(value)
+    return _convert_foreign_value(value)
 
 
 def plain(value: object) -> object:
@@ -145,7 +145,7 @@ def _plain(value: float | Decimal | date) -> object:
     return str(value) if isinstance(value, Decimal) else value.isoformat()
 
 
-def _foreign(value: Any) -> Any:
+def _convert_foreign_value(value: Any) -> Any:
     """Return a value of NumPy, pandas, polars or Arrow, none of which has to be installed."""
     if type(value).__name__ == "NAType":
         return None

@@ -111,7 +111,7 @@ class AsyncKeyedTable:
         if not isinstance(key, str):
             raise TypeError(f"a key is a text, and not {key!r}")
         found = await self._access.read(self.name, key, exact)
-        return found and _decoded(found)
+        return found and _decode_entry(found)
 
     async def put(
         self, key: str, value: Any, *, expires_in: Seconds | None = None, tags: Sequence[str] | None = None
@@ -251,7 +251,7 @@ class AsyncKeyedTable:
 
     async def send(self, /, stream: str, **fields: Any) -> dict[str, Any]:
         """Send a tuple to ``UpdateStream``, ``ReadStream`` or ``DeleteStream``, and return the response."""
-        return await self._access.send(self.name, stream, _exact_json(fields))
+        return await self._access.send(self.name, stream, _encode_exact_json(fields))
 
     async def execute(
         self, operations: Sequence[Mapping[str, Any]], *, idempotency_key: str | None = None
@@ -264,7 +264,7 @@ class AsyncKeyedTable:
         """
         request_id = idempotency_key or secrets.token_hex(12)
         sent = [_encode_bytes(operation) if isinstance(operation, Mapping) else operation for operation in operations]
-        body = _exact_json({"operations": sent})
+        body = _encode_exact_json({"operations": sent})
         end_s = time.monotonic() + self._access.timeout_s
         first = str(sent[0].get("key")) if sent and isinstance(sent[0], Mapping) else ""
         unclear: ProblemError | None = None
@@ -272,7 +272,7 @@ class AsyncKeyedTable:
             try:
                 found = await self._access.execute(self.name, body, request_id, first)
                 return [
-                    result | {name: result[name] and _decoded(result[name]) for name in ("entry", "before")}
+                    result | {name: result[name] and _decode_entry(result[name]) for name in ("entry", "before")}
                     for result in found
                 ]
             except ProblemError as error:
@@ -353,21 +353,23 @@ class KeyedTable:
         return f"<KeyedTable {self.name!r} through {self._twin._access.place}>"
 
 
-def _exact_json(body: object) -> bytes:
+def _encode_exact_json(body: object) -> bytes:
     """Return a body as JSON. Decimals are numbers with all their digits, as in values that were read."""
-    return write(_prepared(body)).encode(errors="surrogatepass")
+    return write(_prepare_value(body)).encode(errors="surrogatepass")
 
 
-def _prepared(value: object) -> object:
+def _prepare_value(value: object) -> object:
     """Return a value whose parts all have a form in JSON."""
     if isinstance(value, Mapping):
-        return {name if isinstance(name, str) else json.dumps(name): _prepared(item) for name, item in value.items()}
+        return {
+            name if isinstance(name, str) else json.dumps(name): _prepare_value(item) for name, item in value.items()
+        }
     if isinstance(value, list | tuple):
-        return [_prepared(item) for item in value]
+        return [_prepare_value(item) for item in value]
     if value is None or isinstance(value, str | bool | int | float | Decimal):
         return value
     inner = value.value if isinstance(value, Enum) else to_mapping(value)
-    return plain(value) if inner is value else _prepared(inner)
+    return plain(value) if inner is value else _prepare_value(inner)
 
 
 def _encode_bytes(operation: Mapping[str, Any]) -> dict[str, Any]:
@@ -380,7 +382,7 @@ def _encode_bytes(operation: Mapping[str, Any]) -> dict[str, Any]:
     return {**operation, **texts, **({"encoding": "base64"} if "value" in texts else {})}
 
 
-def _decoded(entry: Mapping[str, Any]) -> dict[str, Any]:
+def _decode_entry(entry: Mapping[str, Any]) -> dict[str, Any]:
     """Return an entry whose value is bytes if it was stored as such."""
     found = dict(entry)
     if found.pop("encoding", None) == "base64":

@@ -62,9 +62,10 @@ def text_table(
     lines = [[*map(one_line, heads)], *([_cut(one_line(cell), cell_max) for cell in row] for row in rows)]
     widths = [max(display_width(line[place]) for line in lines) for place in range(len(heads))]
     if width is not None:
-        widths = _narrowed(widths, right, width)
+        widths = _narrow_columns(widths, right, width)
     blocks = [
-        "\n".join(_line(line, places, widths, right) for line in lines) for places in _blocks(widths, right, width)
+        "\n".join(_line(line, places, widths, right) for line in lines)
+        for places in _split_columns(widths, right, width)
     ]
     return "\n\n".join(blocks) + (f"\n… {more:,} more" if more else "")
 
@@ -169,7 +170,7 @@ def _line(cells: Sequence[str], places: Sequence[int], widths: Sequence[int], ri
     return GAP.join(padded).rstrip()
 
 
-def _narrowed(widths: Sequence[int], right: Collection[int], width: int) -> list[int]:
+def _narrow_columns(widths: Sequence[int], right: Collection[int], width: int) -> list[int]:
     """Return the widths after shortening the widest texts, as far as necessary and sensible."""
     found = [*widths]
     for longest in range(max(found, default=0), TEXT_WIDTH_MIN - 1, -1):
@@ -185,7 +186,7 @@ def _total(widths: Sequence[int]) -> int:
     return sum(widths) + len(GAP) * (len(widths) - 1)
 
 
-def _blocks(widths: Sequence[int], right: Collection[int], width: int | None) -> Iterator[list[int]]:
+def _split_columns(widths: Sequence[int], right: Collection[int], width: int | None) -> Iterator[list[int]]:
     """Yield the columns of each block. Further blocks begin with the texts at the left, to say what their rows are."""
     if width is None or _total(widths) <= width:
         yield [*range(len(widths))]

@@ -45,8 +45,8 @@ class NodeTopology:
             ValueError: the document has another form.
         """
         nodes = sorted(_nodes(view), key=lambda node: node.get("role") != "LEADER")
-        active = _urls(node.get("url") for node in nodes if node.get("status") == "ACTIVE")
-        inactive = _urls(node.get("url") for node in nodes if node.get("status") != "ACTIVE")
+        active = _normalize_urls(node.get("url") for node in nodes if node.get("status") == "ACTIVE")
+        inactive = _normalize_urls(node.get("url") for node in nodes if node.get("status") != "ACTIVE")
         return cls(str(view.get("clusterId") or ""), int(view.get("epoch") or 0), active, inactive)
 
     @classmethod
@@ -57,7 +57,7 @@ class NodeTopology:
             ValueError: the document has another form.
         """
         members, others = (
-            _urls(node.get("url") for node in _nodes(document) if node.get("state") == state)
+            _normalize_urls(node.get("url") for node in _nodes(document) if node.get("state") == state)
             for state in ("member", "rehab")
         )
         try:
@@ -111,7 +111,7 @@ class TopologyCache:
         except OSError:
             return None
         for _, path in found[:FILES_MAX]:
-            topology = _stored(path)
+            topology = _read_topology(path)
             if topology is not None and database in ("", topology.name) and any(map(topology.has, urls)):
                 return topology
         return None
@@ -120,8 +120,8 @@ class TopologyCache:
         """Store a topology atomically. Nothing is stored if the folder cannot be written."""
         if not topology.name or not topology.urls:
             return
-        path = self._folder / _file_name(f"{topology.name}-{topology.id}" if topology.id else topology.name)
-        if (before := _stored(path)) is not None:
+        path = self._folder / _name_file(f"{topology.name}-{topology.id}" if topology.id else topology.name)
+        if (before := _read_topology(path)) is not None:
             topology = topology.also_at(*before.aliases)
         with suppress(OSError):
             write_private(path, asdict(topology))
@@ -147,20 +147,20 @@ def _nodes(document: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     return [node for node in nodes[:NODES_MAX] if isinstance(node, Mapping)]
 
 
-def _urls(urls: Iterable[object]) -> tuple[str, ...]:
+def _normalize_urls(urls: Iterable[object]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(url.rstrip("/") for url in urls if isinstance(url, str)))
 
 
-def _file_name(name: str) -> str:
+def _name_file(name: str) -> str:
     """Return a file name for any name.
 
-    >>> _file_name("My Cluster")
+    >>> _name_file("My Cluster")
     'My%20Cluster.json'
     """
     return re.sub(r"[^A-Za-z0-9_-]", lambda match: f"%{ord(match[0]):x}", name)[:200] + ".json"
 
 
-def _stored(path: Path) -> NodeTopology | None:
+def _read_topology(path: Path) -> NodeTopology | None:
     """Return the topology in a file, or None if it is damaged, missing, too large or of another user."""
     try:
         stat = path.stat()

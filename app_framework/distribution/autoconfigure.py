@@ -322,7 +322,7 @@ class DistributionAutoConfiguration:
         """Opens and closes the data cubes and query cubes with the node."""
         if properties.placement:
             _check_placed(properties, distribution, manager, database)
-        distribution.connect(manager.unrestricted().cubes, database, _sources(environment))
+        distribution.connect(manager.unrestricted().cubes, database, _find_sources(environment))
         if unplaced is not None:
             unplaced.tables.use = distribution._describe_use()
         return DistributedCubes(
@@ -428,7 +428,7 @@ def _list_followed(environment: Environment) -> dict[str, FollowedSource]:
     return found
 
 
-def _sources(environment: Environment) -> dict[str, str]:
+def _find_sources(environment: Environment) -> dict[str, str]:
     """Return the document database or the keyed table that each table follows, such as ``databases/Shop``."""
     found = {}
     for name, table in environment.bind(DatabaseProperties).tables.items():

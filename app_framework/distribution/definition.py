@@ -123,12 +123,12 @@ def problems_of(
     """
     private = [cube for query_cube in query_cubes for cube in list_private_cubes(query_cube)]
     return [
-        *(problem for data_cube in (*data_cubes, *private) for problem in _cube_problems(data_cube, cubes)),
-        *_duplicates(
+        *(problem for data_cube in (*data_cubes, *private) for problem in _find_cube_problems(data_cube, cubes)),
+        *_find_duplicates(
             [(data_cube.cube, data_cube.path) for data_cube in data_cubes], "data cubes of", "DUPLICATE_DATA_CUBE"
         ),
-        *(problem for query_cube in query_cubes for problem in _query_cube_problems(query_cube)),
-        *_duplicates(
+        *(problem for query_cube in query_cubes for problem in _find_query_cube_problems(query_cube)),
+        *_find_duplicates(
             [(query_cube.name, query_cube.path) for query_cube in query_cubes], "query cubes called", "DUPLICATE_CUBE"
         ),
     ]
@@ -177,7 +177,7 @@ def unruled_data_cubes(
                     yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
 
 
-def _cube_problems(definition: DataCubeDefinition, cubes: Collection[str] | None) -> Iterator[ModelProblem]:
+def _find_cube_problems(definition: DataCubeDefinition, cubes: Collection[str] | None) -> Iterator[ModelProblem]:
     name = definition.cube
     path = definition.path
     if cubes is not None and name not in cubes:
@@ -187,14 +187,16 @@ def _cube_problems(definition: DataCubeDefinition, cubes: Collection[str] | None
         yield ModelProblem(path, "APPLICATION_REQUIRED", text, of_key=True)
 
 
-def _query_cube_problems(definition: QueryCubeDefinition) -> Iterator[ModelProblem]:
+def _find_query_cube_problems(definition: QueryCubeDefinition) -> Iterator[ModelProblem]:
     name = definition.name
     path = definition.path
     if "/" in name:
         text = f"a cube cannot be called {name!r}: its name is a part of URLs, without `/`."
         yield ModelProblem(path, "INVALID_NAME", text, of_key=True)
     if definition.cubes:
-        yield from _duplicates([(e.cube, e.path) for e in list_private_cubes(definition)], "cubes", "DUPLICATE_CUBE")
+        yield from _find_duplicates(
+            [(e.cube, e.path) for e in list_private_cubes(definition)], "cubes", "DUPLICATE_CUBE"
+        )
         for key in ("applications", "cluster", "messenger", "data-overlap"):
             if getattr(definition, key.replace("-", "_")):
                 text = f"`cubes` joins cubes of this node, so query cube {name!r} cannot have `{key}` too."
@@ -210,7 +212,7 @@ def _query_cube_problems(definition: QueryCubeDefinition) -> Iterator[ModelProbl
                 f"and it has {len(levels) or 'none'}. Each of its members is queried on one data cube."
             )
             yield ModelProblem(place, "OVERLAP_NEEDS_ONE_LEVEL", text, of_key=True)
-        yield from _repeated(levels, (*place, "distributing-levels"))
+        yield from _find_repeated_levels(levels, (*place, "distributing-levels"))
         required = definition.required_nodes.get(application, ())
         if len(set(required)) > 1 and not levels:
             text = (
@@ -241,13 +243,15 @@ def _measure_problems(definition: QueryCubeDefinition) -> list[ModelProblem]:
     return problems
 
 
-def _repeated(levels: Sequence[str], path: tuple[str | int, ...]) -> Iterator[ModelProblem]:
+def _find_repeated_levels(levels: Sequence[str], path: tuple[str | int, ...]) -> Iterator[ModelProblem]:
     for position, level in enumerate(levels):
         if level in levels[:position]:
             yield ModelProblem((*path, position), "DUPLICATE_LEVEL", f"level {level!r} is named twice.")
 
 
-def _duplicates(named: Sequence[tuple[str, tuple[str | int, ...]]], what: str, code: str) -> Iterator[ModelProblem]:
+def _find_duplicates(
+    named: Sequence[tuple[str, tuple[str | int, ...]]], what: str, code: str
+) -> Iterator[ModelProblem]:
     """Yield a problem for each name with several declarations, for example one in YAML and one in code."""
     names = [name for name, _ in named]
     for position, (name, path) in enumerate(named):

@@ -190,7 +190,7 @@ class Distribution(CubeSource):
             description |= {
                 "kind": QUERY_CUBE,
                 "state": cube.state,
-                "data_cubes": [_described(node) for node in cube.nodes],
+                "data_cubes": [_describe_node(node) for node in cube.nodes],
             }
         if isinstance(cube, PlacedCube):
             description["placement"] = cube.copies.describe()
@@ -678,7 +678,7 @@ class Distribution(CubeSource):
         return f"<Distribution of {', '.join(self) or 'nothing'}>"
 
 
-def _described(node: DataNode) -> dict[str, object]:
+def _describe_node(node: DataNode) -> dict[str, object]:
     description: dict[str, object] = {
         "node": node.node,
         "cube": node.cube,

@@ -116,7 +116,7 @@ class DataNodeUnavailableError(ServiceUnavailableError):
         return members
 
     def __str__(self) -> str:
-        needed = "; ".join(_described(entry) for entry in self.missing)
+        needed = "; ".join(_describe_missing(entry) for entry in self.missing)
         if len(self.missing) > 1 and not any(entry["members"] for entry in self.missing):
             *first, last = (repr(entry["node"]) for entry in self.missing)
             needed = f"nodes {', '.join(first)} and {last}"
@@ -127,14 +127,14 @@ class DataNodeUnavailableError(ServiceUnavailableError):
         )
 
 
-def _described(missing: Mapping[str, object]) -> str:
+def _describe_missing(missing: Mapping[str, object]) -> str:
     members = missing["members"]
     assert isinstance(members, Mapping)
-    listed = [f"{level} {_listed(values)}" for level, values in members.items() if values]
+    listed = [f"{level} {_format_members(values)}" for level, values in members.items() if values]
     return f"node {missing['node']!r}" + (f" for {' and '.join(listed)}" if listed else "")
 
 
-def _listed(values: Sequence[object]) -> str:
+def _format_members(values: Sequence[object]) -> str:
     shown = ", ".join("null" if value is None else str(value) for value in values[:MEMBERS_SHOWN_MAX])
     return shown + (f" and {len(values) - MEMBERS_SHOWN_MAX:,} more" if len(values) > MEMBERS_SHOWN_MAX else "")
 

@@ -44,8 +44,8 @@ class DistributionHealth(HealthIndicator):
         cubes = distribution.query_cubes
         warnings = dict(zip(cubes, await asyncio.gather(*map(_list_result_warnings, cubes.values())), strict=True))
         details: dict[str, object] = {
-            "dataCubes": {name: _data_cube(cube) for name, cube in distribution.data_cubes.items()},
-            "queryCubes": {name: _counts(cube, warnings[name]) for name, cube in cubes.items()},
+            "dataCubes": {name: _describe_data_cube(cube) for name, cube in distribution.data_cubes.items()},
+            "queryCubes": {name: _summarize_query_cube(cube, warnings[name]) for name, cube in cubes.items()},
         }
         placement = distribution._placement
         details |= placement.describe()
@@ -57,7 +57,7 @@ class DistributionHealth(HealthIndicator):
         stopped = sorted(name for name, cube in distribution.query_cubes.items() if cube.state == "stopped")
         if stopped:
             return Health.out_of_service(reason=f"stopped: {', '.join(stopped)}", **details)
-        missing = sorted({node for cube in distribution.query_cubes.values() for node in _missing(cube)})
+        missing = sorted({node for cube in distribution.query_cubes.values() for node in _list_missing(cube)})
         if missing:
             return Health.unknown(reason=f"not discovered: {', '.join(missing)}", **details)
         if lost := [*placement.list_lost_copies(), *placement.list_differences()]:
@@ -90,7 +90,7 @@ class DistributionEndpoint(Endpoint):
         return EndpointResponse({"cubes": {name: self._distribution.describe(name) for name in self._distribution}})
 
 
-def _data_cube(cube: DataCube) -> dict[str, object]:
+def _describe_data_cube(cube: DataCube) -> dict[str, object]:
     return {"application": cube.application, "state": cube.state}
 
 
@@ -106,13 +106,13 @@ async def _list_result_warnings(cube: QueryCube) -> list[ResultWarning]:
     ]
 
 
-def _counts(cube: QueryCube, warnings: list[ResultWarning]) -> dict[str, object]:
+def _summarize_query_cube(cube: QueryCube, warnings: list[ResultWarning]) -> dict[str, object]:
     counts: dict[str, object] = {
         "state": cube.state,
         "required": sum(node.required for node in cube.nodes),
         "active": sum(node.state == "active" for node in cube.nodes),
     }
-    if missing := list(_missing(cube)):
+    if missing := list(_list_missing(cube)):
         counts["missing"] = missing
     if warnings:
         counts["marks"] = warnings
@@ -125,7 +125,7 @@ def _counts(cube: QueryCube, warnings: list[ResultWarning]) -> dict[str, object]
     return counts
 
 
-def _missing(cube: QueryCube) -> Iterator[str]:
+def _list_missing(cube: QueryCube) -> Iterator[str]:
     """Yield the required data cubes that cannot be queried."""
     return (_name(node) for node in cube.nodes if node.required and node.state != "active")
 

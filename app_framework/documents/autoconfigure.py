@@ -408,7 +408,7 @@ class DocumentsAutoConfiguration:
             limits=properties.document_limits,
             resolvers=resolvers,
             clock=clock,
-            **(_membership(node) if node else {}),
+            **(_describe_membership(node) if node else {}),
         )
 
     @bean(late=UNUSED)
@@ -602,7 +602,7 @@ def _measure(metrics: Metrics, tasks: DatabaseTasks, database: str, name: str) -
     metrics.only_grow("documents.task.documents")
 
 
-def _membership(node: ClusterNode) -> dict[str, Any]:
+def _describe_membership(node: ClusterNode) -> dict[str, Any]:
     """Return the arguments of `DocumentDatabases` that describe the cluster of a node."""
     from app_framework.cluster.state.view import UNTAGGED
 

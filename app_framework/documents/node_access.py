@@ -334,7 +334,7 @@ class DocumentAccessService:
         try:
             yield write({"result": await self._execute(access, request)}).encode()
         except (UserError, ReplicationTimeoutError) as error:  # of other errors, the caller goes to another node
-            yield write({"problem": _problem(error)}).encode()
+            yield write({"problem": _describe_error(error)}).encode()
 
     async def _execute(self, access: LocalAccess, request: Mapping[str, Any]) -> Any:
         if request["operation"] == "load":
@@ -348,7 +348,7 @@ class DocumentAccessService:
         return await access.write(writes, replicas=request["replicas"], wait_s=float(request["wait"]))
 
 
-def _problem(error: UserError | ReplicationTimeoutError) -> dict[str, Any]:
+def _describe_error(error: UserError | ReplicationTimeoutError) -> dict[str, Any]:
     """Return an error in the form in which clients receive it over HTTP."""
     problem = {"code": error.code, "detail": str(error)}
     if isinstance(error, DocumentConflictError):

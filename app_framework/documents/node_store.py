@@ -41,7 +41,7 @@ class NodeDocumentStore(DocumentStore):
 
     def _connect_here(self, name: str) -> NodeAccess:
         if self._loop is None:
-            raise _not_started()
+            raise _make_not_started_error()
         if asyncio.get_running_loop() is not self._loop:
             raise SessionError("this event loop is not that of the node; use `with store.session()` in a thread")
         return NodeAccess(self._databases, name, self._messenger, self._declared)
@@ -49,11 +49,11 @@ class NodeDocumentStore(DocumentStore):
     def _run_here(self, work: Coroutine[Any, Any, Any]) -> Any:
         if self._loop is None:
             work.close()
-            raise _not_started()
+            raise _make_not_started_error()
         return run_in(self._loop, work)
 
 
-def _not_started() -> SessionError:
+def _make_not_started_error() -> SessionError:
     return SessionError(
         f"the document databases of this node are not open yet; give the component that uses them a phase above {PHASE}"
     )

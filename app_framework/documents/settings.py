@@ -85,21 +85,21 @@ class DocumentDatabaseSettings:
             if key not in KEYS:
                 raise DatabaseSettingsError(key, f"there is no such setting; there are {', '.join(KEYS)}", key)
         strategies = {
-            collection: _strategy(f"conflicts.{collection}", value, resolvers, is_stored=is_stored)
-            for collection, value in _mapping("conflicts", settings.get("conflicts")).items()
+            collection: _read_strategy(f"conflicts.{collection}", value, resolvers, is_stored=is_stored)
+            for collection, value in _read_mapping("conflicts", settings.get("conflicts")).items()
         }
-        revisions = _mapping("revisions", settings.get("revisions"))
+        revisions = _read_mapping("revisions", settings.get("revisions"))
         for collection, count in revisions.items():
             if not isinstance(count, int) or isinstance(count, bool) or not 0 <= count <= REVISIONS_MAX:
                 raise DatabaseSettingsError(f"revisions.{collection}", f"write a number up to {REVISIONS_MAX:,}", count)
         indexes = {
             "" if collection == DEFAULT else collection: _fields(f"indexes.{collection}", fields)
-            for collection, fields in _mapping("indexes", settings.get("indexes")).items()
+            for collection, fields in _read_mapping("indexes", settings.get("indexes")).items()
         }
         return cls(strategies, dict(revisions), indexes)
 
 
-def _mapping(key: str, value: object) -> Mapping[str, Any]:
+def _read_mapping(key: str, value: object) -> Mapping[str, Any]:
     if value is None:
         return {}
     if not isinstance(value, Mapping):
@@ -117,7 +117,7 @@ def _fields(key: str, value: object) -> Sequence[str]:
         raise DatabaseSettingsError(key, error.detail, value) from None
 
 
-def _strategy(
+def _read_strategy(
     key: str, value: object, resolvers: Mapping[str, ConflictResolver] | None, *, is_stored: bool
 ) -> Strategy | None:
     if value == "manual":
@@ -139,7 +139,7 @@ def _strategy(
                     _check_union(key, name, value)
             return union_of(value["union"], value.get("by", ""))
         if set(value) == {"function"}:
-            return None if resolvers is None else _function(key, value["function"], resolvers)
+            return None if resolvers is None else _find_resolver(key, value["function"], resolvers)
     raise DatabaseSettingsError(key, f"write one of {', '.join(STRATEGIES)}", value)
 
 
@@ -154,7 +154,7 @@ def _check_union(key: str, name: str, value: object) -> None:
         raise DatabaseSettingsError(key, advice, value)
 
 
-def _function(key: str, name: object, resolvers: Mapping[str, ConflictResolver]) -> Strategy:
+def _find_resolver(key: str, name: object, resolvers: Mapping[str, ConflictResolver]) -> Strategy:
     resolver = resolvers.get(str(name))
     if resolver is None:
         hint = did_you_mean(near_matches(str(name), resolvers)) or "Provide a component ConflictResolver of this name"

@@ -131,11 +131,11 @@ class FeedsAutoConfiguration:
         keyless = [name for name, table in database.tables.items() if not table.key]
         problems += find_missing_keys(properties.feeds, keyless, _list_forwarded(environment))
         if messengers is None:
-            problems += _without_messengers(properties.feeds)
+            problems += _report_missing_messenger(properties.feeds)
         if problems:
             raise ModelError(problems)
         _warn_of_events_in_memory(properties.feeds, environment)
-        feeds = [_feed(name, feed, database, messengers) for name, feed in properties.feeds.items()]
+        feeds = [_create_feed(name, feed, database, messengers) for name, feed in properties.feeds.items()]
         for feed in feeds:
             if types := _list_event_types(properties.feeds[feed.name], environment):
                 _warn_of_missing_columns(cast("SubjectFeed", feed), types)
@@ -234,7 +234,7 @@ def _warn_of_events_in_memory(feeds: Mapping[str, FeedProperties], environment: 
             _logger.warning("feed %s gets durable events, but a restart empties its table. Set database.path", name)
 
 
-def _without_messengers(feeds: Mapping[str, FeedProperties]) -> list[ModelProblem]:
+def _report_missing_messenger(feeds: Mapping[str, FeedProperties]) -> list[ModelProblem]:
     text = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
     return [
         ModelProblem(("feeds", name, "subject"), "UNKNOWN_MESSENGER", text)
@@ -243,7 +243,7 @@ def _without_messengers(feeds: Mapping[str, FeedProperties]) -> list[ModelProble
     ]
 
 
-def _feed(
+def _create_feed(
     name: str, properties: FeedProperties, database: Database, messengers: Messengers | None
 ) -> DirectoryFeed | SubjectFeed:
     table = database.tables[properties.table]

@@ -103,10 +103,10 @@ def inserts_of(messages: Sequence[PendingMessage], table: TableSchema, on_error:
     if len(inserts) < 2 or on_error == "reject" or any(is_arrow(insert.rows) for insert in inserts):
         return inserts
     rows = [cast("list[IncomingRow]", insert.rows) for insert in inserts]
-    return [Insert(table.name, _newest(rows, table.key), inserts[0].texts)]
+    return [Insert(table.name, _select_newest_rows(rows, table.key), inserts[0].texts)]
 
 
-def _newest(messages: Sequence[Sequence[IncomingRow]], key: Sequence[str]) -> list[IncomingRow]:
+def _select_newest_rows(messages: Sequence[Sequence[IncomingRow]], key: Sequence[str]) -> list[IncomingRow]:
     """Return the rows of all messages, without those that a later message replaces by a row with the same key.
 
     The values of a replaced row are never checked. If one message contains a key twice, all its rows are kept, so that
@@ -118,12 +118,12 @@ def _newest(messages: Sequence[Sequence[IncomingRow]], key: Sequence[str]) -> li
     for number, message in enumerate(messages):
         own: dict[object, list[IncomingRow]] = {}
         for place, row in enumerate(message):
-            own.setdefault(_key_of(row, key) or (number, place), []).append(row)
+            own.setdefault(_extract_key(row, key) or (number, place), []).append(row)
         newest.update(own if len(own) == len(message) else {number: [*message]})
     return [row for rows in newest.values() for row in rows]
 
 
-def _key_of(row: IncomingRow, key: Sequence[str]) -> tuple[object, ...] | None:
+def _extract_key(row: IncomingRow, key: Sequence[str]) -> tuple[object, ...] | None:
     """Return the key of a row as written, or None if the key contains values that cannot be compared in this form."""
     if isinstance(row, BadRow) or not all(isinstance(row.get(column), str | int) for column in key):
         return None

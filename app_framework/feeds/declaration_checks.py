@@ -39,13 +39,13 @@ def problems_of(
             text = f"there is no table {feed.table!r}."
             problems.append(ModelProblem((*path, "table"), "UNKNOWN_TABLE", text, near, word=feed.table))
         if feed.directory is not None:
-            problems += _directory_problems(path, feed)
+            problems += _find_directory_problems(path, feed)
             place = (str(feed.directory.resolve()), feed.pattern)
             if (other := taken.setdefault(place, name)) != name:
                 text = f"feeds {other!r} and {name!r} take the same files; give one of them another `pattern`."
                 problems.append(ModelProblem((*path, "directory"), "DUPLICATE_FEED", text))
         else:
-            problems += _subject_problems(path, feed, messengers)
+            problems += _find_subject_problems(path, feed, messengers)
     return problems
 
 
@@ -58,7 +58,7 @@ def find_missing_keys(
             yield ModelProblem(("feeds", name, "table"), "MISSING_KEY", f"table {feed.table!r} {NEEDS_KEY}")
 
 
-def _directory_problems(path: tuple[str, ...], feed: FeedProperties) -> Iterator[ModelProblem]:
+def _find_directory_problems(path: tuple[str, ...], feed: FeedProperties) -> Iterator[ModelProblem]:
     directory = feed.directory
     assert directory is not None
     if written := feed.format or format_of(feed.pattern):  # other patterns can match files of several formats
@@ -74,7 +74,7 @@ def _directory_problems(path: tuple[str, ...], feed: FeedProperties) -> Iterator
     yield ModelProblem((*path, "directory"), "NO_DIRECTORY", text, near, word=directory.name)
 
 
-def _subject_problems(
+def _find_subject_problems(
     path: tuple[str, ...], feed: FeedProperties, messengers: Messengers | None
 ) -> Iterator[ModelProblem]:
     try:

@@ -244,7 +244,7 @@ class DirectoryFeed:
         self.state.refused += 1
         self.state.last_refusal = f"{scanned.name}: {error}"
         self._refused[scanned.name] = (scanned.size, scanned.changed_ns)
-        report = await asyncio.to_thread(self._report_refusal, scanned, _problems(error))
+        report = await asyncio.to_thread(self._report_refusal, scanned, _describe_problems(error))
         _logger.warning("feed %s: %s is refused, see %s", self.name, scanned.name, report)
 
     def _report_refusal(self, scanned: ScannedFile, problems: Sequence[Mapping[str, object]]) -> Path:
@@ -255,11 +255,11 @@ class DirectoryFeed:
         return f"<DirectoryFeed {self.name!r}: {self._folder.path}/{self._folder.pattern} into {self.table!r}>"
 
 
-def _problems(error: InvalidRowsError | RowFormatError) -> list[Mapping[str, object]]:
+def _describe_problems(error: InvalidRowsError | RowFormatError) -> list[Mapping[str, object]]:
     if isinstance(error, RowFormatError):
         return [{"row": None, "column": None, "reason": str(error)}]
-    return [_problem(problem) for problem in error.problems]
+    return [_describe_problem(problem) for problem in error.problems]
 
 
-def _problem(problem: RowProblem) -> Mapping[str, object]:
+def _describe_problem(problem: RowProblem) -> Mapping[str, object]:
     return {"row": problem.row or None, "column": problem.column or None, "reason": problem.reason}

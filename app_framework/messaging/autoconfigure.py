@@ -172,7 +172,7 @@ class MessagingAutoConfiguration:
         reaching.sort(key=lambda bus: protocol_of(bus) != canonical_name(wanted))
         tls = certificate.files if certificate is not None else None
         direct = (
-            _direct_streams(properties.direct, environment, address, tls)
+            _create_direct_streams(properties.direct, environment, address, tls)
             if reaching and core_of(context).is_node
             else None
         )
@@ -319,7 +319,7 @@ class NatsAutoConfiguration:
         key = "nats.servers" if "://" in error.name else "nats.binary"
         origin = environment.origin(key) if environment.contains(key) else None
         where = f" ({key}, {origin})" if origin else ""
-        return FailureAnalysis(f"{_sentence(error)}{where}.", _advice(error))
+        return FailureAnalysis(f"{_format_sentence(error)}{where}.", _advice(error))
 
     @failure_analyzer
     def explain_connection(self, error: DisconnectedError, environment: Environment) -> FailureAnalysis | None:
@@ -356,7 +356,7 @@ class _HeaderExchanges:
             exchange.heard(headers)
 
 
-def _direct_streams(
+def _create_direct_streams(
     properties: DirectProperties, environment: Environment, address: NodeAddress | None, tls: TlsFiles | None
 ) -> DirectStreams | None:
     """Return the server for large payloads, unless they are sent over the messenger itself."""
@@ -439,7 +439,7 @@ def _measure(metrics: Metrics, messenger: Messenger) -> None:
     metrics.only_grow(*(f"messaging.{name}" for name in growing))
 
 
-def _sentence(error: NatsServerError) -> str:
+def _format_sentence(error: NatsServerError) -> str:
     text = str(error).rstrip(".")
     return text[:1].upper() + text[1:]
 

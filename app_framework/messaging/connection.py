@@ -126,11 +126,11 @@ async def server_info(url: str, timeout_s: float = 5.0, *, login: NatsConnection
                 line = await reader.readline()
             if not line:
                 raise NatsServerError(url, f"{_NO_SERVER}{hint}")
-            info, wants_tls = _info(url, line)
+            info, wants_tls = _parse_info(url, line)
             if login is not None and not (
                 wants_tls or login.tls or login.credentials or login.nkey
             ):  # nats-py tests those
-                writer.write(_hello(login))
+                writer.write(_build_hello(login))
                 refusal = await reader.readline()
                 if refusal.startswith(b"-ERR"):
                     raise DisconnectedError("nats", f"{url} refuses the user: {refusal[4:].decode().strip(_QUOTED)}")
@@ -192,7 +192,7 @@ async def _connected(url: str) -> AsyncIterator[tuple[asyncio.StreamReader, asyn
         await asyncio.sleep(0)  # the socket closes in the next turn of the loop
 
 
-def _info(url: str, line: bytes) -> tuple[ServerInfo, bool]:
+def _parse_info(url: str, line: bytes) -> tuple[ServerInfo, bool]:
     """Return the server's information from its first line, and whether it requires TLS."""
     try:
         word, _, rest = line.partition(b" ")
@@ -208,7 +208,7 @@ def _info(url: str, line: bytes) -> tuple[ServerInfo, bool]:
     return info, url.startswith("tls://") or bool(fields.get("tls_required", False))
 
 
-def _hello(login: NatsConnection) -> bytes:
+def _build_hello(login: NatsConnection) -> bytes:
     """Return the message that logs in and requests a response.
 
     Sending more with it could lose the refusal when the server closes the connection.

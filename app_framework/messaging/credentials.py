@@ -61,7 +61,7 @@ class NatsCredentials:
         """
         if len(key) < KEY_BYTES_MIN:
             raise ValueError(f"the key has {len(key)} bytes, but it needs at least {KEY_BYTES_MIN}")
-        return cls(*(NatsUser(name, _password(key, name)) for name in ("app", "sys", "route")))
+        return cls(*(NatsUser(name, _derive_password(key, name)) for name in ("app", "sys", "route")))
 
     @classmethod
     def generate(cls) -> NatsCredentials:
@@ -69,7 +69,7 @@ class NatsCredentials:
         return cls.derive(secrets.token_bytes(32))
 
 
-def _password(key: bytes, purpose: str) -> str:
+def _derive_password(key: bytes, purpose: str) -> str:
     """Return a password derived by HKDF-SHA256 (RFC 5869), with one block of output, that needs no quotes."""
     pseudorandom = hmac.digest(_SALT, key, hashlib.sha256)
     block = hmac.digest(pseudorandom, purpose.encode() + b"\x01", hashlib.sha256)

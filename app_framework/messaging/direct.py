@@ -282,13 +282,13 @@ async def download_directly(
 
 async def _frames(reader: asyncio.StreamReader, wait: _TimeLimits) -> AsyncIterator[bytes]:
     frames = 0
-    while (chunk := await wait.within(_next_frame(reader, wait.address, frames))) is not None:
+    while (chunk := await wait.within(_read_frame(reader, wait.address, frames))) is not None:
         if chunk:
             frames += 1
             yield chunk
 
 
-async def _next_frame(reader: asyncio.StreamReader, address: str, frames: int) -> bytes | None:
+async def _read_frame(reader: asyncio.StreamReader, address: str, frames: int) -> bytes | None:
     """Return the next frame, which is empty for a beat, or None at the end of the payload."""
     (length,) = LENGTH.unpack(await reader.readexactly(4))
     if length == END:

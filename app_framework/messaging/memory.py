@@ -87,7 +87,7 @@ class MemoryNetwork:
         """
         faults = Faults(delay_s, drop, duplicate, reorder)
         with self._router.lock:
-            for direction in _directions(a, b, one_way=one_way):
+            for direction in _list_directions(a, b, one_way=one_way):
                 self._router.faults[direction] = faults
                 if faults == NO_FAULTS and ANY_NODE not in direction:
                     del self._router.faults[direction]
@@ -95,13 +95,13 @@ class MemoryNetwork:
     def hold(self, a: str, b: str, *, one_way: bool = False) -> None:
         """Hold messages between two nodes until `release`."""
         with self._router.lock:
-            for direction in _directions(a, b, one_way=one_way):
+            for direction in _list_directions(a, b, one_way=one_way):
                 self._router.links.setdefault(direction, MemoryLink(self._router.lock)).is_held = True
 
     def release(self, a: str, b: str) -> None:
         """Deliver the held messages between two nodes in their order, and let later ones pass."""
         with self._router.lock:
-            for direction in _directions(a, b, one_way=False):
+            for direction in _list_directions(a, b, one_way=False):
                 for deliver in self._router.links.setdefault(direction, MemoryLink(self._router.lock)).release():
                     deliver()
 
@@ -152,7 +152,7 @@ def router_of(network: MemoryNetwork) -> MemoryRouter:
     return network._router
 
 
-def _directions(a: str, b: str, *, one_way: bool) -> tuple[tuple[str, str], ...]:
+def _list_directions(a: str, b: str, *, one_way: bool) -> tuple[tuple[str, str], ...]:
     return ((a, b),) if one_way or a == b else ((a, b), (b, a))
 
 

@@ -282,7 +282,7 @@ class Messenger:
         """
         idle_s = self.limits.idle_s if idle_s is None else idle_s
         timeout_s = remaining_s(timeout_s)
-        subject = _subject_of(ticket)
+        subject = _read_subject(ticket)
         if subject:
             source = self.stream(subject, ticket, timeout_s=timeout_s, idle_s=idle_s)
         else:
@@ -419,7 +419,7 @@ class Messenger:
         return payload
 
 
-def _subject_of(ticket: bytes) -> str:
+def _read_subject(ticket: bytes) -> str:
     """Return the subject in a ticket for a download over the bus, or an empty string for a direct connection."""
     try:
         body = json.loads(ticket)

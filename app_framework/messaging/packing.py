@@ -35,7 +35,7 @@ class Packing:
                 return self.inline + b"".join(begun)
             begun.append(piece)
             size += len(piece)
-        return self.ticket + await messenger.offer(_one_by_one(chain(begun, following)))
+        return self.ticket + await messenger.offer(_iterate_pieces(chain(begun, following)))
 
     async def unpack(
         self, messenger: Messenger, message: bytes, *, timeout_s: float = 30.0
@@ -53,6 +53,6 @@ class Packing:
                 yield piece
 
 
-async def _one_by_one(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
+async def _iterate_pieces(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
     for piece in pieces:
         yield piece

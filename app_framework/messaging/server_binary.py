@@ -52,7 +52,7 @@ def find_binary(configured: Path | None = None) -> Path:
         if found is None:
             raise NatsBinaryMissingError(configured)
         return Path(found)
-    for place in _installed():
+    for place in _list_script_folders():
         if found := shutil.which(PROGRAM, path=str(place)):
             return Path(found)
     if found := shutil.which(PROGRAM):
@@ -60,7 +60,7 @@ def find_binary(configured: Path | None = None) -> Path:
     raise NatsBinaryMissingError
 
 
-def _installed() -> Sequence[Path]:
+def _list_script_folders() -> Sequence[Path]:
     """Return the folders in which pip installs programs: beside the interpreter, or as recorded by the package."""
     from importlib.metadata import PackageNotFoundError, files
 

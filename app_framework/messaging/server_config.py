@@ -83,11 +83,11 @@ class NatsServerSettings:
     @property
     def route(self) -> str:
         """The address for other servers: ``host:port``."""
-        return self.route_advertise or f"{_reachable(self.route_host or self.host)}:{self.route_port}"
+        return self.route_advertise or f"{_choose_reachable_host(self.route_host or self.host)}:{self.route_port}"
 
     def client_url(self, port: int) -> str:
         """Return the URL for clients on this machine."""
-        return f"nats://{_reachable(self.host)}:{port}"
+        return f"nats://{_choose_reachable_host(self.host)}:{port}"
 
 
 def is_address(text: str) -> bool:
@@ -137,13 +137,13 @@ def configuration(settings: NatsServerSettings, version: str = "") -> str:
     if version and is_older(version, (2, 11, 0)):
         del document["logfile_max_num"]  # it would refuse to start
     if settings.jetstream:
-        document["jetstream"] = _jetstream(settings)
+        document["jetstream"] = _configure_jetstream(settings)
     if settings.cluster_name is not None:
         document["cluster"] = _cluster(settings)
     return json.dumps(document, indent=2, ensure_ascii=False) + "\n"
 
 
-def _jetstream(settings: NatsServerSettings) -> Mapping[str, Any]:
+def _configure_jetstream(settings: NatsServerSettings) -> Mapping[str, Any]:
     """Return the settings for streams. The folder contains the server's name, so no other one finds its streams."""
     return {
         "store_dir": str(settings.directory / "store" / settings.name),
@@ -183,5 +183,5 @@ def bracketed(host: str) -> str:
     return f"[{host}]" if ":" in host and not host.startswith("[") else host
 
 
-def _reachable(host: str) -> str:
+def _choose_reachable_host(host: str) -> str:
     return _ANY_ADDRESS.get(host.strip("[]"), bracketed(host))

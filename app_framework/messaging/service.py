@@ -248,7 +248,7 @@ class Service:
         try:
             result = self._handler(job.call)
             if not isinstance(result, Awaitable):
-                async with aclosing(_generator(result)) as chunks:
+                async with aclosing(_wrap_in_generator(result)) as chunks:
                     await self._respond_with_chunks(job, chunks)
             elif job.window_bytes:
                 await self._respond_with_chunks(job, _once(await result))
@@ -321,7 +321,7 @@ async def _collect(chunks: AsyncIterator[bytes], limit_bytes: int) -> bytes:
     return b"".join(parts)
 
 
-async def _generator(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def _wrap_in_generator(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
     """Return any iterator as a generator, which has `aclose`."""
     try:
         async for chunk in chunks:

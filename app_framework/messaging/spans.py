@@ -91,12 +91,12 @@ def _recorded(
 ) -> Iterator[Span]:
     from opentelemetry import trace
 
-    parent = _parent(kind, caller)
+    parent = _choose_parent(kind, caller)
     span = tracer.start_span(name, parent, trace.SpanKind[kind.upper()], attributes)
     # The error is recorded by the code below, because the library would add a stack trace.
     with trace.use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
         try:
-            with with_traceparent(_traceparent(span), span.get_span_context().trace_state.to_header()):
+            with with_traceparent(_format_traceparent(span), span.get_span_context().trace_state.to_header()):
                 yield Span(span)
         except BaseException as error:
             span.set_attribute("error.type", type(error).__qualname__)
@@ -104,19 +104,19 @@ def _recorded(
             raise
 
 
-def _parent(kind: Kind, caller: str | None) -> Context | None:
+def _choose_parent(kind: Kind, caller: str | None) -> Context | None:
     """Return the context for a new span, or None for the current one."""
     from opentelemetry import trace
     from opentelemetry.context import Context
 
     if kind == "server":
-        return _remote(caller or "", Context())  # that of the message, not of the task that received it
+        return _build_remote_context(caller or "", Context())  # that of the message, not of the task that received it
     if trace.get_current_span().get_span_context().is_valid:
         return None
-    return _remote(current_traceparent(), None)
+    return _build_remote_context(current_traceparent(), None)
 
 
-def _remote(traceparent: str, context: Context | None) -> Context | None:
+def _build_remote_context(traceparent: str, context: Context | None) -> Context | None:
     from opentelemetry import trace
 
     if not is_traceparent(traceparent):
@@ -128,6 +128,6 @@ def _remote(traceparent: str, context: Context | None) -> Context | None:
     return trace.set_span_in_context(trace.NonRecordingSpan(parent), context)
 
 
-def _traceparent(span: trace.Span) -> str:
+def _format_traceparent(span: trace.Span) -> str:
     at = span.get_span_context()
     return f"00-{at.trace_id:032x}-{at.span_id:016x}-{at.trace_flags:02x}"

@@ -118,7 +118,7 @@ def clean_headers(headers: Mapping[str, str]) -> Mapping[str, str]:
     """
     if not headers:
         return NO_HEADERS
-    return MappingProxyType({check_header_name(name): _one_line(value) for name, value in headers.items()})
+    return MappingProxyType({check_header_name(name): _flatten_value(value) for name, value in headers.items()})
 
 
 def headers_size(headers: Mapping[str, str]) -> int:
@@ -131,6 +131,6 @@ def headers_size(headers: Mapping[str, str]) -> int:
     return size
 
 
-def _one_line(value: str) -> str:
+def _flatten_value(value: str) -> str:
     value = value.strip()
     return value.translate(_LINE_ENDS) if "\n" in value or "\r" in value else value

@@ -34,7 +34,7 @@ SCHEMA_MAP = "schema_translate_map"
 """The execution option that gives these tables their schema, whatever `search_path` or map a session has."""
 
 
-def _partial_index(name: str, *columns: str, where: str, unique: bool = False) -> sa.Index:
+def _build_partial_index(name: str, *columns: str, where: str, unique: bool = False) -> sa.Index:
     is_set = sa.text(f"{where} IS NOT NULL")
     return sa.Index(f"af_deliveries_{name}", *columns, unique=unique, sqlite_where=is_set, postgresql_where=is_set)
 
@@ -62,10 +62,10 @@ deliveries = sa.Table(
     sa.Column("traceparent", sa.Text),
     sa.Column("tracestate", sa.Text),
     sa.Column("body", sa.LargeBinary, nullable=False),
-    _partial_index("ready", "application", "target", "due", "id", where="due"),
-    _partial_index("claimed", "claimed_until", where="claimed_until"),
-    _partial_index("order", "sequence", "id", where="sequence"),
-    _partial_index("begun", "begun", where="begun", unique=True),
+    _build_partial_index("ready", "application", "target", "due", "id", where="due"),
+    _build_partial_index("claimed", "claimed_until", where="claimed_until"),
+    _build_partial_index("order", "sequence", "id", where="sequence"),
+    _build_partial_index("begun", "begun", where="begun", unique=True),
     sqlite_autoincrement=True,
 )
 received = sa.Table(

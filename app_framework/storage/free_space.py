@@ -21,12 +21,12 @@ def release_space(connection: sqlite3.Connection) -> bool:
     Returns:
         Whether there is more to release.
     """
-    before = _unused(connection, share=4)
+    before = _count_unused_pages(connection, share=4)
     if not before or connection.execute("PRAGMA auto_vacuum").fetchone() == (0,):
         return False
     for _ in range(PAGES_AT_ONCE):
         connection.execute("PRAGMA incremental_vacuum(1)")  # Python ends the statement after the first page
-    return 0 < _unused(connection, share=4) < before
+    return 0 < _count_unused_pages(connection, share=4) < before
 
 
 def prepare_release(connection: sqlite3.Connection) -> None:
@@ -35,12 +35,12 @@ def prepare_release(connection: sqlite3.Connection) -> None:
     Earlier versions made files that cannot be shortened in steps.
     """
     connection.execute(f"PRAGMA journal_size_limit={LOG_BYTES_MAX}")
-    if connection.execute("PRAGMA auto_vacuum").fetchone() == (0,) and _unused(connection, share=2):
+    if connection.execute("PRAGMA auto_vacuum").fetchone() == (0,) and _count_unused_pages(connection, share=2):
         with suppress(sqlite3.Error):  # the disk is too full; the next start tries again
             connection.executescript("PRAGMA auto_vacuum=INCREMENTAL; VACUUM")
 
 
-def _unused(connection: sqlite3.Connection, *, share: int) -> int:
+def _count_unused_pages(connection: sqlite3.Connection, *, share: int) -> int:
     """Return the number of unused pages if they are at least a part of the file, otherwise 0."""
     (unused,) = connection.execute("PRAGMA freelist_count").fetchone()
     (pages,) = connection.execute("PRAGMA page_count").fetchone()

@@ -188,7 +188,7 @@ class AvailableTables(ForwardingEngine):
             raise UnstableTableError(record.name)
         removed = 0
         after = LAST_REQUEST
-        while keys := await asyncio.to_thread(_keys_after, database.file, after):
+        while keys := await asyncio.to_thread(_list_keys_after, database.file, after):
             await database.write([_change(key, None) for key in keys])
             removed = removed + len(keys)
             after = keys[-1]
@@ -291,7 +291,7 @@ class AvailableTables(ForwardingEngine):
         name = database_of(record.name)
         id_ = self._databases.record(name).id
         known = await self._databases._read_known(name, needs_all=needs_all)
-        return lambda now: all(map(_cursors_of(now.get(0, FeedPosition()).mark, id_)[1].covers, known))
+        return lambda now: all(map(_read_cursors(now.get(0, FeedPosition()).mark, id_)[1].covers, known))
 
     async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
         """Yield the changes of a table as they happen; see `TableChanges.follow`.
@@ -301,7 +301,7 @@ class AvailableTables(ForwardingEngine):
         name = database_of(record.name)
         id_ = self._databases.record(name).id
         after = positions.get(0, FeedPosition())
-        cursors, seen = _cursors_of(after.mark, id_)
+        cursors, seen = _read_cursors(after.mark, id_)
         if after != FeedPosition() and not cursors:
             yield {0: PartitionChanges(True, FeedPosition(), False, ())}
         with self._databases.local.news(name) as news:
@@ -400,7 +400,7 @@ def _change(key: str, value: str | None) -> Change:
     return Change(key, value, COLLECTION, is_literal=True)
 
 
-def _cursors_of(mark: str, database_id: str) -> tuple[dict[str, int], ChangeVector]:
+def _read_cursors(mark: str, database_id: str) -> tuple[dict[str, int], ChangeVector]:
     """Return where a feed is in the logs of the copies; the beginning if it has read another database."""
     if mark:
         id_, cursors, seen = json.loads(mark)
@@ -409,7 +409,7 @@ def _cursors_of(mark: str, database_id: str) -> tuple[dict[str, int], ChangeVect
     return {}, EMPTY
 
 
-def _keys_after(file: DatabaseFile, after: str) -> list[str]:
+def _list_keys_after(file: DatabaseFile, after: str) -> list[str]:
     """Return the next keys of entries, also of those in conflict."""
     with file.snapshot() as connection:
         rows = connection.execute(

@@ -186,7 +186,7 @@ class TableChanges:
                 chunks = self._messenger.stream(subject_of(node, "changes"), request, timeout_s=TIMEOUT_S)
                 async with asyncio.timeout(SILENT_S):
                     first = await anext(chunks)
-                return dict(_decoded(first + b"".join([chunk async for chunk in chunks])))
+                return dict(_decode_changes(first + b"".join([chunk async for chunk in chunks])))
         await asyncio.sleep(RETRY_S)
         return None
 
@@ -231,7 +231,7 @@ class TableChanges:
         request = json.loads(call.data)
         after = {number: FeedPosition(*numbers) for number, *numbers in request["after"]}
         yield b" "  # distinguishes a long read from a lost request; JSON may begin with a space
-        data = _encoded(await self._read(request["table"], after, all_=request.get("all", False)))
+        data = _encode_changes(await self._read(request["table"], after, all_=request.get("all", False)))
         for start in range(0, len(data), CHUNK_BYTES):
             yield data[start : start + CHUNK_BYTES]
 
@@ -240,7 +240,7 @@ def _numbers(position: FeedPosition) -> tuple[int, int, int]:
     return position.epoch, position.sequence, position.complete_to
 
 
-def _encoded(changes: Changes) -> bytes:
+def _encode_changes(changes: Changes) -> bytes:
     return json.dumps([
         (
             number,
@@ -253,6 +253,6 @@ def _encoded(changes: Changes) -> bytes:
     ]).encode()  # fmt: skip
 
 
-def _decoded(data: bytes) -> Iterator[tuple[int, PartitionChanges]]:
+def _decode_changes(data: bytes) -> Iterator[tuple[int, PartitionChanges]]:
     for number, begins_again, position, is_whole, rows in json.loads(data):
         yield number, PartitionChanges(begins_again, FeedPosition(*position), is_whole, [Row(*row) for row in rows])

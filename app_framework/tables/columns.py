@@ -58,14 +58,14 @@ def _check_of(name: str, kind: str) -> Check:
         digits = int(found[1])
         scale = int(found[2])
         if 0 <= scale <= digits <= 38:
-            return lambda value: _fits(value, digits, scale)
+            return lambda value: _is_representable(value, digits, scale)
     if kind not in _CHECKS:
         known = ", ".join([*_INTEGERS, "decimal(12,2)", *_CHECKS])
         raise ValueError(f"column {name} has the type {kind!r}; there are {known}")
     return _CHECKS[kind]
 
 
-def _fits(value: object, digits: int, scale: int) -> bool:
+def _is_representable(value: object, digits: int, scale: int) -> bool:
     """Return whether a decimal column has exactly this number."""
     if isinstance(value, bool) or not isinstance(value, int | float | Decimal):
         return False

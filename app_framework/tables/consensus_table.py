@@ -195,7 +195,7 @@ class ConsensusTables(TableEngine):
             yield {
                 number: PartitionChanges(False, ends[number], True, [*rows.values()]) for number, rows in known.items()
             }
-        async for change in self._store().watch(prefix, after=max([0, *map(_revision, present.values())])):
+        async for change in self._store().watch(prefix, after=max([0, *map(_get_revision, present.values())])):
             number = int(change.key.rpartition(".")[2])
             value = PartitionValue(change.value)
             rows = {row.key: row for row in value.all()}
@@ -209,5 +209,5 @@ def _key(record: TableRecord, number: int) -> str:
     return f"{PREFIX}.{record.id}.{number}"
 
 
-def _revision(entry: StoreEntry | None) -> int:
+def _get_revision(entry: StoreEntry | None) -> int:
     return entry.revision if entry is not None else 0

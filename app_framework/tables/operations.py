@@ -132,7 +132,7 @@ def _put(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: int |
     return EntryRow.create(
         operation["value"],
         expires_ms=expires_ms,
-        tags=_tags(operation, entry),
+        tags=_choose_tags(operation, entry),
         encoding=operation.get("encoding"),
     )
 
@@ -144,17 +144,17 @@ def _insert(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: in
 
 
 def _update(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: int | None) -> EntryRow:
-    return _put(operation, _existing(operation, entry), expires_ms)
+    return _put(operation, _require_entry(operation, entry), expires_ms)
 
 
 def _remove(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: int | None) -> None:
-    if "expected" in operation and not _existing(operation, entry).has_value(operation):
+    if "expected" in operation and not _require_entry(operation, entry).has_value(operation):
         raise EntryRefusedError("CONCURRENCY", f"entry {operation['key']!r} has another value", entry)
 
 
 def _swap(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: int | None) -> EntryRow:
     """Replace the value if it is the expected one."""
-    if not _existing(operation, entry).has_value(operation):
+    if not _require_entry(operation, entry).has_value(operation):
         raise EntryRefusedError("CONCURRENCY", f"entry {operation['key']!r} has another value", entry)
     return _put(operation, entry, expires_ms)
 
@@ -172,11 +172,11 @@ def _add(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: int |
 
 
 def _expire(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: int | None) -> EntryRow:
-    return _existing(operation, entry).replaced(expires_ms=expires_ms)
+    return _require_entry(operation, entry).replaced(expires_ms=expires_ms)
 
 
 def _tag(operation: Mapping[str, Any], entry: EntryRow | None, expires_ms: int | None) -> EntryRow:
-    return _existing(operation, entry).replaced(tags=_tags(operation, entry))
+    return _require_entry(operation, entry).replaced(tags=_choose_tags(operation, entry))
 
 
 OPERATIONS: Mapping[str, Change] = {
@@ -254,7 +254,7 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
         began = end
         done = EntryRow.of(rows.get(REQUEST_PREFIX + request_id)) if request_id else None
         if done and (done.expires_ms or 0) > now_ms:
-            return [], _remembered(done, operations, request_id), end
+            return [], _recall_result(done, operations, request_id), end
         for place, operation in enumerate(operations):
             key = operation["key"]
             row = changed.get(key)
@@ -279,11 +279,11 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
             version = row.sequence if row is not None and new is not None else 0
             results.append({"entry": new and new.text, "before": entry and entry.text, "version": version})
         if request_id and changed:
-            value = encoded([_fingerprint(operations), results])
+            value = encoded([_hash_operations(operations), results])
             remembered = EntryRow.create(value, expires_ms=now_ms + REQUEST_RETENTION_MS)
             changed[REQUEST_PREFIX] = Row(REQUEST_PREFIX + request_id, end + 1, remembered.text)
         rows_ = list(changed.values())
-        return rows_ if len(rows_) < 2 else sorted(rows_, key=_sequence), results, depends_on
+        return rows_ if len(rows_) < 2 else sorted(rows_, key=_get_sequence), results, depends_on
 
     return work
 
@@ -295,7 +295,7 @@ def _apply(operation: Mapping[str, Any], entry: EntryRow | None, now_ms: int) ->
         EntryRefusedError: the operation cannot be done. Any other error would fail all requests of the transaction.
     """
     try:
-        return OPERATIONS[operation["do"]](operation, entry, _expires_ms(operation, now_ms))
+        return OPERATIONS[operation["do"]](operation, entry, _compute_expiry_ms(operation, now_ms))
     except (ValueError, TypeError, ArithmeticError, LookupError) as error:
         raise EntryRefusedError("INVALID_REQUEST", f"entry {operation['key']!r}: {error}", entry) from None
 
@@ -314,23 +314,23 @@ def _purge_after(after_key: str) -> Work:
     return work
 
 
-def _sequence(row: Row) -> int:
+def _get_sequence(row: Row) -> int:
     return row.sequence
 
 
-def _remembered(done: EntryRow, operations: Sequence[Mapping[str, Any]], request_id: str) -> Any:
+def _recall_result(done: EntryRow, operations: Sequence[Mapping[str, Any]], request_id: str) -> Any:
     """Return the result of a request that was done before."""
     fingerprint, results = done.value
-    if fingerprint == _fingerprint(operations):
+    if fingerprint == _hash_operations(operations):
         return results
     return {"code": "CONFLICT", "detail": f"another request had the key {request_id!r}", "entry": None, "at": 0}
 
 
-def _fingerprint(operations: Sequence[Mapping[str, Any]]) -> int:
+def _hash_operations(operations: Sequence[Mapping[str, Any]]) -> int:
     return crc32(json.dumps(operations, sort_keys=True).encode())
 
 
-def _expires_ms(operation: Mapping[str, Any], now_ms: int) -> int | None:
+def _compute_expiry_ms(operation: Mapping[str, Any], now_ms: int) -> int | None:
     if "expires-at" in operation:
         return int(operation["expires-at"])
     return now_ms + int(operation["expires-in"] * 1000) if "expires-in" in operation else None
@@ -391,13 +391,13 @@ def show_entry(text: str | None) -> dict[str, Any] | None:
     return found
 
 
-def _existing(operation: Mapping[str, Any], entry: EntryRow | None) -> EntryRow:
+def _require_entry(operation: Mapping[str, Any], entry: EntryRow | None) -> EntryRow:
     if entry is None:
         raise EntryRefusedError("NOT_FOUND", f"there is no entry {operation['key']!r}")
     return entry
 
 
-def _tags(operation: Mapping[str, Any], entry: EntryRow | None) -> tuple[str, ...]:
+def _choose_tags(operation: Mapping[str, Any], entry: EntryRow | None) -> tuple[str, ...]:
     if "tags" in operation:
         return tuple(sorted(set(operation["tags"])))
     return entry.tags if entry is not None else ()

@@ -628,7 +628,7 @@ class PartitionReplica:
             after = FeedPosition(complete_to=state.end)
         rows, is_whole = _take_page(self.rows.after(after.sequence, PAGE_ROWS + 1))
         end = state.end if is_whole else rows[-1].sequence
-        position = FeedPosition(_epoch_at(state.epochs, end)[0], end, max(end, after.complete_to))
+        position = FeedPosition(_find_epoch(state.epochs, end)[0], end, max(end, after.complete_to))
         result = PartitionChanges(begins_again, position, is_whole, rows)
         self._pending.append(_PendingRequest(state.end, request, now_s, result, is_write=False))
         return self._settle(now_s)
@@ -636,7 +636,7 @@ class PartitionReplica:
     def _can_continue(self, position: FeedPosition) -> bool:
         """Return whether a position is in this log, and all tombstones after it are still there."""
         state = self.state
-        is_in_log = position.sequence <= state.end and _epoch_at(state.epochs, position.sequence)[0] == position.epoch
+        is_in_log = position.sequence <= state.end and _find_epoch(state.epochs, position.sequence)[0] == position.epoch
         return is_in_log and max(position.sequence, position.complete_to) >= state.forgotten
 
     def renew_lease(self, request: int, now_s: float) -> list[Effect]:
@@ -682,7 +682,7 @@ class PartitionReplica:
         if self._is_idle(now_s):
             # Tombstones are only purged in a tick.
             duration_s = QUIESCENCE_S if self._purged_to >= state.end else TOMBSTONE_RETENTION_S / 8
-            self.quiescent_until_s = _end_of_quiescence(now_s, duration_s)
+            self.quiescent_until_s = _compute_quiescence_end(now_s, duration_s)
         else:
             self.quiescent_until_s = -math.inf
         return effects
@@ -845,7 +845,7 @@ class PartitionReplica:
         else:
             end = top = min(state.end, pulling.rollback_to)
         if state.is_whole:
-            complete_epoch = _epoch_at(state.epochs, end)[0]
+            complete_epoch = _find_epoch(state.epochs, end)[0]
             complete_to = end
         else:
             complete_epoch, complete_to = state.copied_at
@@ -877,7 +877,7 @@ class PartitionReplica:
     def _receive_quiesce(self, quiesce: Quiesce, now_s: float) -> list[Effect]:
         """Stop pulling."""
         if self._is_awaited(quiesce):
-            self.quiescent_until_s = _end_of_quiescence(now_s, QUIESCENCE_S)
+            self.quiescent_until_s = _compute_quiescence_end(now_s, QUIESCENCE_S)
             self._pulling.timeout_s = PULL_AGAIN_S
         return []
 
@@ -969,7 +969,7 @@ class PartitionReplica:
         if state.copying == "":  # the first page of a copy
             state.copied_at = (page.epoch, page.log_end)
         elif state.copying is None and state.is_whole and not page.is_whole:  # the first of several pages of changes
-            state.copied_at = (_epoch_at(state.epochs, state.end)[0], state.end)
+            state.copied_at = (_find_epoch(state.epochs, state.end)[0], state.end)
         if rollback_to is not None and state.copied_at[1] > rollback_to:
             state.copied_at = (page.epoch, rollback_to)
 
@@ -1217,7 +1217,7 @@ class PartitionReplica:
             end = state.end if is_whole else rows[-1].sequence
         rows += [row for key in pull.repair if (row := self.rows.get(key)) is not None]
         if follower not in self._others:
-            self._window.add(follower, id(self), (pull.end, pull.copying), sum(map(_size_of, rows)), now_s)
+            self._window.add(follower, id(self), (pull.end, pull.copying), sum(map(_measure_row, rows)), now_s)
         page = Page(
             request=pull.request,
             epoch=state.epoch,
@@ -1295,7 +1295,7 @@ def _take_page(rows: Iterable[Row]) -> tuple[list[Row], bool]:
         if len(page) >= PAGE_ROWS or size >= PAGE_BYTES_MAX:
             return page, False
         page.append(row)
-        size += _size_of(row)
+        size += _measure_row(row)
     return page, True
 
 
@@ -1304,16 +1304,16 @@ def _index_rows(rows: Iterable[Row], until: str | None) -> dict[str, Row]:
     return {row.key: row for row in rows if until is None or row.key <= until}
 
 
-def _size_of(row: Row) -> int:
+def _measure_row(row: Row) -> int:
     return len(row.key) + len(row.value or "")
 
 
-def _end_of_quiescence(now_s: float, duration_s: float) -> float:
+def _compute_quiescence_end(now_s: float, duration_s: float) -> float:
     """Return a time that is the same for all partitions, so that they share transactions and messages then."""
     return (now_s // duration_s + 1) * duration_s
 
 
-def _epoch_at(epochs: Iterable[Sequence[int]], sequence: int) -> tuple[int, int]:
+def _find_epoch(epochs: Iterable[Sequence[int]], sequence: int) -> tuple[int, int]:
     """Return the epoch of a change, and the number after which that epoch began."""
     return max(((epoch, start) for epoch, start in epochs if start < sequence), default=(0, 0))
 
@@ -1326,8 +1326,8 @@ def _common_end(
     second = list(second)
     at = min(first_end, second_end)
     while at > 0:
-        one = _epoch_at(first, at)
-        other = _epoch_at(second, at)
+        one = _find_epoch(first, at)
+        other = _find_epoch(second, at)
         if one[0] == other[0]:
             return at
         at = min(at - 1, max(one, other)[1])

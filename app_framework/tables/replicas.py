@@ -453,8 +453,8 @@ class TableReplicas(StoredPartitions):
             self._serving.clear()
             return
         self.recover(self._loop.time())
-        failed = _requests_in(events)
-        queued = _requests_in(self._events)
+        failed = _collect_requests(events)
+        queued = _collect_requests(self._events)
         for request in self._waiting.keys() - queued:
             waiter = self._waiting.pop(request)
             if waiter.done():
@@ -472,6 +472,6 @@ class TableReplicas(StoredPartitions):
         self._begin()
 
 
-def _requests_in(events: Sequence[Event]) -> set[int]:
+def _collect_requests(events: Sequence[Event]) -> set[int]:
     """Return the numbers of the requests of clients among some events."""
     return {arguments[0] for _, method, arguments in events if method in ("execute", "read_changes", "renew_lease")}

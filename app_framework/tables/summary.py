@@ -12,7 +12,7 @@ async def summary_of(tables: KeyedTables, name: str) -> dict[str, Any]:
     """Return the owner and the copies of each partition, how much each node has, and how many partitions still move."""
     record = await tables.find(name)
     if not record.settings.is_owned:
-        return await _summary_of_copies(tables, name)
+        return await _summarize_copies(tables, name)
     owners = Counter(partition.owner[0] for partition in record.partitions)
     copies = Counter(node for partition in record.partitions for node, _ in partition.active)
     return {
@@ -37,7 +37,7 @@ async def summary_of(tables: KeyedTables, name: str) -> dict[str, Any]:
     }
 
 
-async def _summary_of_copies(tables: KeyedTables, name: str) -> dict[str, Any]:
+async def _summarize_copies(tables: KeyedTables, name: str) -> dict[str, Any]:
     """Return the summary of a table whose partitions have no owner, but nodes that are preferred."""
     settings = tables.record(name).settings
     preferred = [tables.preferred_nodes(name, number) for number in range(settings.partitions)]

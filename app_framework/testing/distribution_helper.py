@@ -398,7 +398,7 @@ class DistributionTestHelper(NetworkFaults):
         from app_framework.testing.clusters.chaos import Chaos
 
         cluster = self._simulated_cluster("chaos")
-        seconds = _seconds_of(for_)
+        seconds = _parse_seconds(for_)
         clients = [every] if callable(every) else list(every)
         Chaos(cluster, self, faults, self._chosen_faults).run(seconds, clients)
         self.settle()
@@ -509,7 +509,7 @@ class DistributionTestHelper(NetworkFaults):
 
     def advance(self, seconds: Duration) -> None:
         """Advance the clock by seconds or by a time such as ``"2m"``, and run everything that becomes due."""
-        self._sleep(_seconds_of(seconds))
+        self._sleep(_parse_seconds(seconds))
 
     def until(self, condition: Callable[[], T], timeout: Duration = "5m") -> T:
         """Advance the clock until a function returns a true value, and return that.
@@ -518,7 +518,7 @@ class DistributionTestHelper(NetworkFaults):
             TimeoutError: if this does not happen in time.
         """
         began_s = self.now
-        seconds = _seconds_of(timeout)
+        seconds = _parse_seconds(timeout)
         while not (found := condition()):
             if self.now >= began_s + seconds:
                 raise TimeoutError(f"the condition did not hold within {seconds:g} s")
@@ -530,7 +530,7 @@ class DistributionTestHelper(NetworkFaults):
 
     def skip(self, time: Duration) -> None:
         """Set the date and time of all nodes forward. Only the last minute is simulated, so most runs are left out."""
-        self._simulated_cluster("skip").skip(_seconds_of(time))
+        self._simulated_cluster("skip").skip(_parse_seconds(time))
 
     def shift_clock(self, node: NamedNode | str, offset: Duration) -> None:
         """Set the wall clock of a node ahead of the true time, as with ``"9h"``, or behind it, as with ``"-9h"``.
@@ -538,7 +538,7 @@ class DistributionTestHelper(NetworkFaults):
         The offset replaces an earlier one, so 0 corrects the clock. It survives restarts. Timeouts do not notice it.
         """
         cluster = self._simulated_cluster("shift_clock")
-        seconds = _signed_seconds_of(offset)
+        seconds = _parse_signed_seconds(offset)
         (name,) = self._cluster_nodes("shift_clock", [node])
         cluster.shift_clock(name, seconds)
 
@@ -688,15 +688,15 @@ def find_cluster(helper: DistributionTestHelper) -> ApplicationCluster | None:
     return helper._cluster
 
 
-def _signed_seconds_of(time: Duration) -> float:
+def _parse_signed_seconds(time: Duration) -> float:
     try:
         return time if isinstance(time, float) and math.isfinite(time) else parse_duration(time).total_seconds()
     except ValueError as error:
         raise ValueError(f"{time!r} {error}") from None
 
 
-def _seconds_of(time: Duration) -> float:
-    seconds = _signed_seconds_of(time)
+def _parse_seconds(time: Duration) -> float:
+    seconds = _parse_signed_seconds(time)
     if seconds < 0 and not isinstance(time, int | float):  # a computed rest may be a little below zero
         raise ValueError(f"{time!r} is negative, and time does not go back")
     return seconds

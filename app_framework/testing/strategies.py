@@ -120,7 +120,7 @@ def check_same(world: Asking, oracle: Asking, question: CubeQuery) -> None:
         try:
             answer = world.ask(question)
         except QueryError as error:
-            if _reasons(error) != _reasons(refused):
+            if _collect_reasons(error) != _collect_reasons(refused):
                 raise
             return
         raise AssertionError(f"{question} is to be refused ({refused}) and was answered:\n{answer!r}") from refused
@@ -205,7 +205,7 @@ def questions(model: GeneratedModel) -> SearchStrategy[QueryDocument]:
     def maybe(strategy: SearchStrategy[Any]) -> SearchStrategy[Any]:
         return st.one_of(st.none(), strategy)
 
-    filters = st.fixed_dictionaries({}, optional=_filters(model, maybe))
+    filters = st.fixed_dictionaries({}, optional=_build_filters(model, maybe))
     names = sorted([*model.measures, *model.world_measures])
 
     @st.composite
@@ -235,7 +235,7 @@ def questions(model: GeneratedModel) -> SearchStrategy[QueryDocument]:
     return question()
 
 
-def _filters(
+def _build_filters(
     model: GeneratedModel, maybe: Callable[[SearchStrategy[Any]], SearchStrategy[Any]]
 ) -> dict[str, SearchStrategy[Any]]:
     """Return the possible filters for each level of the model."""
@@ -258,7 +258,7 @@ def _filters(
     return {**applicable, "City": st.fixed_dictionaries({"path": paths})} if "City" in model.dimensions else applicable
 
 
-def _reasons(error: QueryError) -> set[tuple[str, str]]:
+def _collect_reasons(error: QueryError) -> set[tuple[str, str]]:
     return {(problem.code, problem.field) for problem in error.problems}
 
 
@@ -397,12 +397,14 @@ def draw_model(draw: DrawFn) -> GeneratedModel:
     measures: dict[str, Mapping[str, object]] = {name: AGGREGATES[name] for name in dict.fromkeys(["rows", *bases])}
     exact = [name for name in measures if name in EXACT]
     for number in range(draw(st.integers(0, 4))):
-        measures[f"calc{number}"] = _calculation(draw, list(names), list(measures), exact)
+        measures[f"calc{number}"] = _draw_calculation(draw, list(names), list(measures), exact)
     own = {"own": {"formula": f"coalesce({draw(st.sampled_from(exact))}, 0) - rows"}} if draw(st.booleans()) else {}
     return GeneratedModel(dimensions, measures, distributing, tuple(exact), own)
 
 
-def _calculation(draw: DrawFn, dimensions: list[str], measures: list[str], exact: list[str]) -> Mapping[str, object]:
+def _draw_calculation(
+    draw: DrawFn, dimensions: list[str], measures: list[str], exact: list[str]
+) -> Mapping[str, object]:
     """Draw a calculation over an existing measure that its kind accepts."""
     number = draw(st.sampled_from(exact))
     walked = [name for name in dimensions if name != "Period"]

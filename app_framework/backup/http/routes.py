@@ -219,12 +219,12 @@ async def send_backup(backups: NodeBackups, kind: str, name: str, body: BackupRe
 
         async def work() -> dict[str, Any]:
             content = await backups.write(kind, name, body.position, path)
-            return await asyncio.to_thread(_described, content, path)
+            return await asyncio.to_thread(_describe_content, content, path)
 
         return await _respond(work(), stack, path)
 
 
-def _described(content: BackupContent, path: Path) -> dict[str, Any]:
+def _describe_content(content: BackupContent, path: Path) -> dict[str, Any]:
     path.touch()  # there is no file if nothing has changed
     return {
         "position": content.position,

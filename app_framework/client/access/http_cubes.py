@@ -46,7 +46,7 @@ class HttpCubeAccess(CubeAccess):
     @over_http
     def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
         """Request a description."""
-        path = "/cubes" if cube is None else _path_of(cube)
+        path = "/cubes" if cube is None else _build_path(cube)
         found: dict[str, Any] = self._client.get_json(path, timeout_s=DISPLAY_S if for_display else None)
         return found
 
@@ -84,16 +84,15 @@ class HttpCubeAccess(CubeAccess):
         sent = self._written.require(cube, wanted)
         if "min-version" in sent:
             sent["min-version"] = json.dumps(sent["min-version"])
-        found: Document = self._client.get_json(f"{_path_of(cube)}/members?{urlencode(sent)}")
+        found: Document = self._client.get_json(f"{_build_path(cube)}/members?{urlencode(sent)}")
         return found
 
     @over_http
     def write(self, cube: str, write: CubeWrite, /) -> CubeCommit:
         """Send a write, and remember its versions for the next queries."""
         parameters = urlencode({"branch": write.branch} | ({} if write.node is None else {"node": write.node}))
-        path = (
-            f"{_path_of(cube)}/tables/{quote(write.table, safe='')}/{'rows' if write.format else 'delete'}?{parameters}"
-        )
+        action = "rows" if write.format else "delete"
+        path = f"{_build_path(cube)}/tables/{quote(write.table, safe='')}/{action}?{parameters}"
         body = write.encode() if write.format else b'{"where":%b}' % write.encode()
         headers = {"Idempotency-Key": _write_key(write)} | ({"Content-Type": ARROW} if write.format == "arrow" else {})
         try:
@@ -109,7 +108,7 @@ class HttpCubeAccess(CubeAccess):
     @over_http
     def change_branch(self, cube: str, change: BranchChange, /) -> None:
         """Send the creation or deletion of a branch."""
-        path = f"{_path_of(cube)}/branches"
+        path = f"{_build_path(cube)}/branches"
         if change.action == "create":
             self._client.post_json(path, {"name": change.name, "follow": change.follow})
         else:
@@ -118,29 +117,29 @@ class HttpCubeAccess(CubeAccess):
 
     def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
         """Follow a query over a WebSocket."""
-        return AnswerStream(self._client, f"{_path_of(cube)}/stream", self._written.require(cube, query)).read()
+        return AnswerStream(self._client, f"{_build_path(cube)}/stream", self._written.require(cube, query)).read()
 
     def open_distribution(self, cube: str, /) -> CubeDistribution:
         """Return the distribution of a cube on the node that the client was created with."""
-        return CubeDistribution(self._client, _path_of(cube))
+        return CubeDistribution(self._client, _build_path(cube))
 
     def link_studio(self, cube: str, /) -> str:
         """Return the address of a cube's page."""
-        return f"{self.place}/studio{_path_of(cube)}"
+        return f"{self.place}/studio{_build_path(cube)}"
 
     def _may_retry(self, cube: str, write: CubeWrite, error: AnswerLostError | ProblemError) -> bool:
         """Return whether a write with an unknown outcome can be retried. Only a table with a log deduplicates it."""
         if isinstance(error, ProblemError) and not error.code.startswith("HTTP_"):  # those are pages of proxies
             return error.code == MAYBE_WRITTEN
         try:
-            return write.counts_once(self._client.get_json(_path_of(cube)))
+            return write.counts_once(self._client.get_json(_build_path(cube)))
         except (ProblemError, ServiceUnavailableError):
             return False
 
     def _post(self, cube: str, endpoint: str, query: Document, accept: str | None) -> tuple[bytes, str]:
         if endpoint in ("query", "explain", "drillthrough"):
             query = self._written.require(cube, query)
-        return self._client._query(f"{_path_of(cube)}/{endpoint}", query, accept, self._find_time_limit_s(query))
+        return self._client._query(f"{_build_path(cube)}/{endpoint}", query, accept, self._find_time_limit_s(query))
 
     def _find_time_limit_s(self, query: Document) -> float:
         """Return the seconds to wait for a response: those of the client, or more if the query has more time."""
@@ -152,5 +151,5 @@ def _write_key(write: CubeWrite) -> str:
     return quote(write.key) if write.key else secrets.token_hex(12)
 
 
-def _path_of(cube: str) -> str:
+def _build_path(cube: str) -> str:
     return f"/cubes/{quote(cube, safe='')}"

@@ -122,12 +122,12 @@ def changed(document: Mapping[str, Any], message: Mapping[str, Any]) -> dict[str
     """
     result = {"versions": message["versions"]}
     gone = set(message["removed"])
-    rows = _patched(document["rows"], gone, message["at"], message["rows"])
-    grouping = _patched(document["grouping"], gone, message["at"], message["grouping"])
+    rows = _apply_patch(document["rows"], gone, message["at"], message["rows"])
+    grouping = _apply_patch(document["grouping"], gone, message["at"], message["grouping"])
     return {**result, "rows": rows, "grouping": grouping, "elapsed_ms": message.get("elapsed_ms", 0.0)}
 
 
-def _patched(before: Sequence[Any], gone: set[int], at: Sequence[int], put: Sequence[Any]) -> list[Any]:
+def _apply_patch(before: Sequence[Any], gone: set[int], at: Sequence[int], put: Sequence[Any]) -> list[Any]:
     unchanged = iter([row for place, row in enumerate(before) if place not in gone])
     new = dict(zip(at, put, strict=True))
     size = len(before) - len(gone) + len(new)

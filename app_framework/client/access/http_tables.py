@@ -53,13 +53,13 @@ class HttpTableAccess(TableAccess):
     @over_http
     def delete(self, table: str, /) -> None:
         """Delete a table."""
-        self._client.send("DELETE", f"{_path_of(table)}?{urlencode({'confirm': table})}")
+        self._client.send("DELETE", f"{_build_path(table)}?{urlencode({'confirm': table})}")
 
     @over_http
     def read(self, table: str, key: str, exact: bool, /) -> dict[str, Any] | None:
         """Return an entry, or None."""
         # Dots are escaped, or the keys "." and ".." would be steps of the path.
-        path = f"{_path_of(table)}/entries/{quote(key, safe='').replace('.', '%2E')}"
+        path = f"{_build_path(table)}/entries/{quote(key, safe='').replace('.', '%2E')}"
         try:
             if exact:
                 return dict(parse(self._client.send("GET", path)))
@@ -72,7 +72,7 @@ class HttpTableAccess(TableAccess):
     @over_http
     def execute(self, table: str, body: bytes, request_id: str, key: str, /) -> list[dict[str, Any]]:
         """Run the operations in a JSON body. The owner of `key`, if one is given, is asked first."""
-        path = f"{_path_of(table)}/operations"
+        path = f"{_build_path(table)}/operations"
         headers = {"Idempotency-Key": request_id}
         first = key and self._find_owners(table).choose(key)
         return list(self._client.post_json(path, body, replaces=True, headers=headers, first=first))
@@ -80,33 +80,33 @@ class HttpTableAccess(TableAccess):
     @over_http
     def list_keys(self, table: str, wanted: Mapping[str, Any], /) -> dict[str, Any]:
         """Return the ``entries`` for a prefix, tag, limit and scope, and the ``missing`` nodes."""
-        return dict(self._client.get_json(f"{_path_of(table)}/entries?{urlencode(wanted)}"))
+        return dict(self._client.get_json(f"{_build_path(table)}/entries?{urlencode(wanted)}"))
 
     @over_http
     def describe_partitions(self, table: str, /) -> dict[str, Any]:
         """Return which node has which partition."""
-        return dict(self._client.get_json(f"{_path_of(table)}/partitions"))
+        return dict(self._client.get_json(f"{_build_path(table)}/partitions"))
 
     @over_http
     def list_conflicts(self, table: str, /) -> list[dict[str, Any]]:
         """Return the entries that are in conflict."""
-        return list(self._client.get_json(f"{_path_of(table)}/conflicts"))
+        return list(self._client.get_json(f"{_build_path(table)}/conflicts"))
 
     @over_http
     def restore(self, table: str, choice: Mapping[str, Any], /) -> dict[str, Any]:
         """Resolve conflicts."""
-        return dict(self._client.post_json(f"{_path_of(table)}/restore", choice, replaces=True))
+        return dict(self._client.post_json(f"{_build_path(table)}/restore", choice, replaces=True))
 
     @over_http
     def purge(self, table: str, timeout_s: float, /) -> int:
         """Remove all entries, and return their number."""
-        response = self._client.post(f"{_path_of(table)}/purge", {}, replaces=True, timeout_s=timeout_s)
+        response = self._client.post(f"{_build_path(table)}/purge", {}, replaces=True, timeout_s=timeout_s)
         return int(parse(response)["removed"])
 
     @over_http
     def send(self, table: str, stream: str, body: bytes, /) -> dict[str, Any]:
         """Send the tuple in a JSON body to a stream."""
-        return dict(self._client.post_json(f"{_path_of(table)}/streams/{stream}", body, replaces=True))
+        return dict(self._client.post_json(f"{_build_path(table)}/streams/{stream}", body, replaces=True))
 
 
 class _Owners:
@@ -114,7 +114,7 @@ class _Owners:
 
     def __init__(self, client: Sender, table: str) -> None:
         self._client = client
-        self._path = f"{_path_of(table)}/partitions"
+        self._path = f"{_build_path(table)}/partitions"
         self._owners: Sequence[str] = ()
         self._owners_read_s = float("-inf")
 
@@ -141,5 +141,5 @@ class _Owners:
             self._owners = ()  # the table does not exist yet, or the node is alone
 
 
-def _path_of(table: str) -> str:
+def _build_path(table: str) -> str:
     return f"/tables/{quote(table, safe='')}"

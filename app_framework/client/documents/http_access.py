@@ -73,7 +73,7 @@ class HttpAccess(FailoverClient):
         If the response of a node is lost, the same changes are sent to another one. If that one refuses them because it
         has them already, they are written.
         """
-        body = f"[{','.join(map(_entry, writes))}]".encode()
+        body = f"[{','.join(map(_encode_change, writes))}]".encode()
         headers = {"X-Wait-Replicas": str(replicas), "X-Wait-Timeout": f"{wait_s:g}s"} if replicas else {}
         timeout_s = self.settings.timeout_s + (wait_s if replicas else 0.0)
         request = Request("POST", "/docs", body, headers, is_retryable=self.settings.retry_writes)
@@ -216,7 +216,7 @@ def _read(method: str, path: str, body: bytes | None = None, **more: Any) -> Req
     return Request(method, path, body, is_retryable=True, is_read=True, **more)
 
 
-def _entry(change: DocumentWrite) -> str:
+def _encode_change(change: DocumentWrite) -> str:
     """Return a change as an entry of a batch."""
     action = "delete" if change.text is None else "patch" if change.is_patch else "document"
     expected = "" if change.expected is None else f',"changeVector":{write(change.expected)}'

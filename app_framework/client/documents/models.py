@@ -131,7 +131,7 @@ def merged(stored: Any, before: Any, now: Any) -> Any:
             name: value for name, value in new.items() if name not in before or not is_same(value, before[name])
         }
     if isinstance(stored, list) and isinstance(before, list) and isinstance(now, list) and len(stored) == len(before):
-        return _merged_list(stored, before, now)
+        return _merge_list(stored, before, now)
     return now
 
 
@@ -144,7 +144,7 @@ def is_same(one: object, other: object) -> bool:
     return one == other and repr(one) == repr(other)
 
 
-def _merged_list(stored: list[Any], before: list[Any], now: list[Any]) -> list[Any]:
+def _merge_list(stored: list[Any], before: list[Any], now: list[Any]) -> list[Any]:
     """Return a list whose unchanged elements are those of the document, also if they have moved.
 
     An element that was changed in its place keeps the fields that its class does not have.

@@ -62,17 +62,17 @@ async def already_written(access: DatabaseAccess, writes: Sequence[DocumentWrite
         else:
             wanted = parse(write.text)
             wanted.pop(METADATA, None)
-            is_written = bool(metadata) and document == (_patched(document, wanted) if write.is_patch else wanted)
+            is_written = bool(metadata) and document == (_apply_patch(document, wanted) if write.is_patch else wanted)
         if not is_written:
             return None
         vectors.append(str(metadata.get("@change-vector", "")))
     return vectors
 
 
-def _patched(document: object, patch: object) -> object:
+def _apply_patch(document: object, patch: object) -> object:
     """Return a value after a JSON merge patch (RFC 7396).
 
-    >>> _patched({"a": {"b": 1, "c": 2}}, {"a": {"b": None}})
+    >>> _apply_patch({"a": {"b": 1, "c": 2}}, {"a": {"b": None}})
     {'a': {'c': 2}}
     """
     if not isinstance(patch, Mapping):
@@ -82,5 +82,5 @@ def _patched(document: object, patch: object) -> object:
         if value is None:
             fields.pop(name, None)
         else:
-            fields[name] = _patched(fields.get(name), value)
+            fields[name] = _apply_patch(fields.get(name), value)
     return fields

@@ -294,7 +294,7 @@ class EmbeddedBackend(ClusterBackend):
 
     async def evacuate(self, server: str) -> None:
         """Move the stream's copy away from a server."""
-        await self._ask_system("$JS.API.SERVER.EVACUATE", _peer(server))
+        await self._ask_system("$JS.API.SERVER.EVACUATE", _build_peer_request(server))
 
     async def remove(self, server: str) -> None:
         """Remove a server from the meta group.
@@ -303,7 +303,7 @@ class EmbeddedBackend(ClusterBackend):
         """
         for _ in range(REMOVE_ATTEMPTS):
             with contextlib.suppress(NoQuorumError):
-                await self._ask_system("$JS.API.SERVER.REMOVE", _peer(server), timeout_s=REMOVE_TIMEOUT_S)
+                await self._ask_system("$JS.API.SERVER.REMOVE", _build_peer_request(server), timeout_s=REMOVE_TIMEOUT_S)
                 return
         raise UnstableError(f"server {server} could not be removed yet")
 
@@ -371,7 +371,7 @@ def credentials(identity: NodeIdentity) -> NatsCredentials:
     return NatsCredentials.derive(bytes.fromhex(identity.key))
 
 
-def _peer(server: str) -> Mapping[str, str]:
+def _build_peer_request(server: str) -> Mapping[str, str]:
     """Return a request with the id of a server.
 
     By name, a leader finds only the servers that it has met since its start.

@@ -46,7 +46,7 @@ async def read_voter_files(folder: Path, binary: Path) -> VoterFiles:
     Raises:
         FrameworkError, OSError: the files could not be read, for example because the disk is full.
     """
-    blocks = [*_blocks_folder(folder, folder.name).glob("*.blk")]
+    blocks = [*_locate_blocks(folder, folder.name).glob("*.blk")]
     changes = {}
     # Without their index, the server verifies the checksum of every message.
     async with (
@@ -60,7 +60,7 @@ async def read_voter_files(folder: Path, binary: Path) -> VoterFiles:
                 if (key := stored.subject.removeprefix(f"{PREFIX}.entry.")) != stored.subject:
                     changes[key] = Change(key, None if stored.is_deletion else stored.data, stored.revision)
     # Only the index tells blocks that were cut short from those of a server that is behind.
-    index = _blocks_folder(folder, folder.name).glob("index.db")
+    index = _locate_blocks(folder, folder.name).glob("index.db")
     async with _serve_copy(folder, binary, [*blocks, *index]) as (_, believed):
         return VoterFiles(changes, max(last, believed))
 
@@ -75,7 +75,7 @@ async def _serve_copy(folder: Path, binary: Path, files: Iterable[Path]) -> Asyn
         server = NatsServer(settings, binary)
         await server.start()
         stack.callback(server.kill)
-        (target := _blocks_folder(settings.directory, settings.name)).mkdir(parents=True)
+        (target := _locate_blocks(settings.directory, settings.name)).mkdir(parents=True)
         for file in files:
             await asyncio.to_thread(shutil.copyfile, file, target / file.name)
         messenger = Messenger(await NatsBus.connect(server.connection(), name="check"))
@@ -86,5 +86,5 @@ async def _serve_copy(folder: Path, binary: Path, files: Iterable[Path]) -> Asyn
         yield api, (await api.publish(f"{PREFIX}.end", b"", {}, timeout_s=READ_TIMEOUT_S)).revision - 1
 
 
-def _blocks_folder(folder: Path, server: str) -> Path:
+def _locate_blocks(folder: Path, server: str) -> Path:
     return folder / "store" / server / "jetstream" / "APP" / "streams" / STREAM / "msgs"

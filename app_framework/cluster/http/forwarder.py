@@ -193,7 +193,7 @@ class DatabaseForwarder:
         if response.status_code == 421 and outgoing.is_complete:
             await response.aclose()
             raise NodeUnavailableError("it does not have the database yet, or not any more", may_try_another=True)
-        return _streamed_response(response)
+        return _stream_response(response)
 
     def _headers(self, outgoing: OutgoingRequest) -> list[tuple[str, str]]:
         request = outgoing.request
@@ -279,7 +279,7 @@ def _target(request: Request) -> bytes:
     return b"?".join(chain((path,), (query,) if query else ()))
 
 
-def _streamed_response(upstream: httpx.Response) -> Response:
+def _stream_response(upstream: httpx.Response) -> Response:
     response = StreamingResponse(_pieces(upstream), upstream.status_code)
     response.raw_headers = [
         (name.lower(), value)

@@ -190,22 +190,22 @@ def _add_changes(router: APIRouter, find: Find) -> None:
     @answers(CHANGE, *_REFUSALS, parameters=NO_FORWARD)
     async def register(body: JsonBody[NodeUrl], request: Request) -> Response:
         """Register a running node. A node that is already a member is returned unchanged."""
-        return await _change(request, find(), find().register, body.place(_scheme(find())), "registered")
+        return await _change(request, find(), find().register, body.place(_choose_scheme(find())), "registered")
 
     @router.post("/api/cluster/deregister", operation_id="deregisterNode")
     @answers(CHANGE, *_REFUSALS, "NOT_FOUND", parameters=NO_FORWARD)
     async def deregister(body: JsonBody[MemberUrl], request: Request) -> Response:
         """Remove a member, named by its URL or its id."""
-        return await _change(request, find(), find().deregister, body.place(_scheme(find())), "deregistered")
+        return await _change(request, find(), find().deregister, body.place(_choose_scheme(find())), "deregistered")
 
     @router.post("/api/cluster/stop", operation_id="stopNode")
     @answers(CHANGE, *_REFUSALS, "NOT_FOUND", parameters=NO_FORWARD)
     async def stop(body: JsonBody[MemberId], request: Request) -> Response:
         """Stop a member, named by its URL or its id. It is INACTIVE until it is started again."""
-        return await _change(request, find(), find().stop_node, body.place(_scheme(find())), "stop_sent")
+        return await _change(request, find(), find().stop_node, body.place(_choose_scheme(find())), "stop_sent")
 
 
-def _scheme(service: ClusterService) -> str:
+def _choose_scheme(service: ClusterService) -> str:
     """Return ``https`` if the leader is reached by it, else ``http``."""
     return (service.view().leader_url or "http:").partition(":")[0]
 
@@ -215,21 +215,21 @@ def _add_collection(router: APIRouter, find: Find) -> None:
     @answers([ENTRY], "UNAVAILABLE")
     async def list_documents() -> Response:
         """List the membership documents as entries of a keyed table."""
-        view = _view_of_members(find)
-        return _json([_entry(node, view) for node in view.nodes], view)
+        view = _require_member_view(find)
+        return _json([_describe_entry(node, view) for node in view.nodes], view)
 
     @router.get(f"{_ENTRIES}/{{id}}", operation_id="readClusterNode")
     @answers(ENTRY, "UNAVAILABLE")
     async def read_document(id: Annotated[str, Path(description="The id of a member.")]) -> Response:  # noqa: A002
         """Read one membership document as an entry of a keyed table."""
-        view = _view_of_members(find)
+        view = _require_member_view(find)
         for node in view.nodes:
             if node.id == id:
-                return _json(_entry(node, view), view)
+                return _json(_describe_entry(node, view), view)
         raise UnknownNodeError(id, tuple(node.id for node in view.nodes))
 
 
-def _view_of_members(find: Find) -> ClusterView:
+def _require_member_view(find: Find) -> ClusterView:
     """Return the view of a node that knows the members. Otherwise, an empty list would look like an empty cluster."""
     view = find().view()
     if view.enabled and not view.nodes:
@@ -289,17 +289,17 @@ async def _respond(request: Request, service: ClusterService, work: Callable[[],
         return await work()
     except ServiceUnavailableError as error:
         request.scope[REQUEST_CONTEXT].refusal = reason_of(error)
-        return _with_facts(error, service.view()).response()
+        return _build_problem(error, service.view()).response()
 
 
-def _with_facts(error: FrameworkError, view: ClusterView) -> Problem:
+def _build_problem(error: FrameworkError, view: ClusterView) -> Problem:
     problem = problem_of(error)
     known = {"node": view.node_id, "epoch": view.epoch, "leader": view.leader_url}
     facts = {**{name: fact for name, fact in known.items() if fact is not None}, **problem.facts}
     return replace(problem, facts=facts)
 
 
-def _entry(node: NodeDocument, view: ClusterView) -> dict[str, object]:
+def _describe_entry(node: NodeDocument, view: ClusterView) -> dict[str, object]:
     return {"key": node.id, "value": node.as_json(), "version": node.epoch, "sourcenode": view.node_id}
 
 

@@ -43,7 +43,7 @@ def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
     if view.state == "PASSIVE":
         why = f": {view.reason}." if view.reason else ". Register its URL at one of the members to add it."
         return Verdict("degraded", f"{view.node_id} is not a member of a cluster{why}")
-    obstacles = _obstacles(view) + "".join(f"{copy} " for copy in lost_copies)
+    obstacles = _describe_obstacles(view) + "".join(f"{copy} " for copy in lost_copies)
     if not view.has_quorum and view.broken_links and view.quorum.holds and not view.reason:
         return Verdict("degraded", f"{obstacles}{view.node_id} reaches no leader, so send changes to another node.")
     if view.is_electing and not view.reason:
@@ -51,17 +51,17 @@ def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
             "degraded", f"{obstacles}A leader election is in progress; cluster changes wait until it completes."
         )
     if not view.has_quorum:
-        return Verdict("no-quorum", _without_leader(obstacles, view))
+        return Verdict("no-quorum", _explain_missing_leader(obstacles, view))
     if any(node.id == view.node_id and node.status != "ACTIVE" for node in view.nodes):
         others = tuple(link for link in view.broken_links if link != (view.node_id, view.leader_id))
-        obstacles = _obstacles(replace(view, broken_links=others))  # the last sentence names that link
-        return Verdict("degraded", f"{obstacles}{_leads(view)} {_unheard(view)}")
+        obstacles = _describe_obstacles(replace(view, broken_links=others))  # the last sentence names that link
+        return Verdict("degraded", f"{obstacles}{_describe_leader(view)} {_explain_unheard_node(view)}")
     if obstacles:
-        return Verdict("degraded", f"{obstacles}{_leads(view)} {_tolerates(view)}")
+        return Verdict("degraded", f"{obstacles}{_describe_leader(view)} {_describe_tolerance(view)}")
     if len(view.nodes) == 1:
         return Verdict("healthy", f"{view.leader_id} is the only node in the cluster.")
     everyone = "Both nodes" if len(view.nodes) == 2 else f"All {len(view.nodes)} nodes"
-    return Verdict("healthy", f"{everyone} are active. {_leads(view)} {_tolerates(view)}")
+    return Verdict("healthy", f"{everyone} are active. {_describe_leader(view)} {_describe_tolerance(view)}")
 
 
 def list_lost_copies(service: ClusterService) -> Sequence[str]:
@@ -99,7 +99,7 @@ def alone(node: str) -> ClusterView:
     )
 
 
-def _obstacles(view: ClusterView) -> str:
+def _describe_obstacles(view: ClusterView) -> str:
     """Return the nodes that do not take part as sentences, each with a space after it; empty if all do."""
     running = {view.node_id, *(sender for sender, _ in view.broken_links)}
     absent = ""
@@ -117,7 +117,7 @@ def _obstacles(view: ClusterView) -> str:
     return absent + (f"{view.trouble}. {advice}" if view.troubles else "")
 
 
-def _without_leader(obstacles: str, view: ClusterView) -> str:
+def _explain_missing_leader(obstacles: str, view: ClusterView) -> str:
     if view.reason and view.quorum.holds:
         return (
             f"This node should be the leader but cannot take over, so changes fail with NO_QUORUM: {view.reason}. "
@@ -131,7 +131,7 @@ def _without_leader(obstacles: str, view: ClusterView) -> str:
     )
 
 
-def _unheard(view: ClusterView) -> str:
+def _explain_unheard_node(view: ClusterView) -> str:
     """Return what a node knows that runs, and is INACTIVE for the leader."""
     return (
         f"It has received no recent heartbeat from {view.node_id}. If this persists, check the network from "
@@ -139,11 +139,11 @@ def _unheard(view: ClusterView) -> str:
     )
 
 
-def _leads(view: ClusterView) -> str:
+def _describe_leader(view: ClusterView) -> str:
     return f"{view.leader_id} leads in term {view.term}."
 
 
-def _tolerates(view: ClusterView) -> str:
+def _describe_tolerance(view: ClusterView) -> str:
     if view.tolerates == 0:
         return "The cluster cannot tolerate a voting node failure."
     failures = "one node failure" if view.tolerates == 1 else f"{view.tolerates} node failures"

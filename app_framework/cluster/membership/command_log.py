@@ -51,7 +51,7 @@ class CommandLog:
     def decisions(self) -> tuple[Decision, ...]:
         """Return the last decisions, the newest first."""
         entries = (json.loads(entry.value) for entry in self._registry.follower.entries(COMMANDS))
-        return tuple(_decision(entry) for entry in sorted(entries, key=_when, reverse=True))
+        return tuple(_read_decision(entry) for entry in sorted(entries, key=_read_term_and_time, reverse=True))
 
     async def execute(self, command: Command) -> Registry:
         """Log a membership command, apply it and mark it as done.
@@ -141,7 +141,7 @@ class CommandLog:
         }
 
 
-def _decision(entry: Mapping[str, Any]) -> Decision:
+def _read_decision(entry: Mapping[str, Any]) -> Decision:
     return Decision(
         str(entry["time"]),
         int(entry["term"]),
@@ -152,5 +152,5 @@ def _decision(entry: Mapping[str, Any]) -> Decision:
     )
 
 
-def _when(entry: Mapping[str, Any]) -> tuple[int, str]:
+def _read_term_and_time(entry: Mapping[str, Any]) -> tuple[int, str]:
     return int(entry["term"]), str(entry["time"])

@@ -173,17 +173,17 @@ class LeaderDuties:
             case ScaleStore(replicas=replicas):
                 await self._session.backend.scale(replicas)
                 _logger.info("replicating the cluster state to %d servers", replicas)
-                _reached("scaling")
+                _log_step("scaling")
             case MoveStoreLeader(server=name):
                 await self._session.backend.move_leader(name)
                 _logger.info("moving the primary copy of the cluster state to the leader's NATS server %s", name)
             case EvacuateVoter(server=name):
                 await self._evacuate(name)
             case RemoveVoter(server=name, node=node):
-                _reached("evacuated")
+                _log_step("evacuated")
                 await self._send_command(node, registry, "drop", server=name)
                 await self._session.backend.remove(name)
-                _reached("removed")
+                _log_step("removed")
             case ForgetVoter(server=name, reason=reason):
                 await self._command("server_remove", reason, name=name)
                 _logger.info("removed NATS server %s from the quorum: %s", name, reason)
@@ -240,5 +240,5 @@ class LeaderDuties:
             return None
 
 
-def _reached(step: str) -> None:
+def _log_step(step: str) -> None:
     _logger.debug("migration of the cluster metadata reached step: %s", step)

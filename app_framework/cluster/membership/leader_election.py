@@ -114,7 +114,7 @@ class LeaderElection:
         """Take or renew the leadership by one compare-and-set."""
         sent_s = self.registry.clock.monotonic_s()
         taking = bool(reason)
-        seen = _lease_of(self.state)
+        seen = _get_lease(self.state)
         try:
             async with asyncio.timeout(self.registry.rules.leader.ttl_s / 3), self.registry.writing:
                 if taking:
@@ -174,5 +174,5 @@ class LeaderElection:
         self.dispatch(ProbeFinished(node, reachable))
 
 
-def _lease_of(state: ElectionState) -> _Lease:
+def _get_lease(state: ElectionState) -> _Lease:
     return state.term, state.holder, state.holder_nonce, state.sequence

@@ -66,7 +66,7 @@ async def note_start(store: ConsensusStore, revision: int) -> None:
         revision: its last revision before the start.
     """
     entry = await store.get(STARTS)
-    starts = [*_starts(entry), (secrets.token_hex(8), revision)][-STARTS_RETAINED:]
+    starts = [*_read_starts(entry), (secrets.token_hex(8), revision)][-STARTS_RETAINED:]
     value = json.dumps(starts).encode()
     await write_record(store, STARTS, value, entry.revision if entry else 0)
 
@@ -84,8 +84,8 @@ async def bring_back(store: LocalConsensusStore | RemoteConsensusStore, known: S
     """
     if (noted := known.entry(STARTS)) is None:
         return Returned()  # the copy is of an earlier version of this program, or not complete yet
-    seen = {id_ for id_, _ in _starts(noted)}
-    starts = _starts(await store.get(STARTS))
+    seen = {id_ for id_, _ in _read_starts(noted)}
+    starts = _read_starts(await store.get(STARTS))
     since = next((revision for id_, revision in starts if id_ not in seen and revision < known.revision), None)
     if since is None:
         return Returned()
@@ -130,7 +130,7 @@ async def _restore_entries(
     lost = {key for key, entry in former.items() if entry.revision > since}
     lost |= {key for key, revision in known.deleted.items() if revision > since}
     new = {
-        _unit_of(key)
+        _find_unit(key)
         for key, entry in present.items()
         if entry.revision > since and not (key in lost and key in former and former[key].value == entry.value)
     }
@@ -159,7 +159,7 @@ async def _restore_entries(
     for key in sorted(lost | {key for key, entry in present.items() if entry.revision > since}):
         there = present.get(key)
         mine = former.get(key)
-        is_new = _unit_of(key) in new
+        is_new = _find_unit(key) in new
         # Nodes that have not stopped wait for later revisions, so what is new is written although it is the same.
         is_written = await _write(store, key, there, mine, is_new=is_new, until=known.revision if is_new else 0)
         count += is_written and not is_new
@@ -265,7 +265,7 @@ async def _write(
     """
     while True:
         if is_new:
-            value = _merged(there, mine) if there is not None else None
+            value = _merge_entry(there, mine) if there is not None else None
         else:
             value = mine.value if mine is not None else None
         if (there and there.value) == value and (there is None or there.revision > until):
@@ -279,11 +279,11 @@ async def _write(
             return True
 
 
-def _starts(entry: Entry | None) -> list[tuple[str, int]]:
+def _read_starts(entry: Entry | None) -> list[tuple[str, int]]:
     return [(id_, revision) for id_, revision in json.loads(entry.value)] if entry is not None else []
 
 
-def _unit_of(key: str) -> str:
+def _find_unit(key: str) -> str:
     """Return what stands for an entry and those that belong to it."""
     prefix, _, rest = key.partition(".")
     kind, _, rest = rest.partition(".")
@@ -309,7 +309,7 @@ def _fields(value: bytes) -> Mapping[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def _merged(there: Entry, mine: Entry | None) -> bytes:
+def _merge_entry(there: Entry, mine: Entry | None) -> bytes:
     """Return the value of an entry that was changed since, from what a copy has."""
     if mine is None or there.key == STARTS:
         return there.value

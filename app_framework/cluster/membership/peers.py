@@ -99,7 +99,7 @@ class HttpPeers:
         except (httpx.HTTPError, httpx.InvalidURL, ValueError, OSError) as error:
             if refused := self._refusal_of_tls(url, error, str((body or {}).get("node", url))):
                 raise refused from error
-            raise UnreachableNodeError(url, *_failure_of(error)) from error
+            raise UnreachableNodeError(url, *_explain_failure(error)) from error
         if content is None:
             raise UnreachableNodeError(url, f"something else answers there ({status})", _CORRECT)
         if status == 200:
@@ -190,7 +190,7 @@ def signed(body: Body, secret: ClusterSecret | None, purpose: str, nonce: str = 
     content = {key: value for key, value in body.items() if key != "proof"}
     content.setdefault("nonce", nonce or secrets.token_hex(16))
     if secret is not None:
-        content["proof"] = secret.proof(purpose, _canonical(content))
+        content["proof"] = secret.proof(purpose, _encode_canonical_json(content))
     return content
 
 
@@ -215,15 +215,15 @@ def check_signature(
             raise WrongSecretError(node, cluster_has_one=invited)
         return
     content = {key: value for key, value in body.items() if key != "proof"}
-    if not isinstance(proof, str) or not secret.verify(purpose, _canonical(content), proof):
+    if not isinstance(proof, str) or not secret.verify(purpose, _encode_canonical_json(content), proof):
         raise WrongSecretError(node, cluster_has_one=not invited or proof is not None)
 
 
-def _canonical(content: Body) -> bytes:
+def _encode_canonical_json(content: Body) -> bytes:
     return json.dumps(content, sort_keys=True, separators=(",", ":")).encode()
 
 
-def _failure_of(error: Exception) -> tuple[str, str]:
+def _explain_failure(error: Exception) -> tuple[str, str]:
     """Return the reason why a node was not reached, and what to do."""
     import httpx
 

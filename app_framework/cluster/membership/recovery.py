@@ -105,7 +105,7 @@ def _recover(folder: NodeFolder, identity: NodeIdentity, cluster_id: str, binary
         raise ClusterDataError(
             str(folder.path), f"node {identity.name!r} was not a member when the copy was made", "Recover on a member"
         )
-    after = _alone(before, me)
+    after = _build_single_node_registry(before, me)
     known.save(folder.snapshot_path)  # an interrupted recovery is retried from there
     draft = _write_draft(folder, known, after)
     former = sorted(folder.path.glob(f"{folder.store_path.name}*"))
@@ -178,7 +178,7 @@ def _quarantine(folder: NodeFolder, paths: Iterable[Path]) -> Path:
     return target
 
 
-def _alone(before: Registry, me: Member) -> Registry:
+def _build_single_node_registry(before: Registry, me: Member) -> Registry:
     member = replace(me, votes=True, status="ACTIVE", stopped=False, epoch=before.epoch + 1)
     return replace(
         before,

@@ -317,7 +317,7 @@ class ClusterSession:
             f"to follow the majority, or 'af cluster recover {option}' to rebuild the cluster from this node"
         )
         _logger.error(
-            "this node refuses changes of the cluster metadata, because %s", _with_line_breaks(self.status.divergence)
+            "this node refuses changes of the cluster metadata, because %s", _add_line_breaks(self.status.divergence)
         )
         self._stopping = True
         self.registry_store.follower.stop()
@@ -423,7 +423,7 @@ class ClusterSession:
             self._logged_errors[member.id] = storage_error
             if storage_error.startswith(STOPPED_VOTER):
                 _logger.warning(
-                    "%s cannot store cluster metadata, because %s", member.id, _with_line_breaks(storage_error)
+                    "%s cannot store cluster metadata, because %s", member.id, _add_line_breaks(storage_error)
                 )
         self.heartbeats.record_clock(heartbeat.id, message.headers)
         self.heartbeats.record(heartbeat)
@@ -454,7 +454,7 @@ class ClusterSession:
             names = [server.name for server in servers if server.node == self.me.identity.name]
             storage_error = await self.backend.mend_servers(names)
             if storage_error.startswith(STOPPED_VOTER) and storage_error != self.status.disk_error:
-                _logger.warning("this node cannot store cluster metadata, because %s", _with_line_breaks(storage_error))
+                _logger.warning("this node cannot store cluster metadata, because %s", _add_line_breaks(storage_error))
             elif storage_error and not self.status.disk_error:
                 _logger.error(
                     "this node cannot store cluster metadata: %s. Free up disk space; it recovers automatically",
@@ -510,6 +510,6 @@ class ClusterSession:
             self._snapshot_failed = False
 
 
-def _with_line_breaks(advice: str) -> str:
+def _add_line_breaks(advice: str) -> str:
     """Begin a line with each command, because the log would wrap a long line in the middle of one."""
     return advice.replace(" 'af ", "\n'af ")

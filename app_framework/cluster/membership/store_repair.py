@@ -32,7 +32,7 @@ def open_store(folder: NodeFolder, identity: NodeIdentity) -> LocalConsensusStor
     path = folder.store_path
     known = find_snapshot(folder.snapshot_path, identity.cluster_uid) if identity.has_metadata else None
     damage = find_damage(path, has_metadata=identity.has_metadata)
-    if not damage and known is not None and _last_revision(path) < known.revision:
+    if not damage and known is not None and _read_last_revision(path) < known.revision:
         damage = "it lacks the newest decisions"
     elif damage and identity.has_metadata and (known is None or len(identity.peers) < 2):
         copy = f"This node has a copy of the decisions (--data-dir {folder.path.parent})"
@@ -61,7 +61,7 @@ def find_damage(path: Path, *, has_metadata: bool) -> str:
     return ""
 
 
-def _last_revision(path: Path) -> int:
+def _read_last_revision(path: Path) -> int:
     store = LocalConsensusStore(path)
     try:
         return store.last_revision

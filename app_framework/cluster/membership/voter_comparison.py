@@ -65,7 +65,7 @@ async def record_start(store: ConsensusStore, start: str) -> None:
     dropped: list[str] = []
 
     def add(entry: Entry | None) -> bytes:
-        starts = [*(_starts(entry) | ({start: written.revision} if written else {})).items()]
+        starts = [*(_read_starts(entry) | ({start: written.revision} if written else {})).items()]
         dropped[:] = [id_ for id_, _ in starts[:-STARTS_RETAINED]]
         return json.dumps(dict(starts[-STARTS_RETAINED:])).encode()
 
@@ -81,10 +81,10 @@ async def has_forked(store: ConsensusStore, known: Snapshot | None) -> bool:
     mine = {entry.key: entry.revision for entry in known.entries}
     keys = [*dict.fromkeys([VOTER_STARTS, KEY, *heapq.nlargest(NEWEST_COMPARED, mine, key=mine.__getitem__)])]
     seen = {*mine, *known.deleted}
-    own_starts = _starts(known.entry(VOTER_STARTS))
+    own_starts = _read_starts(known.entry(VOTER_STARTS))
 
     def differs(found: Sequence[Entry | None]) -> bool:
-        starts = _starts(found[0])
+        starts = _read_starts(found[0])
         oldest = max([*starts.values()][: STARTS_RETAINED // 2]) if len(starts) >= STARTS_RETAINED else 0
         return (
             any(revision <= known.followed and f"{VOTER_STARTS}.{id_}" not in seen for id_, revision in starts.items())
@@ -96,7 +96,7 @@ async def has_forked(store: ConsensusStore, known: Snapshot | None) -> bool:
     return differs([await store.get(key) for key in keys]) and differs(await store.read(keys))
 
 
-def _starts(entry: Entry | None) -> dict[str, int]:
+def _read_starts(entry: Entry | None) -> dict[str, int]:
     """Return the revision of each start by its id, the oldest first."""
     return json.loads(entry.value) if entry is not None else {}
 

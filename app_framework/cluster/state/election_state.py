@@ -290,17 +290,17 @@ def _tick(state: ElectionState, now_s: float) -> tuple[ElectionState, tuple[Effe
         return state, ()
     if state.rank is None:
         return state, ()
-    return _candidate(state, state.rank, now_s)
+    return _decide_candidacy(state, state.rank, now_s)
 
 
-def _candidate(state: ElectionState, rank: int, now_s: float) -> tuple[ElectionState, tuple[Effect, ...]]:
+def _decide_candidacy(state: ElectionState, rank: int, now_s: float) -> tuple[ElectionState, tuple[Effect, ...]]:
     """Decide whether a voter that does not lead should take the leadership now."""
     rules = state.rules
     if not _may_try(state, now_s):
         return state, ()
     stagger_s = rank * rules.stagger_s
     if state.holder == state.me:
-        return _take(state, now_s, _why_again(state))
+        return _take(state, now_s, _explain_retaking(state))
     if state.holder is None:
         first = state.successor in (state.me, None)
         if now_s - state.changed_s >= (0 if first else rules.suspect_s + stagger_s):
@@ -317,7 +317,7 @@ def _candidate(state: ElectionState, rank: int, now_s: float) -> tuple[ElectionS
     return state, ()
 
 
-def _why_again(state: ElectionState) -> str:
+def _explain_retaking(state: ElectionState) -> str:
     """Return why a node takes a leadership that the registry says it has."""
     if state.holder_nonce != state.nonce:
         return "this node was the leader before it restarted"

@@ -197,7 +197,9 @@ class Registry:
 
     def as_bytes(self) -> bytes:
         """Return the registry as it is stored."""
-        return json.dumps({"format": FORMAT, **_fields_of(self)}, separators=(",", ":"), default=_fields_of).encode()
+        return json.dumps(
+            {"format": FORMAT, **_read_fields(self)}, separators=(",", ":"), default=_read_fields
+        ).encode()
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Registry:
@@ -227,7 +229,7 @@ class Registry:
         return f"<Registry {self.cluster_id!r} term {self.term} leader {self.lease.node} epoch {self.epoch} [{names}]>"
 
 
-def _fields_of(part: Any) -> dict[str, object]:
+def _read_fields(part: Any) -> dict[str, object]:
     """Return the fields of a dataclass. `asdict` would copy every value, at each renewal of the lease."""
     return {name: getattr(part, name) for name in part.__dataclass_fields__}
 
@@ -258,7 +260,7 @@ def _register(
     member = replace(base, url=url, route=route, wants=wants, status=status, stopped=False)
     changed = _with(registry if there else _disown_voter(registry, node), member)
     # A founder that reports its URL does not count as the first operation of its cluster.
-    return changed if there is not None and len(registry.members) == 1 else _tagged(changed)
+    return changed if there is not None and len(registry.members) == 1 else _assign_tags(changed)
 
 
 def _disown_voter(registry: Registry, node: str) -> Registry:
@@ -273,12 +275,12 @@ def _disown_voter(registry: Registry, node: str) -> Registry:
 def _deregister(registry: Registry, *, node: str) -> Registry:
     gone = registry.existing(node)
     left = tuple(member for member in registry.members if member.id != gone.id)
-    return _tagged(replace(registry, members=left, epoch=registry.epoch + 1))
+    return _assign_tags(replace(registry, members=left, epoch=registry.epoch + 1))
 
 
 def _stop(registry: Registry, *, node: str) -> Registry:
     member = registry.existing(node)
-    return _tagged(_with(registry, replace(member, status="INACTIVE", stopped=True)))
+    return _assign_tags(_with(registry, replace(member, status="INACTIVE", stopped=True)))
 
 
 def _update_node(registry: Registry, *, node: str, **changes: Any) -> Registry:
@@ -287,7 +289,7 @@ def _update_node(registry: Registry, *, node: str, **changes: Any) -> Registry:
 
 def _tag(registry: Registry, *, node: str) -> Registry:
     """Give every member its tag. The command names the leader, for the list of decisions."""
-    return _tagged(registry)
+    return _assign_tags(registry)
 
 
 def _server_add(registry: Registry, *, name: str, node: str, kind: ServerKind, route: str = "") -> Registry:
@@ -322,7 +324,7 @@ def _with(registry: Registry, member: Member) -> Registry:
     return replace(registry, epoch=epoch, members=members if before else (*members, now))
 
 
-def _tagged(registry: Registry) -> Registry:
+def _assign_tags(registry: Registry) -> Registry:
     """Give a tag to every member without one, which happens with the first operation of the cluster."""
     given = registry.tags_given
     members = []

@@ -76,7 +76,7 @@ def supervise(
     """
     proposals = []
     for member in registry.members:
-        changes, reasons = _changes(registry, member, reports.get(member.id), watching_since_s, now_s, rules)
+        changes, reasons = _decide_changes(registry, member, reports.get(member.id), watching_since_s, now_s, rules)
         if voting is not None and member.votes != (member.id in voting):
             changes["votes"] = member.id in voting
             reasons.append("it joined the quorum" if member.id in voting else "it left the quorum")
@@ -85,7 +85,7 @@ def supervise(
     return tuple(proposals)
 
 
-def _changes(
+def _decide_changes(
     registry: Registry,
     member: Member,
     report: HeartbeatReport | None,

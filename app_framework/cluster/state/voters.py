@@ -129,7 +129,7 @@ def next_step(registry: Registry, seen: Observation, voters_max: int = defaults.
     """Return the next step from the present servers to the wanted ones."""
     wanted = wanted_voters(registry, voters_max)
     voters = {server.node: server for server in registry.servers if server.kind == "voter"}
-    witness = _witness(registry) if len(wanted) < 3 else None
+    witness = _find_witness(registry) if len(wanted) < 3 else None
     target = [voters[voter.id] for voter in wanted if voter.id in voters] + ([witness] if witness else [])
     absent = next((server for server in target if server.name not in seen.meta), None)
     if absent is not None:
@@ -180,7 +180,7 @@ def _copies(registry: Registry, seen: Observation, target: list[str]) -> Step:
     return VotersComplete()
 
 
-def _witness(registry: Registry) -> VoteServer | None:
+def _find_witness(registry: Registry) -> VoteServer | None:
     return next((server for server in registry.servers if server.kind == "witness"), None)
 
 
@@ -200,11 +200,11 @@ def tolerates(registry: Registry, seen: Observation) -> int:
     0
     """
     node_of = {server.name: server.node for server in registry.servers}
-    store = _tolerated_failures(seen.group, max(seen.replicas, len(seen.group)), node_of)
-    return min(store, _tolerated_failures(seen.meta, len(seen.meta), node_of))
+    store = _count_tolerated_failures(seen.group, max(seen.replicas, len(seen.group)), node_of)
+    return min(store, _count_tolerated_failures(seen.meta, len(seen.meta), node_of))
 
 
-def _tolerated_failures(servers: Mapping[str, bool], size: int, node_of: Mapping[str, str]) -> int:
+def _count_tolerated_failures(servers: Mapping[str, bool], size: int, node_of: Mapping[str, str]) -> int:
     """Return how many machines one group can lose."""
     machines = Counter(node_of.get(name, name) for name, is_current in servers.items() if is_current)
     return tolerated_failures(machines.values(), size)

@@ -181,11 +181,11 @@ class JetStreamConsensusStore(ConsensusStore):
             found = dict(
                 zip(
                     subjects,
-                    await _gathered([self._last(subject, backoff) for subject in subjects.values()]),
+                    await _gather_results([self._last(subject, backoff) for subject in subjects.values()]),
                     strict=True,
                 )
             )
-            marks = await _gathered([self._confirm(subjects[key], found[key], backoff) for key in subjects])
+            marks = await _gather_results([self._confirm(subjects[key], found[key], backoff) for key in subjects])
             newest = max((message.revision for message in found.values() if message), default=0)
             if all(sentinel > newest for sentinel in marks):
                 return tuple(self._entry(key, found[key]) for key in keys)
@@ -405,7 +405,7 @@ class JetStreamConsensusStore(ConsensusStore):
 
     async def _read_from_leader(self, subjects: Sequence[str]) -> list[Stored | None]:
         backoff = self._backoff()
-        return await _gathered([self._last(subject, backoff) for subject in subjects])
+        return await _gather_results([self._last(subject, backoff) for subject in subjects])
 
     async def _confirm(self, subject: str, found: Stored | None, backoff: RetryBackoff) -> int:
         """Write a sentinel that is accepted only if a subject still has the message that was read.
@@ -506,7 +506,7 @@ class _Known:
 _NOT_KNOWN = _Known(0, "", is_deletion=False)
 
 
-async def _gathered(work: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
+async def _gather_results(work: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
     """Return the results of several coroutines, a limited number of them at once.
 
     When one fails, the others are cancelled.

@@ -147,7 +147,7 @@ class JetStreamApi:
         return Stored(
             message["subject"],
             int(message["seq"]),
-            _headers(base64.b64decode(message.get("hdrs", ""))),
+            _parse_headers(base64.b64decode(message.get("hdrs", ""))),
             base64.b64decode(message.get("data", "")),
         )
 
@@ -165,7 +165,7 @@ class JetStreamApi:
         except MessengerError as error:
             raise NotSentError(str(error)) from error
         if failure := content.get("error"):
-            raise _refusal(failure)
+            raise _convert_failure(failure)
         return content
 
 
@@ -204,7 +204,7 @@ def group_members(group: Mapping[str, Any], servers: Collection[str] = ()) -> Ma
     return members
 
 
-def _refusal(failure: Mapping[str, Any]) -> FrameworkError:
+def _convert_failure(failure: Mapping[str, Any]) -> FrameworkError:
     number = int(failure.get("err_code", 0))
     description = str(failure.get("description", "an error"))
     if number == STREAM_NOT_FOUND or failure.get("code") == UNAVAILABLE:
@@ -212,10 +212,10 @@ def _refusal(failure: Mapping[str, Any]) -> FrameworkError:
     return RefusedError(number, description)
 
 
-def _headers(block: bytes) -> Mapping[str, str]:
+def _parse_headers(block: bytes) -> Mapping[str, str]:
     r"""Return the headers from their stored form.
 
-    >>> _headers(b"NATS/1.0\r\nNats-Msg-Id: a1\r\n\r\n")
+    >>> _parse_headers(b"NATS/1.0\r\nNats-Msg-Id: a1\r\n\r\n")
     {'Nats-Msg-Id': 'a1'}
     """
     lines = block.decode("utf-8", "replace").split("\r\n")[1:]

@@ -105,7 +105,7 @@ def read_snapshot(path: Path) -> Snapshot:
         ClusterDataError: there is no snapshot, or both are damaged.
     """
     failure: ClusterDataError | None = None
-    for candidate in (path, _previous(path)):
+    for candidate in (path, _locate_previous(path)):
         try:
             return _read(candidate)
         except ClusterDataError as error:
@@ -168,12 +168,12 @@ def _checksum(content: object) -> str:
     return sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
 
 
-def _previous(path: Path) -> Path:
+def _locate_previous(path: Path) -> Path:
     return path.with_name(path.name + PREVIOUS)
 
 
 def _keep(path: Path) -> None:
     """Keep the old file under a second name, which is a hard link. Without hard links it is simply replaced."""
     with suppress(OSError):
-        _previous(path).unlink(missing_ok=True)
-        os.link(path, _previous(path))
+        _locate_previous(path).unlink(missing_ok=True)
+        os.link(path, _locate_previous(path))

@@ -121,14 +121,14 @@ class LocalConsensusStore(FollowedStore):
         # This uses one revision, which no entry gets.
         with self._writing("barrier") as db:
             db.execute("UPDATE sqlite_sequence SET seq = seq + 1 WHERE name = 'entry'")
-            return _last_revision(db)
+            return _read_last_revision(db)
 
     @override
     async def read(self, keys: Sequence[str]) -> tuple[Entry | None, ...]:
         # One machine needs no barrier.
         wanted = [check_key(key) for key in keys]
         with self._reading() as db:
-            return tuple(_entry(db, key) for key in wanted)
+            return tuple(_read_entry(db, key) for key in wanted)
 
     async def close(self) -> None:
         """End all watches; further calls raise."""
@@ -140,7 +140,7 @@ class LocalConsensusStore(FollowedStore):
     def last_revision(self) -> int:
         """The newest revision; that before the first write if there was none."""
         with self._lock:
-            return _last_revision(self._db)
+            return _read_last_revision(self._db)
 
     def rows(self) -> tuple[Change, ...]:
         """Return the newest write of every key, including deletions, in the order of revisions.
@@ -178,7 +178,7 @@ class LocalConsensusStore(FollowedStore):
             for key, value in rows:
                 _check_revision(db, check_key(key), 0)
                 _put(db, key, check_value(key, value))
-            revision = _last_revision(db)
+            revision = _read_last_revision(db)
         self._end_watches()  # they begin again
         return revision
 
@@ -347,7 +347,7 @@ def _put(db: sqlite3.Connection, key: str, value: bytes | None) -> int:
     """Write an entry as a new row, so that the order of rows is the order of writes."""
     db.execute("DELETE FROM entry WHERE key = ?", (key,))
     db.execute("INSERT INTO entry (key, value) VALUES (?, ?)", (key, value))
-    return _last_revision(db)
+    return _read_last_revision(db)
 
 
 def _sweep(db: sqlite3.Connection, revision: int) -> None:
@@ -359,10 +359,10 @@ def _sweep(db: sqlite3.Connection, revision: int) -> None:
     )
 
 
-def _last_revision(db: sqlite3.Connection) -> int:
+def _read_last_revision(db: sqlite3.Connection) -> int:
     return int(db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'entry'").fetchone()[0])
 
 
-def _entry(db: sqlite3.Connection, key: str) -> Entry | None:
+def _read_entry(db: sqlite3.Connection, key: str) -> Entry | None:
     row = db.execute("SELECT key, value, revision FROM entry WHERE key = ? AND value IS NOT NULL", (key,)).fetchone()
     return Entry(*row) if row else None

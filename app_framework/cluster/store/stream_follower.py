@@ -112,7 +112,7 @@ class StreamFollower:
                 while not self._closed.is_set():
                     await self._ask_for_more(name, inbox)
                     for _ in range(BATCH):
-                        delivered = await _delivered(arrived, number)
+                        delivered = await _receive_message(arrived, number)
                         if delivered is None:
                             break
                         number += 1
@@ -244,7 +244,7 @@ def _into(queue: asyncio.Queue[Message | None]) -> Handler:
     return put
 
 
-async def _delivered(arrived: asyncio.Queue[Message | None], number: int) -> StreamMessage | None:
+async def _receive_message(arrived: asyncio.Queue[Message | None], number: int) -> StreamMessage | None:
     """Return the next message; None at the end of the request.
 
     Args:
@@ -254,7 +254,7 @@ async def _delivered(arrived: asyncio.Queue[Message | None], number: int) -> Str
     while (message := await _next(arrived)) is not None:
         status = message.headers.get("Status")
         if status is None:
-            delivered, sent = _positioned(message)
+            delivered, sent = _read_position(message)
             number += 1
         elif status == _HEARTBEAT:
             delivered = None
@@ -282,7 +282,7 @@ def _check_is_end_of_round(status: str, description: str) -> None:
         raise _BrokenError(f"{status} {description}".strip())
 
 
-def _positioned(message: Message) -> tuple[StreamMessage, int]:
+def _read_position(message: Message) -> tuple[StreamMessage, int]:
     """Return a message with its sequence number in the stream, and its number in the consumer.
 
     Both are in the subject for its acknowledgement: ``$JS.ACK.<stream>.<consumer>.<tries>.<stream's number>.<consumer's

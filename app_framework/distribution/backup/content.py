@@ -79,7 +79,7 @@ class CubeRegistry:
                 missing.append(record.id)
             if now is not None and now.is_changed and (now.masks, now.state) != (record.masks, record.state):
                 unchanged.append(record.id)
-            await change_record(self.store, key, partial(_restored, record))
+            await change_record(self.store, key, partial(_restore_record, record))
         notes = []
         if unchanged:
             notes.append(f"These data cubes keep the masks and the state that they have here: {', '.join(unchanged)}.")
@@ -119,7 +119,7 @@ def facts_of(records: Mapping[str, CubeRecord]) -> dict[str, int]:
     return {"data cubes": len(records), "masked members": masked}
 
 
-def _restored(record: CubeRecord, stored: Entry | None) -> bytes:
+def _restore_record(record: CubeRecord, stored: Entry | None) -> bytes:
     """Return the record of a data cube after a restore.
 
     A data cube that this cluster does not know yet gets the masks of the backup when it joins.

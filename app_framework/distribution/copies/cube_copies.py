@@ -108,7 +108,7 @@ class CubeCopies:
     def model(self) -> str:
         """A digest of the model, which is the same on all nodes with this model."""
         own = self._query_cube and (self._query_cube.measures, self._query_cube.dimensions)
-        return _digest([digest_model(fact.model, own) for fact in self.facts])
+        return _compute_digest([digest_model(fact.model, own) for fact in self.facts])
 
     @property
     def is_caught_up(self) -> bool:
@@ -132,8 +132,8 @@ class CubeCopies:
     def read_status(self) -> CubeStatus:
         """Return the state of the cube on this node."""
         tables = {name: copy.digest for name, copy in self.copied.items()}
-        sources = _digest(*tables.values())
-        condition = _digest(read_state(self.local))
+        sources = _compute_digest(*tables.values())
+        condition = _compute_digest(read_state(self.local))
         return CubeStatus(self._find_state(), self.model, self.rules, sources, condition, tables)
 
     def _find_state(self) -> str:
@@ -206,7 +206,7 @@ class CubeCopies:
     def _rank(self, status: NodeStatus) -> tuple[int, bool, bool, bool, str]:
         cube = status.cubes[self.name]
         # The digest spreads the nodes without a copy over those with one.
-        spread = _digest(self.node, status.node)
+        spread = _compute_digest(self.node, status.node)
         # This node forwards only if it is not current, which its last announcement may not say yet.
         is_doubtful = status.node == self.node and cube.state == "current"
         return STATES.index(cube.state), is_doubtful, cube.model != self.model, status.node != self._last, spread
@@ -259,7 +259,7 @@ class CubeCopies:
         if any(table in record.written for record in records.values()):  # `CopyComparison` reports these
             return {}
         found = {node: records[node].tables.get(table) for node in cubes.keys() & records.keys()}
-        return {node: _digest(digests) for node, digests in found.items() if digests}
+        return {node: _compute_digest(digests) for node, digests in found.items() if digests}
 
     def _describe_difference(self, table: str, nodes: str) -> str:
         if (source := core_of(self.database).file_sources.get(table)) is None:
@@ -317,5 +317,5 @@ def _is_assembling(cube: QueryCube) -> bool:
     )
 
 
-def _digest(*values: object) -> str:
+def _compute_digest(*values: object) -> str:
     return blake2b(repr(values).encode(), digest_size=8).hexdigest()

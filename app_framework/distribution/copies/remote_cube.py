@@ -77,13 +77,13 @@ class RemoteCube:
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
         """Return the errors that this node can find. The other one knows its branches and versions."""
         with suppress(ServiceUnavailableError):
-            return self.local.check(_without_state(query), known)
+            return self.local.check(_strip_state(query), known)
         return tuple(known)
 
     def check_drillthrough(self, cell: Drillthrough, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
         """Return the errors in a drillthrough; see `check`."""
         with suppress(ServiceUnavailableError):
-            return self.local.check_drillthrough(cell._with_filters(_without_state(cell.query)), known)
+            return self.local.check_drillthrough(cell._with_filters(_strip_state(cell.query)), known)
         return tuple(known)
 
     def plan(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> Any:
@@ -142,5 +142,5 @@ class RemoteCube:
         return await copies.cluster.forward(copies, request, read)
 
 
-def _without_state(query: CubeQuery) -> CubeQuery:
+def _strip_state(query: CubeQuery) -> CubeQuery:
     return query._copy_with(branch=MASTER, version=None, min_version={})

@@ -784,7 +784,7 @@ class Admission:
         """
         before = self._registry.view.topology
         same = topology.outlines == before.outlines and topology.differences == before.differences
-        if same and _digests(topology) == _digests(before):
+        if same and _compute_digests(topology) == _compute_digests(before):
             return self._registry.view.federated
         return self._make_model(topology)
 
@@ -1012,6 +1012,6 @@ def _is_older(published: Published | None, other: Published | None) -> bool:
     return versions < (other.contribution.version, other.masks_version)
 
 
-def _digests(topology: Topology) -> list[str]:
+def _compute_digests(topology: Topology) -> list[str]:
     """Return digests of the published models. They include captions and formats, which equality ignores."""
     return [outline.digest for outline in topology.outlines.values()]

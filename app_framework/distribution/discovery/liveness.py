@@ -98,9 +98,9 @@ def step(peer: Peer, event: Event) -> tuple[Peer, tuple[Effect, ...]]:
     """Return the state of a data cube after an event, and the actions that follow."""
     if isinstance(event, AnnouncementReceived):
         stamp = event.stamp if _is_later(event.stamp, peer.announced) else peer.announced
-        return _heard(replace(peer, announced=stamp), stamp or event.stamp)
+        return _handle_announcement(replace(peer, announced=stamp), stamp or event.stamp)
     if isinstance(event, Discovered):
-        return _discovered(peer, event.stamp)
+        return _handle_discovery(peer, event.stamp)
     if isinstance(event, Refused):
         phase: Phase = "refused" if peer.known is None else peer.phase
         return replace(peer, phase=phase, fetching=None, refused=event.reason, refused_stamp=event.stamp), ()
@@ -116,7 +116,7 @@ def _is_later(stamp: ContributionVersion, announced: ContributionVersion | None)
     return announced is None or stamp.incarnation != announced.incarnation or stamp.version >= announced.version
 
 
-def _heard(peer: Peer, stamp: ContributionVersion) -> tuple[Peer, tuple[Effect, ...]]:
+def _handle_announcement(peer: Peer, stamp: ContributionVersion) -> tuple[Peer, tuple[Effect, ...]]:
     effects: tuple[Effect, ...] = ()
     if peer.known is not None and peer.known.incarnation != stamp.incarnation:
         # The known contribution belongs to a process that has ended, which will not respond any more.
@@ -141,7 +141,7 @@ def _fetch(peer: Peer) -> tuple[Peer, tuple[Effect, ...]]:
     return replace(peer, fetching=stamp), (Fetch(stamp, peer.known),)
 
 
-def _discovered(peer: Peer, stamp: ContributionVersion) -> tuple[Peer, tuple[Effect, ...]]:
+def _handle_discovery(peer: Peer, stamp: ContributionVersion) -> tuple[Peer, tuple[Effect, ...]]:
     fetched = peer.fetching
     peer = replace(peer, fetching=None)
     if peer.announced is not None and peer.announced.incarnation != stamp.incarnation:

@@ -37,7 +37,7 @@ Turn = Literal["joined", "stopped", "left"]
 MemberLists = Mapping[str, tuple[object, ...]]
 
 
-def _unpacked(text: str | None) -> MemberLists | None:
+def _unpack_lists(text: str | None) -> MemberLists | None:
     """Return the compressed lists of a record."""
     if text is None:
         return None
@@ -47,8 +47,8 @@ def _unpacked(text: str | None) -> MemberLists | None:
         raise InvalidContributionError(f"the compressed part of a record cannot be read: {error}") from error
 
 
-def _unpacked_names(text: str | None) -> tuple[object, ...] | None:
-    lists = _unpacked(text)
+def _unpack_names(text: str | None) -> tuple[object, ...] | None:
+    lists = _unpack_lists(text)
     return None if lists is None else lists.get("names")
 
 
@@ -88,7 +88,7 @@ class CubeRecord:
 
     def to_bytes(self) -> bytes:
         """Return the record as it is stored."""
-        return write_json(_stored(self))
+        return write_json(_encode_record(self))
 
     @staticmethod
     def parse(data: bytes) -> CubeRecord:
@@ -107,11 +107,11 @@ class RequirementRecord:
     incarnation: str  # the running data cube at that time
     version: Whole  # the version of its data
     # The members that it held of each distributing level, by full name; None if they were too many to store.
-    members: Annotated[MemberLists | None, BeforeValidator(_unpacked)]
+    members: Annotated[MemberLists | None, BeforeValidator(_unpack_lists)]
     # The names of these levels in the configuration of the query cube.
     labels: Mapping[str, str] = field(default_factory=dict)
     # The names of its measures and the full names of its levels; None if they were too many to store.
-    knows: Annotated[tuple[str, ...] | None, BeforeValidator(_unpacked_names)] = None
+    knows: Annotated[tuple[str, ...] | None, BeforeValidator(_unpack_names)] = None
 
     @property
     def id(self) -> str:
@@ -134,7 +134,7 @@ class RequirementRecord:
     def to_bytes(self) -> bytes:
         """Return the record as it is stored, without members or names that are too many."""
         knows = None if self.knows is None else {"names": self.knows}
-        return write_json({**fields_of(self), "members": _packed(self.members), "knows": _packed(knows)})
+        return write_json({**fields_of(self), "members": _pack_document(self.members), "knows": _pack_document(knows)})
 
     @staticmethod
     def parse(data: bytes) -> RequirementRecord:
@@ -160,7 +160,7 @@ class QueryCubeRecord:
 
     def to_bytes(self) -> bytes:
         """Return the record as it is stored."""
-        return write_json(_stored(self))
+        return write_json(_encode_record(self))
 
     @staticmethod
     def parse(data: bytes) -> QueryCubeRecord:
@@ -180,7 +180,7 @@ def required_by(entries: Iterable[Entry], subjects: SubjectNames, query_cube: st
     cubes = cubes_of(listed, subjects)
     prefix = f"{subjects.requirements(query_cube)}."
     records = (RequirementRecord.parse(entry.value) for entry in listed if entry.key.startswith(prefix))
-    return {record.id: record for record in records if _takes_part(record, cubes.get(record.id))}
+    return {record.id: record for record in records if _is_taking_part(record, cubes.get(record.id))}
 
 
 def awaited(
@@ -223,7 +223,7 @@ def masked_by(entries: Iterable[Entry], application: str) -> list[str]:
     return [record.id for record in records if record.state == "started" and application in record.applications]
 
 
-def _stored(record: CubeRecord | QueryCubeRecord) -> dict[str, object]:
+def _encode_record(record: CubeRecord | QueryCubeRecord) -> dict[str, object]:
     """Return the fields of a record, without the optional ones that are empty."""
     return {
         name: value
@@ -278,7 +278,7 @@ def uneven_rules(
     return (*uneven, *missing)
 
 
-def _takes_part(admitted: RequirementRecord, cube: CubeRecord | None) -> bool:
+def _is_taking_part(admitted: RequirementRecord, cube: CubeRecord | None) -> bool:
     """Return whether a data cube takes part.
 
     A data cube that keeps its record in another store takes part until it announces that it left.
@@ -341,7 +341,7 @@ async def node_left(store: ConsensusStore, subjects: SubjectNames, node: str) ->
         await change_cube(store, subjects, record, partial(_left, record.turn))
     for entry in await store.entries(subjects.query_cubes):
         if QueryCubeRecord.parse(entry.value).node == node:
-            await change_record(store, entry.key, _query_cube_left)
+            await change_record(store, entry.key, _mark_query_cube_left)
     return tuple(record.id for record in left)
 
 
@@ -361,14 +361,14 @@ async def node_stayed(store: ConsensusStore, subjects: SubjectNames, cubes: Iter
         ServiceUnavailableError: the records could not be written.
     """
     for record in cubes:
-        await change_cube(store, subjects, record, partial(_joined_again, record.turn))
+        await change_cube(store, subjects, record, partial(_mark_rejoined, record.turn))
 
 
-def _joined_again(turn: int, record: CubeRecord) -> CubeRecord:
+def _mark_rejoined(turn: int, record: CubeRecord) -> CubeRecord:
     return replace(record, state="joined") if (record.state, record.turn) == ("left", turn) else record
 
 
-def _query_cube_left(stored: Entry | None) -> bytes | None:
+def _mark_query_cube_left(stored: Entry | None) -> bytes | None:
     """Return the record of a query cube after its node left. A stopped query cube stays stopped."""
     record = None if stored is None else QueryCubeRecord.parse(stored.value)
     if record is not None and record.state == "started":
@@ -376,7 +376,7 @@ def _query_cube_left(stored: Entry | None) -> bytes | None:
     return stored.value if stored is not None else None
 
 
-def _packed(document: Mapping[str, object] | None) -> str | None:
+def _pack_document(document: Mapping[str, object] | None) -> str | None:
     packed = None if document is None else b64encode(zlib.compress(write_json(document), 6)).decode()
     return packed if packed is not None and len(packed) <= MEMBERS_BYTES_MAX else None
 

@@ -219,7 +219,7 @@ class View:
         ]
         listed = {holder.id for holder in holders}
         holders += [
-            _undiscovered_holder(
+            _build_undiscovered_holder(
                 record, levels, known.outline if known and branch == MASTER else None, self.masks.get(record.id, {})
             )
             for record in self.required.values()
@@ -263,7 +263,7 @@ class View:
             if asked or any(
                 record.may_have(hierarchy) if known is None else hierarchy in known for hierarchy in hierarchies
             ):
-                found.append(MissingDataCube(record.id, record.node, _labelled(record)))
+                found.append(MissingDataCube(record.id, record.node, _label_members(record)))
         return found
 
     @cached_property
@@ -296,7 +296,7 @@ def missing_of(node: str, members: Mapping[str, Sequence[object] | Members]) -> 
 
 def missing_record(record: RequirementRecord) -> dict[str, object]:
     """Return the entry for a missing data cube of which only the record is known."""
-    return missing_of(record.node, _labelled(record))
+    return missing_of(record.node, _label_members(record))
 
 
 def check_discovered(needed: Iterable[RequirementRecord]) -> None:
@@ -314,12 +314,12 @@ def why_undiscovered(records: Iterable[RequirementRecord]) -> str:
     return NOT_JOINED_YET if any(record.is_awaited for record in records) else NOT_DISCOVERED_YET
 
 
-def _labelled(record: RequirementRecord) -> dict[str, Members]:
+def _label_members(record: RequirementRecord) -> dict[str, Members]:
     members = record.members or {}
     return {record.labels.get(level, level): frozenset(values) for level, values in members.items()}
 
 
-def _undiscovered_holder(
+def _build_undiscovered_holder(
     record: RequirementRecord,
     levels: Sequence[DistributingLevel],
     outline: PublishedModel | None,
@@ -331,7 +331,9 @@ def _undiscovered_holder(
     try:
         members, masked = (
             {
-                level.name: frozenset(_typed(listed[level.name], DataType.parse(outline.levels[level.name].type)))
+                level.name: frozenset(
+                    _parse_members(listed[level.name], DataType.parse(outline.levels[level.name].type))
+                )
                 for level in levels
                 if level.name in listed
             }
@@ -342,7 +344,7 @@ def _undiscovered_holder(
     return Holder(record.id, record.node, members, masked)
 
 
-def _typed(members: Sequence[object], kind: DataType) -> Iterator[object]:
+def _parse_members(members: Sequence[object], kind: DataType) -> Iterator[object]:
     return (None if member is None else parse_member(member, kind) for member in members)
 
 

@@ -121,7 +121,7 @@ def _add_states(router: APIRouter, find: Find) -> None:
     @answers(CubeDistribution, "UNKNOWN_CUBE", "CONFLICT")
     async def read_distribution(cube: CubeName, manager: Autowired[Manager]) -> Response:
         """Read the state of a data cube, or the state of all data cubes that a query cube uses."""
-        return _state(cube, manager, _distribution_of(cube, manager, find))
+        return _state(cube, manager, _require_distribution(cube, manager, find))
 
     @router.post("/cubes/{cube}/distribution/start")
     @answers(CubeDistribution, *_CODES)
@@ -130,7 +130,7 @@ def _add_states(router: APIRouter, find: Find) -> None:
 
         A data cube joins its application, a query cube answers queries.
         """
-        found = _distribution_of(cube, manager, find)
+        found = _require_distribution(cube, manager, find)
         await found.cube(cube).start_distribution()
         return _state(cube, manager, found)
 
@@ -142,7 +142,7 @@ def _add_states(router: APIRouter, find: Find) -> None:
         A data cube leaves its application, so that query cubes no longer wait for its rows. A query cube refuses
         queries.
         """
-        found = _distribution_of(cube, manager, find)
+        found = _require_distribution(cube, manager, find)
         await found.cube(cube).stop_distribution()
         return _state(cube, manager, found)
 
@@ -150,7 +150,7 @@ def _add_states(router: APIRouter, find: Find) -> None:
     @answers(CubeDistribution, *_CODES)
     async def accept_rows(cube: CubeName, body: JsonBody[AcceptedNode], manager: Autowired[Manager]) -> Response:
         """Accept the present rows of a node, so that results of a query cube lose its warnings `lost` and `missed`."""
-        found = _distribution_of(cube, manager, find)
+        found = _require_distribution(cube, manager, find)
         query_cube = manager.cube(cube)
         if not isinstance(query_cube, QueryCube):
             raise NotDistributedError(cube, needed="query cube")
@@ -163,25 +163,25 @@ def _add_masks(router: APIRouter, find: Find) -> None:
     @answers(MaskChange, *_MASK_CODES)
     async def mask_members(cube: DataCubeName, body: JsonBody[Mask], manager: Autowired[Manager]) -> Response:
         """Hide members of a data cube from query cubes. When all query cubes know this, the rows may be deleted."""
-        data_cube = _data_cube(cube, manager, find)
+        data_cube = _require_data_cube(cube, manager, find)
         return _report(data_cube, await data_cube.mask(body.level, body.members))
 
     @router.post("/cubes/{cube}/distribution/unmask")
     @answers(MaskChange, *_MASK_CODES)
     async def unmask_members(cube: DataCubeName, body: JsonBody[Mask], manager: Autowired[Manager]) -> Response:
         """Make masked members of a data cube visible to query cubes again."""
-        data_cube = _data_cube(cube, manager, find)
+        data_cube = _require_data_cube(cube, manager, find)
         return _report(data_cube, await data_cube.unmask(body.level, body.members))
 
     @router.post("/cubes/{cube}/distribution/roll-over")
     @answers(MaskChange, *_MASK_CODES)
     async def roll_over(cube: DataCubeName, body: JsonBody[RollOver], manager: Autowired[Manager]) -> Response:
         """Mask some members and unmask others in one step. Every query sees either both changes or none."""
-        data_cube = _data_cube(cube, manager, find)
+        data_cube = _require_data_cube(cube, manager, find)
         return _report(data_cube, await data_cube.roll_over(body.level, mask=body.mask, unmask=body.unmask))
 
 
-def _distribution_of(cube: str, manager: Manager, find: Find) -> Distribution:
+def _require_distribution(cube: str, manager: Manager, find: Find) -> Distribution:
     """Return the distributed cubes of this node. Refuse if this cube is not one of them."""
     manager.cube(cube)
     distribution = find()
@@ -197,8 +197,8 @@ def _state(cube: str, manager: Manager, distribution: Distribution) -> Response:
     return _json(without_members(described) if manager.restricts(cube) else described)
 
 
-def _data_cube(cube: str, manager: Manager, find: Find) -> DataCube:
-    found: DataCube | QueryCube = _distribution_of(cube, manager, find).cube(cube)
+def _require_data_cube(cube: str, manager: Manager, find: Find) -> DataCube:
+    found: DataCube | QueryCube = _require_distribution(cube, manager, find).cube(cube)
     if not isinstance(found, DataCube):
         raise NotDistributedError(cube, needed="data cube")
     return found

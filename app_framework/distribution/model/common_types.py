@@ -34,13 +34,13 @@ def in_common_types(models: Sequence[PublishedModel]) -> list[PublishedModel]:
         return [*models]
     found: dict[TypedName, str] = {}
     differing: set[TypedName] = set()
-    for place, kind in (pair for model in models for pair in _types(model)):
+    for place, kind in (pair for model in models for pair in _list_types(model)):
         known = found.setdefault(place, kind)
         if known != kind:
             differing.add(place)
-            found[place] = _together(place, known, kind)
+            found[place] = _find_common_type(place, known, kind)
     common = {place: found[place] for place in differing if found[place]}
-    return [_converted(model, common) for model in models] if common else [*models]
+    return [_convert_model(model, common) for model in models] if common else [*models]
 
 
 def widen_type(one: DataType, other: DataType) -> DataType | None:
@@ -68,7 +68,7 @@ def widen_columns(models: Iterable[PublishedModel]) -> dict[str, str]:
     return {column: kind.sql for column, kind in types.items() if kind}
 
 
-def _types(model: PublishedModel) -> Iterator[tuple[TypedName, str]]:
+def _list_types(model: PublishedModel) -> Iterator[tuple[TypedName, str]]:
     for full, level in model.levels.items():
         yield (full,), level.type
         if level.order.key:
@@ -85,7 +85,7 @@ def _is_of_values(measure: PublishedMeasure) -> bool:
     return measure.kind in COMPUTED or (known is not None and known.partial != "sketch")
 
 
-def _together(place: TypedName, one: str, other: str) -> str:
+def _find_common_type(place: TypedName, one: str, other: str) -> str:
     """Return the type with all values of two, "" if there is none."""
     if not one:
         return ""
@@ -96,7 +96,7 @@ def _together(place: TypedName, one: str, other: str) -> str:
     return both.sql if both else ""
 
 
-def _converted(model: PublishedModel, common: Mapping[TypedName, str]) -> PublishedModel:
+def _convert_model(model: PublishedModel, common: Mapping[TypedName, str]) -> PublishedModel:
     def level(full: str, known: PublishedLevel) -> PublishedLevel:
         order = replace(known.order, key=common.get((full, "by"), known.order.key))
         return replace(known, type=common.get((full,), known.type), order=order)
@@ -109,7 +109,7 @@ def _converted(model: PublishedModel, common: Mapping[TypedName, str]) -> Publis
         types = tuple(common.get((*place, str(i)), kind) for i, kind in enumerate(known.types))
         return replace(known, types=types, result=common.get((*place, "result"), known.result))
 
-    if not common.keys() & {place for place, _ in _types(model)}:
+    if not common.keys() & {place for place, _ in _list_types(model)}:
         return model
     return replace(
         model, hierarchies=tuple(map(hierarchy, model.hierarchies)), measures=tuple(map(measure, model.measures))

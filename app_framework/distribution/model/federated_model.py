@@ -129,23 +129,25 @@ class FederatedModel:
             for name in absent - {measure.name for measure in own}
         }
         try:
-            model = _built(cube, own, refused, database, problems, unavailable | dict(differences or {}))
+            model = _build_model(cube, own, refused, database, problems, unavailable | dict(differences or {}))
         except BaseException:
             database.close()
             raise
-        problems += _rule_problems(model, rules)
-        return FederatedModel(_completed(model, cube.merged, applications), database, applications, tuple(problems))
+        problems += _find_rule_problems(model, rules)
+        return FederatedModel(
+            _complete_model(model, cube.merged, applications), database, applications, tuple(problems)
+        )
 
     def discovery(self) -> dict[str, object]:
         """Describe dimensions, hierarchies, levels and measures, with the applications that have them."""
         described = describe_model(self.model)
         texts = {full: level.text for outline in self.applications.values() for full, level in outline.levels.items()}
-        for dimension in _dicts(described, "dimensions"):
-            for hierarchy in _dicts(dimension, "hierarchies"):
+        for dimension in _get_dicts(described, "dimensions"):
+            for hierarchy in _get_dicts(dimension, "hierarchies"):
                 hierarchy["applications"] = list(self.knowing(f"{dimension['name']}.{hierarchy['name']}"))
-                for level in _dicts(hierarchy, "levels"):
+                for level in _get_dicts(hierarchy, "levels"):
                     level["expression"] = texts.get(str(level["full_name"]), level["expression"])
-        for measure in _dicts(described, "measures"):
+        for measure in _get_dicts(described, "measures"):
             measure["applications"] = list(self.knowing(str(measure["name"])))
         return {**described, "base": None, "model": fingerprint(self.model)}
 
@@ -165,7 +167,7 @@ class FederatedModel:
         return f"<FederatedModel {self.model.name!r} of {', '.join(self.applications) or 'nothing'}>"
 
 
-def _dicts(document: Mapping[str, object], key: str) -> list[dict[str, object]]:
+def _get_dicts(document: Mapping[str, object], key: str) -> list[dict[str, object]]:
     return cast("list[dict[str, object]]", document[key])
 
 
@@ -186,7 +188,7 @@ def _read(
     return found
 
 
-def _built(
+def _build_model(
     cube: RowlessCube,
     own: list[MeasureDefinition],
     refused: set[str],
@@ -232,7 +234,7 @@ def _built(
             raise ModelError(builder.problems)
 
 
-def _rule_problems(model: CubeModel, rules: Iterable[CubeRule]) -> Iterator[ModelProblem]:
+def _find_rule_problems(model: CubeModel, rules: Iterable[CubeRule]) -> Iterator[ModelProblem]:
     for rule in rules:
         try:
             readable_model(model, rule.widest, rule.path)
@@ -245,7 +247,7 @@ def _is_of(problem: ModelProblem, definition: MeasureDefinition) -> bool:
     return problem.path[: len(place)] == place
 
 
-def _completed(model: CubeModel, merged: MergedModel, applications: Mapping[str, PublishedModel]) -> CubeModel:
+def _complete_model(model: CubeModel, merged: MergedModel, applications: Mapping[str, PublishedModel]) -> CubeModel:
     """Return the model with the applications of each aggregate, and its definition there.
 
     Without it, the definition would be a column of the empty table.

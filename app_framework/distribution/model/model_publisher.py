@@ -75,12 +75,12 @@ def outline_of(model: CubeModel, concealment: Concealment | None = None) -> Publ
     assert model.definition is not None, "every model that was built has its definition"
     named = (concealment or Concealment())._read(model)
     concealed = _conceal_merged(model, named)
-    if problems := list(_undistributable(model, model.definition, concealed)):
+    if problems := list(_find_undistributable(model, model.definition, concealed)):
         raise ModelError(problems)
     concealed = conceal_parts(concealed)
     outline = _ModelPublisher(model, model.definition, concealed).outline()
     merged = (measure for measure in model.definition.measures if measure.name in concealed.measures - named.measures)
-    return replace(outline, merged_measures={measure.name: _digest(measure) for measure in merged})
+    return replace(outline, merged_measures={measure.name: _compute_digest(measure) for measure in merged})
 
 
 def add_calendars(outline: PublishedModel, levels: list[Level]) -> PublishedModel:
@@ -105,7 +105,7 @@ def list_merged_measures(model: CubeModel, outline: PublishedModel) -> list[Meas
     ]
 
 
-def _digest(measure: MeasureDefinition) -> str:
+def _compute_digest(measure: MeasureDefinition) -> str:
     text = json.dumps([" ".join(measure.argument.split()), _json(measure.options)], sort_keys=True)
     return f"{measure.kind} {blake2b(text.encode(), digest_size=6).hexdigest()}"
 
@@ -135,7 +135,7 @@ class _ModelPublisher:
             for hierarchy in dimension.hierarchies
         }
         outline = PublishedModel(
-            tuple(_dimension(dimension) for dimension in visible.dimensions),
+            tuple(_publish_dimension(dimension) for dimension in visible.dimensions),
             tuple(_hierarchy(hierarchy, hierarchies[hierarchy.full_name]) for hierarchy in visible.hierarchies),
             tuple(self._measure(self._measures[name], visible.measures[name]) for name in visible.measure_names),
             {
@@ -194,36 +194,37 @@ class _ModelPublisher:
             return [self._level(name) for name in cast("Sequence[object]", value)]
         if isinstance(calculation, Filtered) and key == "any":
             written = cast("Sequence[Mapping[object, object]]", value)
-            return [*map(_conditions, written, cast("AnyOf", calculation.conditions[-1]).alternatives)]
+            return [*map(_publish_conditions, written, cast("AnyOf", calculation.conditions[-1]).alternatives)]
         if isinstance(calculation, Filtered | At):
-            return _conditions(cast("Mapping[object, object]", value), calculation.conditions)
+            return _publish_conditions(cast("Mapping[object, object]", value), calculation.conditions)
         return value
 
     def _level(self, name: object) -> str:
         return self._model.find_levels(str(name))[0].full_name
 
 
-def _dimension(dimension: Dimension) -> PublishedDimension:
+def _publish_dimension(dimension: Dimension) -> PublishedDimension:
     return PublishedDimension(dimension.name, dimension.caption, dimension.description)
 
 
 def _hierarchy(hierarchy: Hierarchy, definition: HierarchyDefinition) -> PublishedHierarchy:
     levels = {level.name: level for level in definition.levels}
     return PublishedHierarchy(
-        hierarchy.dimension, hierarchy.name, tuple(_level(level, levels[level.name]) for level in hierarchy.levels),
+        hierarchy.dimension, hierarchy.name,
+        tuple(_publish_level(level, levels[level.name]) for level in hierarchy.levels),
         hierarchy.slicing, _json(hierarchy.default), hierarchy.caption, hierarchy.description, hierarchy.folder,
         hierarchy.visible, PublishedTree(hierarchy.tree.is_named, hierarchy.tree.nodes) if hierarchy.tree else None,
     )  # fmt: skip
 
 
-def _level(level: Level, definition: LevelDefinition) -> PublishedLevel:
+def _publish_level(level: Level, definition: LevelDefinition) -> PublishedLevel:
     return PublishedLevel(
-        level.name, _type(level.type), _order(level, definition), level.expression.text,
+        level.name, _type(level.type), _publish_order(level, definition), level.expression.text,
         level.caption, level.description, level.format, level.visible,
     )  # fmt: skip
 
 
-def _order(level: Level, definition: LevelDefinition) -> PublishedOrder:
+def _publish_order(level: Level, definition: LevelDefinition) -> PublishedOrder:
     order = level.order
     written = definition.order
     if order.key:
@@ -240,7 +241,7 @@ def _type(kind: DataType) -> str:
     return "VARCHAR" if kind.family == "text" else kind.sql
 
 
-def _conditions(written: Mapping[object, object], conditions: Sequence[Condition]) -> dict[str, object]:
+def _publish_conditions(written: Mapping[object, object], conditions: Sequence[Condition]) -> dict[str, object]:
     found: dict[str, object] = {}
     for name, condition in zip(written, conditions, strict=False):  # alternatives may follow the conditions
         if isinstance(condition, AnyPath):
@@ -268,7 +269,7 @@ def _json(value: object) -> Json:
     return member_json(value)
 
 
-def _undistributable(model: CubeModel, definition: CubeDefinition, concealed: Concealed) -> Iterator[ModelProblem]:
+def _find_undistributable(model: CubeModel, definition: CubeDefinition, concealed: Concealed) -> Iterator[ModelProblem]:
     from app_framework.olap.partial.plan_splitter import distributable
 
     if definition.time_zone:

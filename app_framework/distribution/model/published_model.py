@@ -146,7 +146,7 @@ class PublishedMeasure:
     visible: bool = field(default=True, compare=False)
 
     def __str__(self) -> str:
-        options = "".join(f", {name} {_option(value)}" for name, value in self.options.items())
+        options = "".join(f", {name} {_format_option(value)}" for name, value in self.options.items())
         return f"{self.kind}({self.argument}{options})"
 
     def over(self, levels: Container[str]) -> PublishedMeasure:
@@ -161,7 +161,7 @@ class PublishedMeasure:
     @property
     def text(self) -> str:
         """The expression with its options in one line: ``price by day``."""
-        return " ".join([self.argument, *(f"{name} {_option(value)}" for name, value in self.options.items())])
+        return " ".join([self.argument, *(f"{name} {_format_option(value)}" for name, value in self.options.items())])
 
     @property
     def typed(self) -> str:
@@ -324,7 +324,7 @@ def _name_result_type(kind: str) -> str:
     return DataType.parse(kind).name
 
 
-def _option(value: Json) -> str:
+def _format_option(value: Json) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 

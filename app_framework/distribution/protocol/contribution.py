@@ -394,12 +394,14 @@ class ContributionValidator:
         a = newcomer.outline
         b = known.outline
         levels = [(a.levels[name], b.levels.get(name)) for name in self.levels(newcomer)]
-        if all(mine == theirs for mine, theirs in levels) and _fit(a, b, required=required):
+        if all(mine == theirs for mine, theirs in levels) and _are_compatible(a, b, required=required):
             return None
         part = f"it differs from '{known.id}', another part of application {newcomer.application!r}"
         action = "Give both the same hierarchies and measures, or one of them another application."
-        hierarchies = _different(a.hierarchy, b.hierarchy, {**a.concealed_hierarchies, **b.concealed_hierarchies})
-        measures = _different(a.measure, b.measure, a.concealed_measures | b.concealed_measures)
+        hierarchies = _find_differing_names(
+            a.hierarchy, b.hierarchy, {**a.concealed_hierarchies, **b.concealed_hierarchies}
+        )
+        measures = _find_differing_names(a.measure, b.measure, a.concealed_measures | b.concealed_measures)
         return self._differing(newcomer, known, hierarchies, measures, ("DIFFERENT_TOPOLOGY", part, action))
 
     def _other_meaning(self, newcomer: Contribution, known: Contribution) -> Refusal | None:
@@ -408,7 +410,7 @@ class ContributionValidator:
         b = known.outline
         both = [(hierarchy, b.hierarchy[name]) for name, hierarchy in a.hierarchy.items() if name in b.hierarchy]
         hierarchies = [one.full_name for one, other in both if not (one.begins_with(other) or other.begins_with(one))]
-        measures = _different(a.measure, b.measure, a.measure.keys() ^ b.measure.keys())
+        measures = _find_differing_names(a.measure, b.measure, a.measure.keys() ^ b.measure.keys())
         part = f"application {known.application!r} has another definition for some of its names"
         action = "Give both the same definition, or rename or conceal one of them."
         return self._differing(newcomer, known, hierarchies, measures, ("DIFFERENT_DEFINITION", part, action))
@@ -423,7 +425,7 @@ class ContributionValidator:
     ) -> Refusal | None:
         """Return a refusal that lists the definitions of some names in both data cubes, None without names."""
         differences = [
-            *(_hierarchy_line(newcomer, known, name) for name in hierarchies),
+            *(_describe_hierarchy_difference(newcomer, known, name) for name in hierarchies),
             *(_measure_line(newcomer, known, name) for name in measures),
         ]
         code, part, action = about
@@ -471,12 +473,12 @@ class ContributionValidator:
         return Refusal(newcomer.id, self.query_cube, code, reason, action)
 
 
-def _different(mine: Mapping[str, T], theirs: Mapping[str, T], left_out: Container[str]) -> list[str]:
+def _find_differing_names(mine: Mapping[str, T], theirs: Mapping[str, T], left_out: Container[str]) -> list[str]:
     """Return the names that do not have the same definition on both sides, except some."""
     return [name for name in {**mine, **theirs} if mine.get(name) != theirs.get(name) and name not in left_out]
 
 
-def _fit(a: PublishedModel, b: PublishedModel, *, required: bool) -> bool:
+def _are_compatible(a: PublishedModel, b: PublishedModel, *, required: bool) -> bool:
     """Return whether data cubes of one application may have these models.
 
     A slicing hierarchy is the same everywhere: where it is unknown, its members would be added up. Other definitions
@@ -496,7 +498,7 @@ def _fit(a: PublishedModel, b: PublishedModel, *, required: bool) -> bool:
     return same_levels and all(a.measure[name].over(b.levels) == b.measure[name].over(a.levels) for name in both)
 
 
-def _hierarchy_line(mine: Contribution, theirs: Contribution, name: str) -> str:
+def _describe_hierarchy_difference(mine: Contribution, theirs: Contribution, name: str) -> str:
     own, other = (cube.outline.hierarchy.get(name, "none") for cube in (mine, theirs))
     return f"hierarchy {name!r}: '{mine.id}' has {own}, '{theirs.id}' has {other}"
 

@@ -229,7 +229,7 @@ class DataCubeClient:
         except RemoteError as error:
             raise self._meaning(contribution, error, self._limits.discovery_timeout_s) from error
         except MessengerError as error:
-            raise DataCubeFailedError(contribution.id.node, _reason(error)) from error
+            raise DataCubeFailedError(contribution.id.node, _explain_error(error)) from error
 
     async def report(self, data_cube: DataCubeId, **result: object) -> None:
         """Report to a data cube whether it was admitted. `result` has the fields of `AdmissionReport`.
@@ -261,7 +261,7 @@ class DataCubeClient:
         except MessengerError as error:
             if isinstance(error, NoRespondersError):
                 self.unreachable(str(contribution.id))
-            raise DataCubeFailedError(contribution.id.node, _reason(error)) from error
+            raise DataCubeFailedError(contribution.id.node, _explain_error(error)) from error
 
     async def send(
         self, cube: DataCubeId, endpoint: str, data: bytes, timeout_s: float, headers: Mapping[str, str] | None = None
@@ -360,7 +360,7 @@ class DataCubeClient:
         return f"<DataCubeClient of {self.context.name!r}>"
 
 
-def _reason(error: MessengerError) -> str:
+def _explain_error(error: MessengerError) -> str:
     if isinstance(error, DisconnectedError):
         return "this node is not connected"
     return "it has no service for this request" if isinstance(error, NoRespondersError) else str(error)

@@ -108,7 +108,7 @@ class RoutingTable:
         self.holders = {holder.id: holder for holder in sorted(holders, key=lambda holder: holder.id)}
         self.overlap = overlap
         self._refused = tuple(refused)
-        self._shares = _shares(self.levels[0].name, self.holders.values()) if overlap and self.levels else {}
+        self._shares = _group_members(self.levels[0].name, self.holders.values()) if overlap and self.levels else {}
 
     def route(
         self, where: Sequence[NamedFilter], usable: Set[str], loads: Mapping[str, int] | None = None, turn: int = 0
@@ -121,7 +121,7 @@ class RoutingTable:
             loads: the number of queries that each data cube is answering.
             turn: a number that grows with every query, so that equal data cubes take turns.
         """
-        filters = {level.name: _filters(level, where) for level in self.levels}
+        filters = {level.name: _find_filters(level, where) for level in self.levels}
         if self.overlap and self.levels:
             return self._each_once(self.levels[0], filters[self.levels[0].name], usable, loads or {}, turn)
         queried = []
@@ -163,7 +163,7 @@ class RoutingTable:
             for id_ in holders.keys() - group:
                 holders[id_] = replace(holders[id_], masked={level: claimed.union(holders[id_].masked.get(level, ()))})
         table = copy(self)
-        table._shares = _shares(level, holders.values())
+        table._shares = _group_members(level, holders.values())
         return table
 
     def avoid(self, incomplete: Mapping[str, Set[object]]) -> RoutingTable:
@@ -193,7 +193,7 @@ class RoutingTable:
         return any(
             not frozenset(test.members).difference(*(_list_served_members(holder, level.name) for holder in others))
             for level in self.levels
-            for test in _filters(level, where)
+            for test in _find_filters(level, where)
             if isinstance(test, In | _Paths)
         )
 
@@ -228,7 +228,7 @@ class RoutingTable:
         """
         if not any(self._hidden.values()):
             return
-        filters = {level.name: _filters(level, where) for level in self.levels}
+        filters = {level.name: _find_filters(level, where) for level in self.levels}
         found = [
             (holder, self._hidden) for holder in self.holders.values() if holder.members and holder.id not in usable
         ]
@@ -272,7 +272,7 @@ class RoutingTable:
         for level in self.levels:
             masked = holder.masked.get(level.name)
             if masked:
-                yield from _except(level.name, _known(holder)[level.name] & masked)
+                yield from _exclude_members(level.name, _known(holder)[level.name] & masked)
 
     def _each_once(
         self,
@@ -327,12 +327,12 @@ class RoutingTable:
         others = _known(holder)[level.name] - members
         if len(members) <= min(len(others), MEMBERS_MAX):
             return ((level.name, In(sort_members(members))),)
-        return tuple(_except(level.name, others))
+        return tuple(_exclude_members(level.name, others))
 
 
 def select_members(level: DistributingLevel, members: Members, where: Sequence[NamedFilter]) -> Members:
     """Return the members of a distributing level that may pass some conditions."""
-    return _passing(members, _filters(level, where))
+    return _passing(members, _find_filters(level, where))
 
 
 def _known(holder: Holder) -> Mapping[str, Members]:
@@ -347,7 +347,7 @@ def _list_served_members(holder: Holder, level: str) -> Members:
     return held - masked if masked else held
 
 
-def _shares(level: str, holders: Iterable[Holder]) -> dict[tuple[str, ...], Members]:
+def _group_members(level: str, holders: Iterable[Holder]) -> dict[tuple[str, ...], Members]:
     """Return the members grouped by the data cubes that hold them. There are few groups, even with many members."""
     by_member: dict[object, tuple[str, ...]] = {}
     for holder in holders:
@@ -376,13 +376,13 @@ class _Either:
 _Test = In | NotIn | Between | StartsWith | _Paths | _Either
 
 
-def _filters(level: DistributingLevel, where: Sequence[NamedFilter]) -> list[_Test]:
+def _find_filters(level: DistributingLevel, where: Sequence[NamedFilter]) -> list[_Test]:
     """Return the conditions that restrict a level."""
     found: list[_Test] = []
     for condition in where:
         filter_ = condition.filter
         if isinstance(filter_, AnyRestriction):
-            alternatives = tuple(_filters(level, alternative) for alternative in filter_.alternatives)
+            alternatives = tuple(_find_filters(level, alternative) for alternative in filter_.alternatives)
             # An alternative without a condition on this level does not restrict it.
             found += [_Either(alternatives)] if all(alternatives) else []
             continue
@@ -410,10 +410,10 @@ def _filter_members(members: Members, test: _Test) -> Members:
         return frozenset(m for m in members if isinstance(m, str) and m.startswith(test.prefix))
     if isinstance(test, _Either):
         return frozenset().union(*(_passing(members, tests) for tests in test.alternatives))
-    return frozenset(member for member in members if _within(member, test))
+    return frozenset(member for member in members if _is_within(member, test))
 
 
-def _within(member: object, bounds: Between) -> bool:
+def _is_within(member: object, bounds: Between) -> bool:
     """Return whether a member is within bounds.
 
     DuckDB and Python compare alike. A member that Python cannot compare is kept, and the data cube decides.
@@ -424,7 +424,7 @@ def _within(member: object, bounds: Between) -> bool:
         return True
 
 
-def _except(level: str, members: Members) -> Iterator[tuple[str, Filter]]:
+def _exclude_members(level: str, members: Members) -> Iterator[tuple[str, Filter]]:
     """Yield the filters that exclude some members. Each is at most as long as a filter may be."""
     listed = sort_members(members)
     for start in range(0, len(listed), MEMBERS_MAX):

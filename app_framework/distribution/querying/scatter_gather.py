@@ -166,7 +166,7 @@ class ScatterGather:
         split = routed.split
         plans = routed.plans
         gathering = _Gathering(self, view, routed.query, deadline_s, routed.received)
-        return await gathering.run(plans, undiscovered_data_cubes(view, split, plans), _hierarchies(split))
+        return await gathering.run(plans, undiscovered_data_cubes(view, split, plans), _collect_hierarchies(split))
 
     def write_request(self, view: View, id_: str, shares: Sequence[Share], query: CubeQuery) -> PartialQuery:
         """Return the partial query for the shares of one data cube."""
@@ -215,7 +215,7 @@ class ScatterGather:
         for number, cuboid in enumerate(cuboids):
             if cuboid is None:
                 continue
-            where = _routed_by(self.registry.routed_by(cuboid.where), table, outline, query)
+            where = _find_routing_conditions(self.registry.routed_by(cuboid.where), table, outline, query)
             routes = table.route(where, usable - behind, self._client.loads, self._turn)
             if behind and routes.missing:  # no replica can take their place
                 routes = table.route(where, usable, self._client.loads, self._turn)
@@ -424,7 +424,7 @@ def list_reads(plans: Iterable[ApplicationPlan]) -> dict[str, list[PartialCuboid
     return {plan.application: [cuboid for cuboid in plan.cuboids if cuboid is not None] for plan in plans}
 
 
-def _hierarchies(split: Split) -> frozenset[str]:
+def _collect_hierarchies(split: Split) -> frozenset[str]:
     """Return the full names of the hierarchies that the query groups or filters by."""
     levels = [key.level for cuboid in split.cuboids for key in split.plan.requested(cuboid).keys]
     levels += [level for condition in split.plan.common_conditions for level in levels_of(condition)]
@@ -438,7 +438,7 @@ def undiscovered_data_cubes(view: View, split: Split, plans: Sequence[Applicatio
     if measures - view.federated.model.measures.keys():  # the query defines one, and their rows may have its column
         measures = set()
     outlines = [view.topology.outlines[plan.application] for plan in plans if any(plan.cuboids)]
-    repeated = {name for outline in outlines for name in _hierarchies(split) - outline.hierarchy.keys()}
+    repeated = {name for outline in outlines for name in _collect_hierarchies(split) - outline.hierarchy.keys()}
     return view.undiscovered_with(measures, repeated)
 
 
@@ -534,7 +534,7 @@ def _check_once(
     raise QueryError.of([QueryProblem(INVALID_QUERY, "version" if pinned else "branch", text)])
 
 
-def _routed_by(
+def _find_routing_conditions(
     where: Sequence[Restriction], table: RoutingTable, outline: PublishedModel, query: CubeQuery
 ) -> Sequence[Restriction]:
     """Return the conditions by which data cubes can be left out.

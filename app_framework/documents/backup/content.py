@@ -71,9 +71,9 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
             "id": id_,
             "cursors": file.restarts_in(copy).add_to_cursors(cursors | {file.log: end}),
             "seen": known,
-            "contents": [file.log, *_last_content(copy)],
+            "contents": [file.log, *_find_last_content(copy)],
         }
-        return BackupContent(new_position, _facts(copy))
+        return BackupContent(new_position, _count_contents(copy))
 
 
 class _Position(BaseModel):
@@ -107,7 +107,7 @@ def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: Change
             target.execute("INSERT INTO changes VALUES(?, ?)", (number, lines))
             hashes.update(hash_ for line in lines.splitlines() for hash_ in hashes_in(line))
             count += lines.count(b"\n")
-        contents = _new_contents(source, file.log, position["contents"])
+        contents = _list_new_contents(source, file.log, position["contents"])
         copied = 0
         digests = sorted(hashes) if contents is None else contents
         for digest in digests:
@@ -117,10 +117,10 @@ def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: Change
             "id": position["id"],
             "cursors": page.advance(position["cursors"]),
             "seen": str(seen.merge(page.seen)),
-            "contents": [file.log, *_last_content(source)] if contents is not None else None,
+            "contents": [file.log, *_find_last_content(source)] if contents is not None else None,
         }
         is_empty = count == 2 and not copied  # the first and the last line of the page
-        return BackupContent(new_position, _facts(source), is_incremental=True, is_empty=is_empty)
+        return BackupContent(new_position, _count_contents(source), is_incremental=True, is_empty=is_empty)
 
 
 def add_entries(
@@ -190,7 +190,7 @@ def check_documents(path: Path, facts: Mapping[str, Any], *, has_functions: bool
     try:
         with file.snapshot() as connection:
             found = [row[0] for row in connection.execute("PRAGMA integrity_check(10)") if row[0] != "ok"]
-            counted = _facts(connection)
+            counted = _count_contents(connection)
             wrong = {name: count for name, count in counted.items() if count != facts[name]}
             if wrong and not has_functions:
                 found.append(f"it has {wrong}, and the backup had { ({name: facts[name] for name in wrong}) }")
@@ -214,14 +214,14 @@ def check_documents(path: Path, facts: Mapping[str, Any], *, has_functions: bool
         file.close()
 
 
-def _facts(connection: sqlite3.Connection) -> dict[str, Any]:
+def _count_contents(connection: sqlite3.Connection) -> dict[str, Any]:
     """Return the numbers of documents and revisions in a file, which lists of backups show."""
     counts = dict(connection.execute("SELECT name, documents FROM collections WHERE documents > 0 ORDER BY name"))
     (revisions,) = connection.execute("SELECT count(*) FROM revisions").fetchone()
     return {"documents": sum(counts.values()), "collections": counts, "revisions": revisions}
 
 
-def _last_content(connection: sqlite3.Connection) -> tuple[int, str]:
+def _find_last_content(connection: sqlite3.Connection) -> tuple[int, str]:
     """Return id and hash of the attachment up to which none is missing. The next backup begins after it."""
     row = connection.execute(
         "SELECT id, hash FROM attachments WHERE id < "
@@ -230,7 +230,7 @@ def _last_content(connection: sqlite3.Connection) -> tuple[int, str]:
     return row or (0, "")
 
 
-def _new_contents(connection: sqlite3.Connection, log: str, last: Sequence[Any] | None) -> list[str] | None:
+def _list_new_contents(connection: sqlite3.Connection, log: str, last: Sequence[Any] | None) -> list[str] | None:
     """Return the hashes of attachments that arrived after the backup before.
 
     None if that is not known, because the backup before was made from another file. Then the attachments of all changed

@@ -105,7 +105,7 @@ class DocumentBackups(BackupSource):
     @classmethod
     @override
     async def check(cls, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> Sequence[str]:
-        functions = _functions_of(facts)
+        functions = _make_placeholder_resolvers(facts)
         databases = open_scratch_databases(files[0].parent, functions)
         try:
             await cls._try_restore(databases, name, files, facts)
@@ -152,7 +152,7 @@ def open_scratch_databases(folder: Path, resolvers: Sequence[ConflictResolver] =
     )
 
 
-def _functions_of(facts: Mapping[str, Any]) -> list[ConflictResolver]:
+def _make_placeholder_resolvers(facts: Mapping[str, Any]) -> list[ConflictResolver]:
     """Return functions with the names of those that resolve conflicts. They leave them open, as the real ones may."""
     strategies = facts.get("settings", {}).get("conflicts", {}).values()
     names = {strategy["function"] for strategy in strategies if isinstance(strategy, dict) and "function" in strategy}

@@ -78,7 +78,7 @@ async def delete_attachment(
 ) -> Response:
     """Remove an attachment from a document, which gets a new version."""
     found = databases[database]
-    _attachment(found, id_, name)
+    _find_attachment(found, id_, name)
     change = Change(id_, None, expected=expected_vector(request, found, id_), attachment=(name, None))
     (vector,) = await found.write([change], replicas=wanted_replicas(request), timeout_s=wait_time_s(request))
     return json_response({"@id": id_, "@change-vector": str(vector)}, 200, {"ETag": entity_tag(vector)})
@@ -97,7 +97,7 @@ async def read_attachment(
 ) -> Response:
     """Read the content of an attachment as a download, or the bytes that `Range` names."""
     found = databases[database]
-    attachment = _attachment(found, id_, name)
+    attachment = _find_attachment(found, id_, name)
     tag = f'"{attachment.hash}"'
     headers = {
         "ETag": tag,
@@ -112,7 +112,7 @@ async def read_attachment(
     first = 0
     end = attachment.size
     status = 200
-    if request.headers.get("if-range", tag) == tag and (wanted := _range(request, attachment.size)) is not None:
+    if request.headers.get("if-range", tag) == tag and (wanted := _parse_range(request, attachment.size)) is not None:
         first, end = wanted
         status = 206
         if first >= end:
@@ -130,7 +130,7 @@ async def read_attachment(
     return response
 
 
-def _attachment(database: DocumentDatabase, id_: str, name: str) -> Attachment:
+def _find_attachment(database: DocumentDatabase, id_: str, name: str) -> Attachment:
     attachments = attachments_of(database.load(id_).metadata)
     if name not in attachments:
         check_name(name)
@@ -138,7 +138,7 @@ def _attachment(database: DocumentDatabase, id_: str, name: str) -> Attachment:
     return attachments[name]
 
 
-def _range(request: Request, size: int) -> tuple[int, int] | None:
+def _parse_range(request: Request, size: int) -> tuple[int, int] | None:
     """Return the first byte and the end that `Range` names; None for the whole content."""
     found = _RANGE.match(request.headers.get("range", "").strip())
     if found is None or not (found[1] or found[2]):

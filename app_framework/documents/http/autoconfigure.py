@@ -138,7 +138,7 @@ class DocumentsHttpAutoConfiguration:
         return Routes(
             import_later("app_framework.documents.http.databases:databases_router", ("/databases",)),
             ("databases", "Document databases and their documents."),
-            (Direct("GET", "/databases/{database}/docs/{id:path}", _document_read),),
+            (Direct("GET", "/databases/{database}/docs/{id:path}", _import_document_reader),),
             access_rules=ACCESS_RULES,
             data_use=DATA_USE,
         )
@@ -207,7 +207,7 @@ class DocumentsHttpAutoConfiguration:
         return Lineage("table", "keyed table", functools.partial(feeds.list_followed, "table"), feeds)
 
 
-def _document_read() -> Callable[..., Awaitable[Response]]:
+def _import_document_reader() -> Callable[..., Awaitable[Response]]:
     from app_framework.documents.http.documents import read_directly
 
     return read_directly

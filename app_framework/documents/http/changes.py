@@ -64,7 +64,7 @@ async def follow_changes(
     limit = properties.streams.max_connections
     if sum(stream.databases is databases for stream in _open) >= limit:
         raise TooManyFollowedError("connections", limit, "server.streams.max-connections")
-    return _EventStream(databases, _events(found, position, collection))
+    return _EventStream(databases, _stream_events(found, position, collection))
 
 
 class _EventStream(StreamingResponse):
@@ -87,7 +87,7 @@ class _EventStream(StreamingResponse):
 _open: WeakSet[_EventStream] = WeakSet()
 
 
-async def _events(database: DocumentDatabase, position: ChangeVector, collection: str) -> AsyncIterator[str]:
+async def _stream_events(database: DocumentDatabase, position: ChangeVector, collection: str) -> AsyncIterator[str]:
     """Yield events as text. One without data only has the position, from which a client continues."""
     yield f"id: {position}\n\n"
     async with aclosing(changes_after(database, position, idle_s=IDLE_S)) as pages:

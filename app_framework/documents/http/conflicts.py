@@ -142,7 +142,7 @@ async def resolve_conflict(database: Name, id_: Id, request: Request, databases:
     A document that somebody else has resolved meanwhile is not changed.
     """
     found = databases[database]
-    stored = _conflict(found, id_)
+    stored = _read_conflict(found, id_)
     expected = expected_vector(request, found, id_) or stored.resolution.vector
     make = functools.partial(change_of, id_, size_max=found.limits.document_bytes_max, expected=expected)
     change = await parsed(await document_body(request, found, id_), make)
@@ -159,7 +159,7 @@ async def try_strategy(database: Name, id_: Id, body: JsonBody[Strategy], databa
         settings = databases.versions.settings_of({"conflicts": {"default": body.strategy}})
     except DatabaseSettingsError as error:
         raise InvalidBodyError(f"strategy {body.strategy!r} is not valid: {error.advice}", field="strategy") from None
-    stored = _conflict(databases[database], id_)
+    stored = _read_conflict(databases[database], id_)
     result = await asyncio.to_thread(resolve, stored.versions, settings.strategy)
     version = result.version
     document = {
@@ -231,7 +231,7 @@ def conflict_of(database: DocumentDatabase, stored: StoredDocument) -> ShownConf
         revisions = database.file.revisions(stored.key, limit=ANCESTORS_MAX, connection=connection)
     ancestor = common_ancestor(versions, revisions)
     merged = suggested_merge(versions, ancestor)
-    if merged is not None and (metadata := _metadata(stored.key, versions)):
+    if merged is not None and (metadata := _build_metadata(stored.key, versions)):
         merged[METADATA] = metadata
     shown = []
     for version in versions:
@@ -242,7 +242,7 @@ def conflict_of(database: DocumentDatabase, stored: StoredDocument) -> ShownConf
     return ShownConflict(stored, tuple(shown), None if merged is None else write(merged))
 
 
-def _metadata(id_: str, versions: Versions) -> dict[str, Any]:
+def _build_metadata(id_: str, versions: Versions) -> dict[str, Any]:
     """Return what a document must have in `@metadata` to keep its collection and the user's own metadata."""
     collection = collection_of(versions)
     own: dict[str, Any] = {} if collection == collection_for(id_) else {"@collection": collection}
@@ -307,7 +307,7 @@ def revision_entry(revision: Revision) -> dict[str, Any]:
     }
 
 
-def _conflict(database: DocumentDatabase, id_: str) -> StoredDocument:
+def _read_conflict(database: DocumentDatabase, id_: str) -> StoredDocument:
     """Return a document with several versions.
 
     Raises:

@@ -112,7 +112,7 @@ async def write_document(database: Name, id_: Id, request: Request, databases: D
             f"the id {id_!r} ends with a slash; POST creates a document with a number there", field="id"
         )
     make = functools.partial(
-        change_of, id_, size_max=found.limits.document_bytes_max, expected=_expected_of_existing(request, found, id_)
+        change_of, id_, size_max=found.limits.document_bytes_max, expected=_read_expected_vector(request, found, id_)
     )
     change = await parsed(await document_body(request, found, id_), make)
     is_new = found.read(id_) is None  # now, because the body may have taken long to arrive
@@ -148,7 +148,7 @@ async def patch_document(database: Name, id_: Id, request: Request, databases: D
         change_of,
         id_,
         size_max=found.limits.document_bytes_max,
-        expected=_expected_of_existing(request, found, id_),
+        expected=_read_expected_vector(request, found, id_),
         is_patch=True,
     )
     return await _write(found, await parsed(await document_body(request, found, id_), make), request, 200)
@@ -161,7 +161,7 @@ async def delete_document(database: Name, id_: Id, request: Request, databases: 
     found = databases[database]
     if found.read(id_) is None:
         raise UnknownDocumentError(id_)
-    return await _write(found, Change(id_, None, expected=_expected_of_existing(request, found, id_)), request, 200)
+    return await _write(found, Change(id_, None, expected=_read_expected_vector(request, found, id_)), request, 200)
 
 
 @router.post("/databases/{database}/docs")
@@ -185,7 +185,7 @@ async def write_documents(
     found = databases[database]
     body = await document_body(request, found, "?", bytes_max=properties.max_body_size)
     if not _is_batch(request, body):
-        make = functools.partial(_new_document, size_max=found.limits.document_bytes_max)
+        make = functools.partial(_parse_new_document, size_max=found.limits.document_bytes_max)
         return await _write(found, await parsed(body, make), request, 201)
     limits = found.limits
     read = functools.partial(changes_of, size_max=limits.document_bytes_max, changes_max=limits.batch_max)
@@ -194,7 +194,7 @@ async def write_documents(
     wait_s = wait_time_s(request)
     await refuse_without_client(request)
     vectors = await found.write(changes, replicas=replicas, timeout_s=wait_s) if changes else []
-    return json_response([_entry_of(found, *pair) for pair in zip(changes, vectors, strict=True)])
+    return json_response([_describe_change(found, *pair) for pair in zip(changes, vectors, strict=True)])
 
 
 def _is_batch(request: Request, body: bytes) -> bool:
@@ -206,7 +206,7 @@ def _is_batch(request: Request, body: bytes) -> bool:
     return first.rstrip().endswith(b"}") and rest.lstrip()[:1] == b"{"
 
 
-def _new_document(body: bytes, *, size_max: int) -> Change:
+def _parse_new_document(body: bytes, *, size_max: int) -> Change:
     """Return the change for a single document, which gets a number in its collection unless its metadata has an id.
 
     Raises:
@@ -224,7 +224,7 @@ def _new_document(body: bytes, *, size_max: int) -> Change:
     return replace(change, key=check_id(str(id_)))
 
 
-def _expected_of_existing(request: Request, database: DocumentDatabase, id_: str) -> ChangeVector | None:
+def _read_expected_vector(request: Request, database: DocumentDatabase, id_: str) -> ChangeVector | None:
     """Return the vector of `If-Match` for a document that exists, which `*` demands."""
     return None if request.headers.get("if-match", "").strip() == "*" else expected_vector(request, database, id_)
 
@@ -234,11 +234,11 @@ async def _write(database: DocumentDatabase, change: Change, request: Request, s
     wait_s = wait_time_s(request)
     await refuse_without_client(request)
     (vector,) = await database.write([change], replicas=replicas, timeout_s=wait_s)
-    entry = _entry_of(database, change, vector)
+    entry = _describe_change(database, change, vector)
     return json_response(entry, status, {"ETag": entity_tag(vector)})
 
 
-def _entry_of(database: DocumentDatabase, change: Change, vector: ChangeVector) -> dict[str, str]:
+def _describe_change(database: DocumentDatabase, change: Change, vector: ChangeVector) -> dict[str, str]:
     log = database.file.log
     id_ = new_key(change.key, log, vector[log]) if change.key.endswith("/") else change.key
     return {"@id": id_, "@change-vector": str(vector)}

@@ -126,7 +126,7 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
         listed = []
         for record in await visible(databases, access):
             topology = record.as_topology({}, {name: node.tag for name, node in nodes.items()})
-            members = [{**member, "active": _is_active(nodes, str(member["node"]))} for member in _nodes_of(topology)]
+            members = [{**member, "active": _is_active(nodes, str(member["node"]))} for member in _list_nodes(topology)]
             others = [name for name, node in nodes.items() if record.member(name) is None and node.type != "witness"]
             listed.append({**describe_database(record, databases), "nodes": members, "others": others})
         if form == "json":
@@ -232,7 +232,7 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
             return json_page(content)
         del content["node"], content["database"]
         return render_page(
-            TEMPLATES / "documents.html", node=describe_node(context), **_common(request, found), **content
+            TEMPLATES / "documents.html", node=describe_node(context), **_describe_database(request, found), **content
         )
 
     @router.get("/studio/databases/{database}/new")
@@ -246,7 +246,7 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
         return render_page(
             TEMPLATES / "document.html",
             node=describe_node(context),
-            **_common(request, databases[database]),
+            **_describe_database(request, databases[database]),
             id=id_,
             is_new=True,
             text='{\n  "Name": ""\n}',
@@ -264,7 +264,7 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
         found = databases[database]
         stored = found.read(id_)
         if stored is not None and stored.resolution.version is None:
-            return await _conflict_page(context, request, found, id_, form)
+            return await _render_conflict_page(context, request, found, id_, form)
         revisions = await asyncio.to_thread(revisions_of, found, id_, REVISIONS_SHOWN + 1)
         revisions, has_older = revisions[:REVISIONS_SHOWN], len(revisions) > REVISIONS_SHOWN
         version = stored.resolution.version if stored is not None else None
@@ -285,13 +285,13 @@ def _add_documents(router: APIRouter, context: ApplicationContext) -> None:
         return render_page(
             TEMPLATES / "document.html",
             node=describe_node(context),
-            **_common(request, found),
+            **_describe_database(request, found),
             id=id_,
             is_new=version is None,
             text="" if is_too_large else await asyncio.to_thread(indented, text),
             vector=str(version.vector) if version else "",
             modified=time_text(version.modified_ms) if version else "",
-            revisions=[_shown_revision(revision.version, revision.reason) for revision in revisions],
+            revisions=[_describe_revision(revision.version, revision.reason) for revision in revisions],
             has_older=has_older,
             is_too_large=is_too_large,
         )
@@ -323,7 +323,7 @@ def _add_tasks(router: APIRouter, context: ApplicationContext) -> None:
         return render_page(
             TEMPLATES / "database_tasks.html",
             node=describe_node(context),
-            **_common(request, found),
+            **_describe_database(request, found),
             tasks=shown,
             collections=list(found.file.counts()),
             may_change=access_of(request).may("PUT", f"/databases/{database}/tasks/name"),
@@ -353,7 +353,10 @@ def _add_conflicts(router: APIRouter, context: ApplicationContext) -> None:
         if form == "json":
             return json_page({"database": database, "node": databases.node, **content})
         return render_page(
-            TEMPLATES / "database_conflicts.html", node=describe_node(context), **_common(request, found), **content
+            TEMPLATES / "database_conflicts.html",
+            node=describe_node(context),
+            **_describe_database(request, found),
+            **content,
         )
 
     @router.get("/studio/databases/{database}/conflicts/{id:path}")
@@ -361,10 +364,10 @@ def _add_conflicts(router: APIRouter, context: ApplicationContext) -> None:
         database: Name, id_: Id, request: Request, databases: Databases, form: Format = "html"
     ) -> Response:
         """Return the versions of a document side by side, with a merged draft."""
-        return await _conflict_page(context, request, databases[database], id_, form)
+        return await _render_conflict_page(context, request, databases[database], id_, form)
 
 
-async def _conflict_page(
+async def _render_conflict_page(
     context: ApplicationContext, request: Request, database: DocumentDatabase, id_: str, form: str
 ) -> Response:
     stored = database.read(id_)
@@ -374,12 +377,12 @@ async def _conflict_page(
     if form == "json":
         entry = await asyncio.to_thread(conflict_entry, database, stored)
         return json_page({"database": database.name, "node": database.node, **entry})
-    conflict, lines = await asyncio.to_thread(_compared, database, stored)
+    conflict, lines = await asyncio.to_thread(_compare_versions, database, stored)
     is_too_large = sum(len(version.version.body or "") for version in conflict.versions) > EDITED_CHARS_MAX
     return render_page(
         TEMPLATES / "conflict.html",
         node=describe_node(context),
-        **_common(request, database),
+        **_describe_database(request, database),
         id=id_,
         is_open=stored.resolution.version is None,
         reason=stored.resolution.reason,
@@ -401,7 +404,9 @@ async def _conflict_page(
     )
 
 
-def _compared(database: DocumentDatabase, stored: StoredDocument) -> tuple[ShownConflict, list[list[tuple[str, bool]]]]:
+def _compare_versions(
+    database: DocumentDatabase, stored: StoredDocument
+) -> tuple[ShownConflict, list[list[tuple[str, bool]]]]:
     """Return a conflict, and the lines of each version. Each line is flagged if another version does not have it."""
     conflict = conflict_of(database, stored)
     texts = [version.version.body or "" for version in conflict.versions]
@@ -410,7 +415,7 @@ def _compared(database: DocumentDatabase, stored: StoredDocument) -> tuple[Shown
     return conflict, marked([indented(text) for text in texts])
 
 
-def _common(request: Request, database: DocumentDatabase) -> dict[str, object]:
+def _describe_database(request: Request, database: DocumentDatabase) -> dict[str, object]:
     """Return what every page about a database shows."""
     return {
         "database": database.name,
@@ -419,7 +424,7 @@ def _common(request: Request, database: DocumentDatabase) -> dict[str, object]:
     }
 
 
-def _shown_revision(version: Version, reason: str) -> dict[str, object]:
+def _describe_revision(version: Version, reason: str) -> dict[str, object]:
     text = indented(version.body) if version.body is not None and len(version.body) <= EDITED_CHARS_MAX else ""
     return {
         "vector": str(version.vector),
@@ -445,7 +450,7 @@ def _links(databases: DocumentDatabases, name: str, nodes: dict[str, Any]) -> li
     ]
 
 
-def _nodes_of(topology: dict[str, Any]) -> list[dict[str, object]]:
+def _list_nodes(topology: dict[str, Any]) -> list[dict[str, object]]:
     return list(topology["nodes"])
 
 
@@ -509,7 +514,9 @@ def marked(texts: Sequence[str]) -> list[list[tuple[str, bool]]]:
         for other in (*lines[:number], *lines[number + 1 :]):
             common = {
                 line
-                for block in SequenceMatcher(None, _bare(own), _bare(other), autojunk=False).get_matching_blocks()
+                for block in SequenceMatcher(
+                    None, _strip_commas(own), _strip_commas(other), autojunk=False
+                ).get_matching_blocks()
                 for line in range(block.a, block.a + block.size)
             }
             differs = [before or line not in common for line, before in enumerate(differs)]
@@ -517,6 +524,6 @@ def marked(texts: Sequence[str]) -> list[list[tuple[str, bool]]]:
     return result
 
 
-def _bare(lines: Sequence[str]) -> list[str]:
+def _strip_commas(lines: Sequence[str]) -> list[str]:
     """Return lines without the comma at the end. It depends on the next line, so it is not a difference."""
     return [line.removesuffix(",") for line in lines]

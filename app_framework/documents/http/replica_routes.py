@@ -98,7 +98,7 @@ def on_replica(handle: Handler) -> Handler:
             await databases.registry.until(lambda: not databases.local.is_opening(name))
         record = databases.record(name)
         member = record.member(databases.node)
-        takes_any_copy = _takes_any_copy(request)
+        takes_any_copy = _is_any_copy_allowed(request)
         if record.name in databases and (takes_any_copy or (member is not None and member.state == "member")):
             return await handle(request)
         return await _forward_request(request, databases, record, handle)
@@ -155,7 +155,7 @@ async def _forward_request(
     raise NoReplicaRespondsError(record.name, reasons)
 
 
-def _takes_any_copy(request: Request) -> bool:
+def _is_any_copy_allowed(request: Request) -> bool:
     """Return whether a copy that still catches up may respond: on request, or because another node has tried members.
 
     Raises:

@@ -169,7 +169,7 @@ async def write_task(database: Name, name: TaskName, request: Request, tasks: Ta
     if isinstance(node := document.get("node"), str):
         forwarder: DatabaseForwarder = await find_forwarder(request)
         document = {**document, "node": forwarder.node_named(node)}
-    return _task_response(await tasks.put(database, name, document))
+    return _build_task_response(await tasks.put(database, name, document))
 
 
 @records.get("/databases/{database}/tasks/{name}")
@@ -180,7 +180,7 @@ async def read_task(database: Name, name: TaskName, request: Request, tasks: Tas
     Users who may not change the task see only the scheme and host of its address.
     """
     may_change = access_of(request).may("PUT", f"/databases/{database}/tasks/{name}")
-    return _task_response(await tasks.get(database, name), shows_address=may_change)
+    return _build_task_response(await tasks.get(database, name), shows_address=may_change)
 
 
 @records.delete("/databases/{database}/tasks/{name}")
@@ -271,7 +271,7 @@ async def take_attachment(
     return json_response({"hash": digest, "size": size})
 
 
-def _task_response(record: TaskRecord, *, shows_address: bool = True) -> Response:
+def _build_task_response(record: TaskRecord, *, shows_address: bool = True) -> Response:
     document = {
         "name": record.name,
         **hide_secrets(record.document, shows_address=shows_address),

@@ -59,7 +59,7 @@ class ChangeVector:
         Raises:
             InvalidVectorError: if the text is not a change vector.
         """
-        return _remembered(text) if len(text) <= REMEMBERED_CHARS_MAX else _parsed(text)
+        return _remembered(text) if len(text) <= REMEMBERED_CHARS_MAX else _parse_vector(text)
 
     def compare(self, local: ChangeVector) -> Order:
         """Return what this vector is, seen from a local one: ``newer`` replaces it, ``older`` is ignored."""
@@ -179,10 +179,10 @@ def entry_text(log: str, number: int) -> str:
 
 @lru_cache(maxsize=8_192)
 def _remembered(text: str) -> ChangeVector:
-    return _parsed(text)
+    return _parse_vector(text)
 
 
-def _parsed(text: str) -> ChangeVector:
+def _parse_vector(text: str) -> ChangeVector:
     numbers: dict[str, int] = {}
     if len(text) > CHARS_MAX:
         raise InvalidVectorError(text)

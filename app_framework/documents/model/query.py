@@ -191,16 +191,19 @@ class DocumentQuery:
             raise DocumentQueryError("", 'a query is a JSON object, such as {"collection": "Users"}')
         for key in document:
             _check_key(str(key))
-        where = _conditions("where", document.get("where"))
+        where = _parse_conditions("where", document.get("where"))
         alternatives = _list("any", document.get("any"), CONDITIONS_MAX)
-        any_ = tuple(_conditions(f"any[{number}]", alternative) for number, alternative in enumerate(alternatives))
+        any_ = tuple(
+            _parse_conditions(f"any[{number}]", alternative) for number, alternative in enumerate(alternatives)
+        )
         if len(where) + sum(map(len, any_)) > CONDITIONS_MAX:
             raise DocumentQueryError("where", f"a query has at most {CONDITIONS_MAX} conditions")
         order = [
-            _order(f"order[{i}]", term) for i, term in enumerate(_list("order", document.get("order"), ORDERS_MAX))
+            _parse_order(f"order[{i}]", term)
+            for i, term in enumerate(_list("order", document.get("order"), ORDERS_MAX))
         ]
         names = _list("fields", document.get("fields"), FIELDS_MAX)
-        fields = [_plain_path(f"fields[{number}]", name) for number, name in enumerate(names)]
+        fields = [_parse_plain_path(f"fields[{number}]", name) for number, name in enumerate(names)]
         if len({field.text for field in fields}) < len(fields):
             raise DocumentQueryError("fields", "a field is named twice")
         return cls(
@@ -231,7 +234,7 @@ class DocumentQuery:
         for name, value in parameters:
             key, dot, field = name.partition(".")
             if key == "where" and dot:
-                simple.setdefault(field, []).extend(_values_of_text(value))
+                simple.setdefault(field, []).extend(_interpret_text(value))
             elif name in document:
                 raise DocumentQueryError(name, f"{name!r} is there twice")
             elif name in ("where", "any"):
@@ -303,14 +306,14 @@ def _check_key(key: str) -> None:
             f"{key!r}: queries over documents do not group or aggregate. Copy the collection into a table with "
             "`source: {documents: DATABASE/COLLECTION}`, and query its cube",
         )
-    near = tuple(name for name, words in WORDS.items() if _plain_word(key) in words.split())
+    near = tuple(name for name, words in WORDS.items() if _strip_word(key) in words.split())
     raise DocumentQueryError(key, f"a query has no field {key!r}", near or near_matches(key, KEYS))
 
 
-def _plain_word(word: str) -> str:
+def _strip_word(word: str) -> str:
     """Return a word of a query without what other systems write around it.
 
-    >>> _plain_word("$gte"), _plain_word("not_in"), _plain_word("ORDER BY")
+    >>> _strip_word("$gte"), _strip_word("not_in"), _strip_word("ORDER BY")
     ('gte', 'notin', 'orderby')
     """
     return re.sub(r"^\$|[_\s-]", "", word).lower()
@@ -318,17 +321,17 @@ def _plain_word(word: str) -> str:
 
 def _advice(word: str, spellings: Mapping[str, str]) -> str:
     """Return what to write instead of a word of another system; empty for an unknown one."""
-    return next((advice for advice, words in spellings.items() if _plain_word(word) in words.split()), "")
+    return next((advice for advice, words in spellings.items() if _strip_word(word) in words.split()), "")
 
 
-def _combines(value: object) -> bool:
+def _has_conditions(value: object) -> bool:
     """Return whether a value has conditions, and is none itself."""
     if isinstance(value, list | tuple):
         return any(isinstance(element, Mapping) for element in value)
     return isinstance(value, Mapping) and not value.keys() <= {"not", "from", "to", "prefix"}
 
 
-def _conditions(place: str, value: object) -> tuple[FieldCondition, ...]:
+def _parse_conditions(place: str, value: object) -> tuple[FieldCondition, ...]:
     if value is None:
         return ()
     if not isinstance(value, Mapping):
@@ -337,7 +340,7 @@ def _conditions(place: str, value: object) -> tuple[FieldCondition, ...]:
         raise DocumentQueryError(place, f"a query has at most {CONDITIONS_MAX} conditions")
     found = []
     for name, test in value.items():
-        if _combines(test) and (advice := _advice(str(name), COMBINATIONS)):
+        if _has_conditions(test) and (advice := _advice(str(name), COMBINATIONS)):
             raise DocumentQueryError(f"{place}.{name}", f"{name!r} does not combine conditions here; write {advice}")
         field = _path(place, name)
         found.append(FieldCondition(field, _test(f"{place}.{name}", test, field)))
@@ -362,7 +365,7 @@ def _test(place: str, value: object, field: FieldPath) -> Test:
             raise DocumentQueryError(f"{place}.prefix", "a prefix is a text, and fields with times have none")
         return HasPrefix(prefix)
     if keys and keys <= {"from", "to"}:
-        low, high = (_scalar(f"{place}.{key}", value.get(key), field) for key in ("from", "to"))
+        low, high = (_parse_scalar(f"{place}.{key}", value.get(key), field) for key in ("from", "to"))
         kinds = {kind_of(bound) for bound in (low, high) if bound is not None}
         if len(kinds) != 1 or kinds & {"bool"}:
             raise DocumentQueryError(place, "a range has `from`, `to` or both, and they are two numbers or two texts")
@@ -383,12 +386,12 @@ def _members(place: str, value: object, field: FieldPath) -> tuple[Scalar, ...]:
     members = value if isinstance(value, list | tuple) else (value,)
     if len(members) > MEMBERS_MAX:
         raise DocumentQueryError(place, f"a condition lists at most {MEMBERS_MAX:,} values")
-    return tuple(_scalar(place, member, field) for member in members)
+    return tuple(_parse_scalar(place, member, field) for member in members)
 
 
-def _scalar(place: str, value: object, field: FieldPath) -> Scalar:
+def _parse_scalar(place: str, value: object, field: FieldPath) -> Scalar:
     if field.text == LAST_MODIFIED and value is not None:
-        return _milliseconds(place, value)
+        return _parse_time_ms(place, value)
     if isinstance(value, float):
         value = Decimal(repr(value))
     if isinstance(value, str):
@@ -409,7 +412,7 @@ def _scalar(place: str, value: object, field: FieldPath) -> Scalar:
     )  # fmt: skip
 
 
-def _milliseconds(place: str, value: object) -> int:
+def _parse_time_ms(place: str, value: object) -> int:
     try:
         time = datetime.fromisoformat(value if isinstance(value, str) else "")
     except ValueError:
@@ -417,18 +420,18 @@ def _milliseconds(place: str, value: object) -> int:
     return round((time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp() * 1000)
 
 
-def _order(place: str, value: object) -> FieldOrder:
+def _parse_order(place: str, value: object) -> FieldOrder:
     """Return the order of a name, of a name after a hyphen, or of ``{"by": name, "descending": true}``."""
     if isinstance(value, Mapping) and set(value) <= {"by", "descending"} and "by" in value:
         is_descending = value.get("descending", False)
         if isinstance(is_descending, bool):
-            return FieldOrder(_plain_path(place, value["by"]), is_descending)
+            return FieldOrder(_parse_plain_path(place, value["by"]), is_descending)
     elif isinstance(value, str) and value:
-        return FieldOrder(_plain_path(place, value.removeprefix("-")), value.startswith("-"))
+        return FieldOrder(_parse_plain_path(place, value.removeprefix("-")), value.startswith("-"))
     raise DocumentQueryError(place, 'an order is a name, "-" and a name, or {"by": name, "descending": true}')
 
 
-def _plain_path(place: str, value: object) -> FieldPath:
+def _parse_plain_path(place: str, value: object) -> FieldPath:
     path = _path(place, value)
     if path.lists:
         raise DocumentQueryError(place, f"{path.text!r} has a value for each element of a list; name the list itself")
@@ -469,10 +472,10 @@ def _seconds(value: object) -> float:
     return seconds
 
 
-def _values_of_text(value: str) -> list[object]:
+def _interpret_text(value: str) -> list[object]:
     """Return the values that a text in an address can mean.
 
-    >>> _values_of_text("36"), _values_of_text("Ada")
+    >>> _interpret_text("36"), _interpret_text("Ada")
     (['36', 36], ['Ada'])
     """
     try:

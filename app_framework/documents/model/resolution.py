@@ -111,22 +111,22 @@ def union_of(field: str, by: str = "") -> Strategy:
     def union(versions: Versions) -> Version | None:
         last = [version for version in versions if version.body is not None][-1]
         documents = [parse(version.body) for version in versions if version.body is not None]
-        steps = _steps_of(field, documents)
-        lists = [found for document in documents if (found := _value_at(document, steps)) is not None]
+        steps = _split_field(field, documents)
+        lists = [found for document in documents if (found := _get_value(document, steps)) is not None]
         if not all(isinstance(elements, list) for elements in lists):
             raise TypeError(f"{field} is not a list in all versions")
         if not lists:
             return last
         merged: dict[tuple[bool, str], Any] = {}
         for element in itertools.chain.from_iterable(lists):
-            key = _element_key(element, by)
-            merged[key] = _larger(merged[key], element) if key in merged else element
-        return replace(last, body=write(_with_value(documents[-1], steps, list(merged.values()))))
+            key = _identify_element(element, by)
+            merged[key] = _merge_elements(merged[key], element) if key in merged else element
+        return replace(last, body=write(_replace_value(documents[-1], steps, list(merged.values()))))
 
     return union
 
 
-def _steps_of(field: str, documents: Sequence[Mapping[str, Any]]) -> Sequence[str]:
+def _split_field(field: str, documents: Sequence[Mapping[str, Any]]) -> Sequence[str]:
     """Return the names on the way to a field. A field that has the whole text as its name comes first."""
     if any(field in document for document in documents):
         return (field,)
@@ -136,7 +136,7 @@ def _steps_of(field: str, documents: Sequence[Mapping[str, Any]]) -> Sequence[st
         return (field,)
 
 
-def _value_at(document: Any, steps: Sequence[str]) -> Any:
+def _get_value(document: Any, steps: Sequence[str]) -> Any:
     """Return the value of a field; None if it is missing.
 
     Raises:
@@ -151,11 +151,11 @@ def _value_at(document: Any, steps: Sequence[str]) -> Any:
     return document
 
 
-def _with_value(document: Mapping[str, Any] | None, steps: Sequence[str], value: object) -> dict[str, Any]:
+def _replace_value(document: Mapping[str, Any] | None, steps: Sequence[str], value: object) -> dict[str, Any]:
     """Return a document with another value in a field."""
     first, *rest = steps
     present = document or {}
-    return {**present, first: _with_value(present.get(first), rest, value) if rest else value}
+    return {**present, first: _replace_value(present.get(first), rest, value) if rest else value}
 
 
 def merged_by(function: Callable[[Sequence[Mapping[str, Any]]], Mapping[str, Any] | None]) -> Strategy:
@@ -193,12 +193,12 @@ def _content(version: Version) -> tuple[str | None, str, str]:
     return body, version.collection, version.metadata
 
 
-def _element_key(element: object, by: str) -> tuple[bool, str]:
+def _identify_element(element: object, by: str) -> tuple[bool, str]:
     """Return what identifies an element: whether it is the value of a field, and the text of that or of the whole."""
     if isinstance(element, Mapping):
-        names = _steps_of(by, [element]) if by else next(([name] for name in element if _is_id(name)), [])
+        names = _split_field(by, [element]) if by else next(([name] for name in element if _is_id(name)), [])
         with suppress(TypeError):  # the element has something else there
-            if names and (identity := _value_at(element, names)) is not None:
+            if names and (identity := _get_value(element, names)) is not None:
                 return True, write(identity)
     return False, write(element, sort_fields=True)
 
@@ -207,11 +207,11 @@ def _is_id(name: str) -> bool:
     return name.lower() == "id" or name.endswith(("Id", "ID", "_id"))
 
 
-def _larger(first: object, second: object) -> object:
+def _merge_elements(first: object, second: object) -> object:
     """Merge two elements with the same key."""
     if isinstance(first, Mapping) and isinstance(second, Mapping):
         return {
-            name: _larger(first[name], value) if name in first and name in second else value
+            name: _merge_elements(first[name], value) if name in first and name in second else value
             for name, value in {**first, **second}.items()
         }
     if _is_number(first) and _is_number(second):

@@ -42,7 +42,7 @@ def read_records(folder: Path) -> KnownRecords:
     except ValueError:
         _logger.warning("%s is damaged; the databases are opened when the consensus store responds", path)
         return KnownRecords()
-    return KnownRecords(stored["cluster"], _records(stored["records"]), _records(stored["strangers"]))
+    return KnownRecords(stored["cluster"], _decode_records(stored["records"]), _decode_records(stored["strangers"]))
 
 
 def write_records(folder: Path, known: KnownRecords) -> None:
@@ -50,17 +50,17 @@ def write_records(folder: Path, known: KnownRecords) -> None:
     stored = {
         "format": FORMAT,
         "cluster": known.cluster,
-        "records": _stored(known.records.values()),
-        "strangers": _stored(known.conflicting.values()),
+        "records": _encode_records(known.records.values()),
+        "strangers": _encode_records(known.conflicting.values()),
     }
     replace_file(folder / NAME, json.dumps(stored).encode())
 
 
-def _stored(records: Iterable[DatabaseRecord]) -> list[dict[str, Any]]:
+def _encode_records(records: Iterable[DatabaseRecord]) -> list[dict[str, Any]]:
     return [{"revision": record.revision, "record": json.loads(record.to_bytes())} for record in records]
 
 
-def _records(stored: Iterable[Mapping[str, Any]]) -> dict[str, DatabaseRecord]:
+def _decode_records(stored: Iterable[Mapping[str, Any]]) -> dict[str, DatabaseRecord]:
     records = [
         DatabaseRecord.from_bytes(json.dumps(document["record"]).encode(), document["revision"]) for document in stored
     ]

@@ -167,7 +167,9 @@ class _View:
         left = {member: report for member in self._others if (report := self._report(member)) and not report.failure}
         if not left:
             return None
-        best = max(left, key=lambda member: (_covered(left[member], left.values()), left[member].known.distance(EMPTY)))
+        best = max(
+            left, key=lambda member: (_count_covered(left[member], left.values()), left[member].known.distance(EMPTY))
+        )
         changed = self._record.move_last(best.node, state="member", reason="")
         reason = "all members are gone, and it has the newest changes of those that answer"
         return self._proposal(changed, best, "promote", "is a member", reason)
@@ -255,6 +257,6 @@ class _View:
         return ReplicaProposal(self._record, changed, member.node, command, change, reason)
 
 
-def _covered(report: ReplicaReport, reports: Iterable[ReplicaReport]) -> int:
+def _count_covered(report: ReplicaReport, reports: Iterable[ReplicaReport]) -> int:
     """Return how many replicas know nothing that this one does not know."""
     return sum(report.known.covers(other.known) for other in reports)

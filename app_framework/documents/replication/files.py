@@ -98,7 +98,7 @@ class ReplicaFiles:
         if not file.is_restored:
             return file
         # The other replicas would ignore changes whose numbers they know.
-        renamed = await asyncio.to_thread(_renamed_copy, file, self._new_log(), is_durable=self._is_durable)
+        renamed = await asyncio.to_thread(_copy_under_new_log, file, self._new_log(), is_durable=self._is_durable)
         return await self._replace(path, renamed)
 
     def note_damage(self, file: DatabaseFile) -> None:
@@ -152,7 +152,7 @@ class ReplicaFiles:
         log = self._new_log()
         record = await self._change(record.name, lambda newest: newest)  # that of an earlier folder is an earlier one
         is_alone = not any(other.exists for other in record.members if other != member)
-        path = await asyncio.to_thread(_renamed_copy, former, log, is_durable=self._is_durable, is_alone=is_alone)
+        path = await asyncio.to_thread(_copy_under_new_log, former, log, is_durable=self._is_durable, is_alone=is_alone)
         reason = "an older copy of its file was restored; it catches up"
         record = await self._change(record.name, lambda newest: newest.rename_file(self._node, member.log, log, reason))
         if record.logs.get(self._node) != log:
@@ -218,7 +218,7 @@ def delete_replica(path: Path, evidence: Evidence) -> None:
         path.parent.rmdir()
 
 
-def _renamed_copy(former: DatabaseFile, log: str, *, is_durable: bool, is_alone: bool = False) -> Path:
+def _copy_under_new_log(former: DatabaseFile, log: str, *, is_durable: bool, is_alone: bool = False) -> Path:
     """Copy an older copy of a file under a new log id, and close it. Returns the path for `_take_renamed`."""
     path = former.path.with_name(f"{log}.db")
     known = former.end if former.unconfirmed is None else former.unconfirmed

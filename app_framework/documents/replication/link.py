@@ -199,7 +199,7 @@ async def received_page(
         if not spool.tell():
             stream = messenger.stream(subject_of(source, "pull"), request, timeout_s=PULL_TIMEOUT_S, idle_s=IDLE_S)
             async with aclosing(stream) as chunks:
-                spool.write(await _first_of(chunks))
+                spool.write(await _read_first_chunk(chunks))
                 async for chunk in chunks:
                     spool.write(chunk)
         if hashes is not None:
@@ -209,7 +209,7 @@ async def received_page(
         yield read_page(_lines(spool))
 
 
-async def _first_of(chunks: AsyncGenerator[bytes, None]) -> bytes:
+async def _read_first_chunk(chunks: AsyncGenerator[bytes, None]) -> bytes:
     """Return the first part of a page. When the network splits, a request may be lost without an error."""
     try:
         async with asyncio.timeout(IDLE_S):

@@ -102,7 +102,9 @@ def code_version(function: Callable[..., Any]) -> str:
         seen.add(id(current))
         if isinstance(current, functools.partial):
             constants |= {
-                *_constants_in({**{str(place): value for place, value in enumerate(current.args)}, **current.keywords})
+                *_list_constants(
+                    {**{str(place): value for place, value in enumerate(current.args)}, **current.keywords}
+                )
             }
         current = inspect.unwrap(getattr(current, "func", getattr(current, "__func__", current)))
         if not (inspect.isfunction(current) or inspect.isclass(current)):
@@ -117,16 +119,16 @@ def code_version(function: Callable[..., Any]) -> str:
         for part in parts:
             if inspect.isfunction(part):
                 package = part.__module__.partition(".")[0]
-                named = _named_by(part)
-                constants |= {*_constants_in(named)}
+                named = _find_named_variables(part)
+                constants |= {*_list_constants(named)}
                 functions = [used for used in named.values() if inspect.isfunction(used) or inspect.isclass(used)]
                 waiting += [used for used in functions if _is_own(used.__module__, package)]
     return sha256("\n".join([*sorted(texts), *sorted(constants)]).encode()).hexdigest()[:12]
 
 
-def _named_by(function: Any) -> dict[str, Any]:
+def _find_named_variables(function: Any) -> dict[str, Any]:
     """Return what a function names: variables of its module, of other modules of the application, and around it."""
-    names = {name for name in _names_in(function.__code__) if not name.startswith("__")}
+    names = {name for name in _list_names(function.__code__) if not name.startswith("__")}
     found = {name: function.__globals__[name] for name in names if name in function.__globals__}
     for module in [value for value in found.values() if isinstance(value, ModuleType)]:
         if _is_own(module.__name__, function.__module__.partition(".")[0]):
@@ -135,7 +137,7 @@ def _named_by(function: Any) -> dict[str, Any]:
     return found | {name: cell.cell_contents for name, cell in around if cell != _EMPTY}
 
 
-def _constants_in(named: Mapping[str, Any]) -> Iterator[str]:
+def _list_constants(named: Mapping[str, Any]) -> Iterator[str]:
     """Yield the constants among variables as texts."""
     for name, value in named.items():
         with suppress(TypeError, ValueError):  # it is something else
@@ -148,8 +150,8 @@ def _is_own(module: str, package: str) -> bool:
     return module.partition(".")[0] == package or not file.startswith(_LIBRARIES)
 
 
-def _names_in(code: CodeType) -> Iterator[str]:
+def _list_names(code: CodeType) -> Iterator[str]:
     yield from code.co_names
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _names_in(constant)
+            yield from _list_names(constant)

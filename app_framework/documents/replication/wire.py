@@ -46,7 +46,7 @@ def page_chunks(page: Page) -> Iterator[bytes]:
     count = 0
     for item in page.items:
         count += 1
-        chunk += _line(_item_list(item))
+        chunk += _line(_encode_item(item))
         if len(chunk) >= CHUNK_BYTES:
             yield bytes(chunk)
             chunk.clear()
@@ -64,10 +64,10 @@ def read_page(lines: Iterable[bytes]) -> Page:
         log, end, seen, *more = json.loads(next(remaining))
     except (StopIteration, ValueError):
         raise BrokenPageError("a page of changes has no beginning") from None
-    return Page(log, end, ChangeVector.parse(seen), _items(remaining), Restarts.parse(more[0]) if more else None)
+    return Page(log, end, ChangeVector.parse(seen), _decode_items(remaining), Restarts.parse(more[0]) if more else None)
 
 
-def _items(lines: Iterator[bytes]) -> Iterator[Item]:
+def _decode_items(lines: Iterator[bytes]) -> Iterator[Item]:
     count = 0
     for line in lines:
         kind, *parts = json.loads(line.decode())  # bytes would be searched for their encoding
@@ -77,23 +77,23 @@ def _items(lines: Iterator[bytes]) -> Iterator[Item]:
             return
         count += 1
         if kind == "d":
-            yield ChangedDocument(parts[0], tuple(_version(encoded) for encoded in parts[1]))
+            yield ChangedDocument(parts[0], tuple(_decode_version(encoded) for encoded in parts[1]))
         else:
-            yield Revision(parts[0], _version(parts[1]), ChangeVector.parse(parts[2]), parts[3])
+            yield Revision(parts[0], _decode_version(parts[1]), ChangeVector.parse(parts[2]), parts[3])
     raise BrokenPageError(f"a page of changes ends after {count:,} items")
 
 
-def _item_list(item: Item) -> list[Any]:
+def _encode_item(item: Item) -> list[Any]:
     if isinstance(item, Revision):
-        return ["r", item.key, _version_list(item.version), str(item.origin), item.reason]
-    return ["d", item.key, [_version_list(version) for version in item.versions]]
+        return ["r", item.key, _encode_version(item.version), str(item.origin), item.reason]
+    return ["d", item.key, [_encode_version(version) for version in item.versions]]
 
 
-def _version_list(version: Version) -> list[Any]:
+def _encode_version(version: Version) -> list[Any]:
     return [str(version.vector), version.modified_ms, version.collection, version.body, version.metadata]
 
 
-def _version(parts: list[Any]) -> Version:
+def _decode_version(parts: list[Any]) -> Version:
     vector, modified_ms, collection, body, metadata = parts
     return Version(ChangeVector.parse(vector), body, modified_ms, collection, metadata)
 

@@ -168,7 +168,7 @@ class DocumentIndexes:
         end = self._file.end
 
         def is_there() -> bool:
-            found = IndexView(self._position, _by_name(self._indexes)).find(collection, TEXT)
+            found = IndexView(self._position, _map_by_name(self._indexes)).find(collection, TEXT)
             return found is not None and found.is_complete and self._file.gaps.count(self._position, end) <= 0
 
         with self._updated:
@@ -370,7 +370,9 @@ class DocumentIndexes:
             indexes = self._read(connection)
             yield (
                 connection,
-                IndexView(position, _by_name(index for index in indexes if index.is_complete or index.field == TEXT)),
+                IndexView(
+                    position, _map_by_name(index for index in indexes if index.is_complete or index.field == TEXT)
+                ),
             )
             connection.execute("COMMIT")
         except BaseException as error:
@@ -435,7 +437,7 @@ class DocumentIndexes:
             self._writer = None
 
 
-def _by_name(indexes: Iterable[Index]) -> dict[tuple[str, str], Index]:
+def _map_by_name(indexes: Iterable[Index]) -> dict[tuple[str, str], Index]:
     return {(index.collection, index.field): index for index in indexes}
 
 

@@ -77,7 +77,7 @@ def plan(
     parameters = Parameters()
     index, sources = _Chooser(connection, query, after, view, parameters).choose() if view else (None, [])
     sources = sources or [_DocumentSource("documents d", f"d.partition = {PARTITION}")]
-    return _statement(query, after, index, sources, parameters)
+    return _build_statement(query, after, index, sources, parameters)
 
 
 def plan_search(query: DocumentQuery, after: Sequence[object], index: Index) -> DocumentQueryPlan:
@@ -89,7 +89,7 @@ def plan_search(query: DocumentQuery, after: Sequence[object], index: Index) -> 
     table = f"indexes.{index.table} i CROSS JOIN documents d ON d.id = i.rowid"
     words = parameters.bind(full_text_query(query.search or ""))
     source = _DocumentSource(table, f"i.{index.table} MATCH {words}", () if query.order else [("i.rank", "''")])
-    return _statement(query, after, index, [source], parameters)
+    return _build_statement(query, after, index, [source], parameters)
 
 
 def full_text_query(text: str) -> str:
@@ -132,7 +132,7 @@ def fields_to_index(query: DocumentQuery) -> list[str]:
     return [field.name for field in fields if field.text != ID]
 
 
-def _statement(
+def _build_statement(
     query: DocumentQuery,
     after: Sequence[object],
     index: Index | None,
@@ -143,7 +143,7 @@ def _statement(
     conditions = ["d.body IS NOT NULL", all_of(query.where, parameters)]
     if query.collection is not None:
         conditions.append(f"d.collection = {parameters.bind(query.collection)}")
-    conditions += _id_ranges(query, parameters, "d.key")
+    conditions += _write_id_ranges(query, parameters, "d.key")
     if query.any:
         conditions.append(any_of(query.any, parameters))
     names = [(f"v{number}", f"r{number}") for number in range(len(directions))]
@@ -168,14 +168,16 @@ def _statement(
     return DocumentQueryPlan(sql, parameters.values, index)
 
 
-def _id_ranges(query: DocumentQuery, parameters: Parameters, column: str) -> list[str]:
+def _write_id_ranges(query: DocumentQuery, parameters: Parameters, column: str) -> list[str]:
     """Return conditions on a column with ids, so that SQLite finds them quickly. The exact ones stand beside them."""
-    return [_id_range(condition.test, parameters, column) for condition in query.where if condition.field.text == ID]
+    return [
+        _write_id_range(condition.test, parameters, column) for condition in query.where if condition.field.text == ID
+    ]
 
 
-def _id_range(test: Test, parameters: Parameters, column: str) -> str:
+def _write_id_range(test: Test, parameters: Parameters, column: str) -> str:
     bind = parameters.bind
-    if isinstance(test, HasPrefix) and (after := _after_prefix(test.prefix)):
+    if isinstance(test, HasPrefix) and (after := _find_prefix_end(test.prefix)):
         return f"{column} >= {bind(test.prefix)} AND {column} < {bind(after)}"
     if isinstance(test, OneOf) and all(isinstance(member, str) for member in test.members):
         return f"{column} IN (SELECT value FROM json_each({bind(write(test.members))}))"
@@ -265,7 +267,7 @@ class _Chooser:
                 return None
             tables = f"indexes.{index.table} i CROSS JOIN documents d ON d.id = i.document AND d.key = i.key"
             conditions = [f"i.collection = {bind(query.collection)}", self._unchanged]
-            conditions += _id_ranges(query, self.parameters, "i.key")
+            conditions += _write_id_ranges(query, self.parameters, "i.key")
             return index, [_DocumentSource(tables, " AND ".join(conditions), key="i.key")]
         index = self.view.find(query.collection, query.order[0].field.name)
         if index is None or index.field == IDS or len(query.order) > 1:
@@ -288,7 +290,7 @@ def _entries(test: Test, parameters: Parameters) -> str:
     """
     bind = parameters.bind
     if isinstance(test, HasPrefix):
-        after = _after_prefix(test.prefix)
+        after = _find_prefix_end(test.prefix)
         return f"value >= {bind(test.prefix)} AND value < {bind(after) if after else _AFTER_TEXTS}"
     if isinstance(test, InRange):
         is_text = "text" in (kind_of(test.low), kind_of(test.high))
@@ -323,10 +325,10 @@ def _members(members: Sequence[object], parameters: Parameters) -> Iterable[str]
         yield "value IS NULL"
 
 
-def _after_prefix(prefix: str) -> str:
+def _find_prefix_end(prefix: str) -> str:
     """Return the first text after all texts with a prefix; an empty one if there is none.
 
-    >>> _after_prefix("ab"), _after_prefix("a\U0010ffff"), _after_prefix("")
+    >>> _find_prefix_end("ab"), _find_prefix_end("a\U0010ffff"), _find_prefix_end("")
     ('ac', 'b', '')
     """
     prefix = prefix.rstrip("\U0010ffff")

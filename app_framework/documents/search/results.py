@@ -127,7 +127,7 @@ class DocumentAnswer:
         is_last = False
         while not is_last:
             with self._lock:  # `close` waits for it
-                parts, is_last = _some(texts)
+                parts, is_last = _take_piece(texts)
             piece = ",".join(parts)
             if is_first:
                 piece = f'{{"stale":{json.dumps(self.is_stale)},"conflicted":{self.conflicted},"results":[{piece}'
@@ -201,7 +201,7 @@ class DocumentAnswer:
                 if row is None:
                     return
                 if number == query.limit:
-                    self.cursor = _cursor_text(query, last)
+                    self.cursor = _encode_cursor(query, last)
                     return
                 last = (*row[2:], row[1])
                 yield row[0]
@@ -235,7 +235,7 @@ async def in_query_thread(read: Callable[P, T], *args: P.args, **kwargs: P.kwarg
     return await asyncio.get_running_loop().run_in_executor(QUERY_THREADS, partial(read, *args, **kwargs))
 
 
-def _some(texts: Iterator[str]) -> tuple[list[str], bool]:
+def _take_piece(texts: Iterator[str]) -> tuple[list[str], bool]:
     """Return the next texts, until they are large enough for one piece, and whether they are the last ones."""
     parts = list[str]()
     size = 0
@@ -247,8 +247,8 @@ def _some(texts: Iterator[str]) -> tuple[list[str], bool]:
     return parts, True
 
 
-def _cursor_text(query: DocumentQuery, position: Sequence[object]) -> str:
-    text = json.dumps([_fingerprint(query), *position], separators=(",", ":"))
+def _encode_cursor(query: DocumentQuery, position: Sequence[object]) -> str:
+    text = json.dumps([_hash_query(query), *position], separators=(",", ":"))
     return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
 
@@ -264,12 +264,12 @@ def _read_cursor(query: DocumentQuery) -> Sequence[object]:
         position = []
     is_position = all(value is None or isinstance(value, str | float) for value in position)
     terms = len(query.order) or (query.search is not None)
-    if fingerprint != _fingerprint(query) or len(position) != 2 * terms + 1 or not is_position:
+    if fingerprint != _hash_query(query) or len(position) != 2 * terms + 1 or not is_position:
         raise DocumentQueryError("cursor", "the cursor belongs to another query; repeat the query that returned it")
     return tuple(position)
 
 
-def _fingerprint(query: DocumentQuery) -> str:
+def _hash_query(query: DocumentQuery) -> str:
     """Return a hash of what all pages of a query have in common. A cursor with another one is refused."""
     same = (query.collection, query.where, query.any, query.search, query.order)
     return hashlib.blake2s(repr(same).encode(), digest_size=8).hexdigest()

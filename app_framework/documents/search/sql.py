@@ -133,13 +133,13 @@ def _condition(condition: FieldCondition, parameters: Parameters) -> str:
     is_negative = isinstance(test, NoneOf)
     wanted: Test = OneOf(test.members) if isinstance(test, NoneOf) else test
     if field.lists:
-        found = _in_elements(field, wanted, parameters)
+        found = _write_element_test(field, wanted, parameters)
     else:
         found = f"({_test(value_of(field, parameters), wanted, parameters)})"
     return f"{found} IS {'NOT ' if is_negative else ''}TRUE"
 
 
-def _in_elements(field: FieldPath, test: Test, parameters: Parameters) -> str:
+def _write_element_test(field: FieldPath, test: Test, parameters: Parameters) -> str:
     """Return SQL that is 1 if an element of a list passes a test."""
     found = Elements.of(field, parameters)
     return f"EXISTS(SELECT 1 FROM {found.tables} WHERE {found.condition} AND ({_test(found.value, test, parameters)}))"
@@ -179,11 +179,11 @@ class Elements:
         if begin < len(steps):
             value = Value.at(document, parameters.bind(json_path(steps[begin:])))
         else:
-            value = _element(f"e{len(numbers) - 1}")
+            value = _build_element_value(f"e{len(numbers) - 1}")
         return cls(", ".join(tables), " AND ".join(conditions), value, " || '.' || ".join(numbers))
 
 
-def _element(alias: str) -> Value:
+def _build_element_value(alias: str) -> Value:
     """Return the expressions for an element of a list that is the value itself."""
     text = f"iif(typeof({alias}.atom) = 'integer', CAST({alias}.atom AS TEXT), {alias}.json -> {alias}.fullkey)"
     return Value(f"{alias}.value", f"{alias}.type", text)

@@ -63,13 +63,13 @@ def merged(first: Any, second: Any, base: Any = _MISSING) -> Any:
     if is_equal(first, base):
         return second
     if isinstance(first, Mapping) and isinstance(second, Mapping):
-        return _merged_fields(first, second, base if isinstance(base, Mapping) else {})
+        return _merge_fields(first, second, base if isinstance(base, Mapping) else {})
     if isinstance(first, list) and isinstance(second, list):
-        return _merged_lists(first, second, base if isinstance(base, list) else [])
+        return _merge_lists(first, second, base if isinstance(base, list) else [])
     return second
 
 
-def _merged_fields(first: Mapping[str, Any], second: Mapping[str, Any], base: Mapping[str, Any]) -> dict[str, Any]:
+def _merge_fields(first: Mapping[str, Any], second: Mapping[str, Any], base: Mapping[str, Any]) -> dict[str, Any]:
     result = {}
     for name in {**first, **second}:
         one, other, before = (fields.get(name, _MISSING) for fields in (first, second, base))
@@ -82,7 +82,7 @@ def _merged_fields(first: Mapping[str, Any], second: Mapping[str, Any], base: Ma
     return result
 
 
-def _merged_lists(first: list[Any], second: list[Any], base: list[Any]) -> list[Any]:
+def _merge_lists(first: list[Any], second: list[Any], base: list[Any]) -> list[Any]:
     ours, theirs, before = (
         {write(element, sort_fields=True) for element in elements} for elements in (first, second, base)
     )

@@ -259,7 +259,7 @@ def _resolve_by_hand(collection: str) -> None:
     return None
 
 
-def _diagnosed(method: _Method) -> _Method:
+def _diagnose_damage(method: _Method) -> _Method:
     """Let a method of `DatabaseFile` report the damage that it runs into."""
 
     @wraps(method)
@@ -295,7 +295,7 @@ class DatabaseFile:
         """Returns the strategy for the conflicts of a collection. Call `resolve_again` after a change."""
         self.retained_revisions: Callable[[str], int] = _retain_no_revisions
         """Returns how many revisions of a document a collection keeps; 0 for versions that lost a conflict only."""
-        self._synchronous = _synchronous(is_durable)
+        self._synchronous = _choose_synchronous_mode(is_durable)
         try:
             with ExitStack() as opened:
                 self._writer = opened.enter_context(closing(self.connect()))
@@ -349,7 +349,7 @@ class DatabaseFile:
         new = path.with_name(f"{path.name}.new")
         new.unlink(missing_ok=True)
         with closing(sqlite3.connect(new, isolation_level=None)) as connection:
-            set_synchronous(connection, _synchronous(is_durable))
+            set_synchronous(connection, _choose_synchronous_mode(is_durable))
             connection.execute(SHRINKABLE)
             connection.execute("PRAGMA journal_mode=WAL")
             connection.executescript(f"BEGIN;{_SCHEMA}{ATTACHMENTS}")
@@ -384,7 +384,7 @@ class DatabaseFile:
                 may have documents that are lost.
         """
         with closing(sqlite3.connect(copy, isolation_level=None)) as connection:
-            set_synchronous(connection, _synchronous(is_durable))
+            set_synchronous(connection, _choose_synchronous_mode(is_durable))
             connection.execute("BEGIN IMMEDIATE")
             meta = dict(connection.execute("SELECT name, value FROM meta"))
             end = int(meta["end"]) if known is None else known
@@ -749,7 +749,7 @@ class DatabaseFile:
             row = (PARTITION, key, str(version.vector), *content)
             self._writer.execute("INSERT INTO versions VALUES(?, ?, ?, ?, ?, ?, ?)", row)
         resolution = resolve(versions, self.strategies)
-        self._put_row(key, _row_of_conflict(resolution, versions), _state_of(resolution), is_news=is_news)
+        self._put_row(key, _build_conflict_row(resolution, versions), _classify_conflict(resolution), is_news=is_news)
 
     def _put_row(self, key: str, version: Version, state: int, *, is_news: bool) -> None:
         vector = str(version.vector)
@@ -828,7 +828,7 @@ class DatabaseFile:
         return "copied" in self._meta
 
     @property
-    @_diagnosed
+    @_diagnose_damage
     def has_deletions(self) -> bool:
         """Whether the file has tombstones of deleted documents."""
         return self._reader.execute("SELECT 1 FROM documents WHERE body IS NULL AND state=0").fetchone() is not None
@@ -905,8 +905,8 @@ class DatabaseFile:
             if len(versions) < 2:
                 continue
             resolution = resolve(versions, self.strategies)
-            visible = _row_of_conflict(resolution, versions)
-            state = _state_of(resolution)
+            visible = _build_conflict_row(resolution, versions)
+            state = _classify_conflict(resolution)
             old_body, old_collection, old_state = self._writer.execute(
                 "SELECT body, collection, state FROM documents WHERE partition=? AND key=?", (PARTITION, key)
             ).fetchone()
@@ -919,7 +919,7 @@ class DatabaseFile:
 
     # -- reading -------------------------------------------------------------------------------------------------------
 
-    @_diagnosed
+    @_diagnose_damage
     def read(self, key: str, connection: sqlite3.Connection | None = None) -> StoredDocument | None:
         """Return a document; None if it does not exist or was deleted. This takes a few microseconds.
 
@@ -942,7 +942,7 @@ class DatabaseFile:
             return None
         return StoredDocument(key, sequence, (version,), Resolution(version, version.vector))
 
-    @_diagnosed
+    @_diagnose_damage
     def vector_of(self, key: str) -> ChangeVector:
         """Return what a new version of a document has to cover. A deleted one still has a vector."""
         row = self._reader.execute(
@@ -954,12 +954,12 @@ class DatabaseFile:
         """Return how many changes the log of this file has after a number."""
         return max(0, self.gaps.count(number, self.end))
 
-    @_diagnosed
+    @_diagnose_damage
     def cursors(self) -> Mapping[str, int]:
         """Return the position in each other log up to which its changes are here."""
         return dict(self._reader.execute("SELECT log, sequence FROM cursors"))
 
-    @_diagnosed
+    @_diagnose_damage
     def counts(self) -> Mapping[str, int]:
         """Return the number of documents in each collection."""
         return dict(self._reader.execute("SELECT name, documents FROM collections WHERE documents > 0 ORDER BY name"))
@@ -1035,7 +1035,7 @@ class DatabaseFile:
             if not seen.covers(ChangeVector.parse(origin)):
                 yield Revision(key, _read_version((vector, *columns)), ChangeVector.parse(origin), reason)
 
-    @_diagnosed
+    @_diagnose_damage
     def revisions(
         self,
         key: str,
@@ -1067,7 +1067,7 @@ class DatabaseFile:
                 break
         return found
 
-    @_diagnosed
+    @_diagnose_damage
     def conflicted(self, *, after: str = "", limit: int, is_open: bool = False) -> list[str]:
         """Return the ids of documents with several versions, in their order.
 
@@ -1157,7 +1157,7 @@ class DatabaseFile:
         vector = columns[0]
         return (_read_version(columns),) if vector else ()
 
-    @_diagnosed
+    @_diagnose_damage
     def connect(self) -> sqlite3.Connection:
         """Open a connection of its own, for any thread."""
         self.soundness.report(find_loss(self.path))
@@ -1307,17 +1307,17 @@ def _parse_base(text: str) -> tuple[int, ChangeVector]:
     return int(end), ChangeVector.parse(seen)
 
 
-def _row_of_conflict(conflict: Resolution, versions: Versions) -> Version:
+def _build_conflict_row(conflict: Resolution, versions: Versions) -> Version:
     """Return the content of the row for several versions: the winner, or no body while the conflict is open."""
     return conflict.version or Version(conflict.vector, None, versions[-1].modified_ms, collection_of(versions))
 
 
-def _state_of(conflict: Resolution) -> int:
+def _classify_conflict(conflict: Resolution) -> int:
     """Return the state of a document with several versions."""
     return DELETED if conflict.version is not None and conflict.version.body is None else CONFLICTED
 
 
-def _synchronous(is_durable: bool) -> str:
+def _choose_synchronous_mode(is_durable: bool) -> str:
     """Return the mode in which SQLite writes: whether it waits for the disk."""
     return "FULL" if is_durable else "OFF"
 

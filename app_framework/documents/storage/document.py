@@ -86,7 +86,7 @@ def change_of_object(
     metadata = value.get(METADATA, {})
     if not isinstance(metadata, dict):
         raise InvalidDocumentError(f"{METADATA} of document {check_id(id_)!r} is not a JSON object")
-    collection, own = _metadata_of(check_id(id_), metadata)
+    collection, own = _split_metadata(check_id(id_), metadata)
     try:
         body = write(
             {name: field_value for name, field_value in value.items() if name != METADATA}
@@ -167,7 +167,7 @@ def time_text(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _metadata_of(id_: str, metadata: Mapping[str, Any]) -> tuple[str, str]:
+def _split_metadata(id_: str, metadata: Mapping[str, Any]) -> tuple[str, str]:
     """Return the collection and the user's own metadata as JSON text."""
     collection = metadata.get("@collection", "")
     if not isinstance(collection, str) or len(collection) > ID_BYTES_MAX or not (collection or "x").isprintable():

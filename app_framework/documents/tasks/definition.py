@@ -120,8 +120,8 @@ class TaskDefinition:
             DocumentQueryError: the query is invalid.
         """
         parsers: dict[str, Callable[[Mapping[str, Any]], Target]] = {
-            "replicate": _replication,
-            "webhook": _webhook,
+            "replicate": _parse_replication,
+            "webhook": _parse_webhook,
             "table": _table,
         }
         known = (*parsers, *QUERY_KEYS, "node")
@@ -199,7 +199,7 @@ def restore_secrets(document: Mapping[str, Any], former: Mapping[str, Any]) -> d
     return {key: whole(key, value) if key in ("replicate", "webhook") else value for key, value in document.items()}
 
 
-def _replication(content: Mapping[str, Any]) -> ReplicationTarget:
+def _parse_replication(content: Mapping[str, Any]) -> ReplicationTarget:
     _check_fields(
         "replicate", content, {"to": (str, list), "database": str, "token": str, "user": str, "password": str}
     )
@@ -218,13 +218,13 @@ def _replication(content: Mapping[str, Any]) -> ReplicationTarget:
     database = content.get("database", "")
     if not NAME.match(database):
         raise TaskChangeError("replicate.database", "replicate.database is the name of the database there")
-    token, user, password = (_secret(content, name) for name in ("token", "user", "password"))
+    token, user, password = (_read_secret(content, name) for name in ("token", "user", "password"))
     if (token and user) or bool(user) != bool(password):
         raise TaskChangeError("replicate.token", "replicate has either a token, or user and password")
     return ReplicationTarget(tuple(url.rstrip("/") for url in urls), database, token, user, password)
 
 
-def _webhook(content: Mapping[str, Any]) -> WebhookTarget:
+def _parse_webhook(content: Mapping[str, Any]) -> WebhookTarget:
     _check_fields("webhook", content, {"url": str, "headers": Mapping, "size": int, "attempts": int})
     headers = content.get("headers", {})
     if len(headers) > HEADERS_MAX:
@@ -297,7 +297,7 @@ def _url(url: object, where: str) -> str:
     return url
 
 
-def _secret(content: Mapping[str, Any], name: str) -> str:
+def _read_secret(content: Mapping[str, Any], name: str) -> str:
     text = content.get(name, "")
     _check_secret(f"replicate.{name}", text)
     return str(text)

@@ -154,7 +154,7 @@ class ReplicationSender:
         for url in self.target.urls:
             try:
                 response = await self._request("GET", url, "")
-                found = _accepted(url, response)
+                found = _read_response(url, response)
                 return DestinationState(url, str(found["replica"]), ChangeVector.parse(str(found["known"])))
             except (DeliveryError, KeyError) as error:
                 reasons.append(str(error) if isinstance(error, DeliveryError) else f"{url} is not a node")
@@ -163,16 +163,16 @@ class ReplicationSender:
     async def _store(self, database: DocumentDatabase, position: DestinationState, content: bytes) -> Mapping[str, Any]:
         """Write a page of changes into the other database, after the attachments that it does not have yet."""
         path = f"?replica={quote(position.replica, safe='')}"
-        response = _accepted(position.url, await self._request("POST", position.url, path, content))
+        response = _read_response(position.url, await self._request("POST", position.url, path, content))
         sent: set[str] = set()
         while missing := set(map(str, response.get("missing", ()))) - sent:  # one response names only some of them
             for digest in missing:
                 place = f"/attachments/{quote(digest, safe='')}"
                 late = DeliveryError("the content of an attachment has not arrived on this node yet")
                 parts = database.stream_content(digest, if_missing=late)
-                _accepted(position.url, await self._request("PUT", position.url, place + path, parts))
+                _read_response(position.url, await self._request("PUT", position.url, place + path, parts))
             sent |= missing
-            response = _accepted(position.url, await self._request("POST", position.url, path, content))
+            response = _read_response(position.url, await self._request("POST", position.url, path, content))
         if "known" not in response:
             raise DeliveryError(f"{position.url} lacks attachments, although they were sent")
         return response
@@ -190,7 +190,7 @@ class ReplicationSender:
         )
 
 
-def _accepted(url: str, response: HttpResponse) -> Mapping[str, Any]:
+def _read_response(url: str, response: HttpResponse) -> Mapping[str, Any]:
     """Return the content of a response.
 
     Raises:

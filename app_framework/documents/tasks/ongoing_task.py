@@ -62,8 +62,8 @@ class OngoingTask:
             "reason": self.reason or None,
             "node": self.node,
             "pinnedNode": self.pinned_node,
-            "lastRun": _time_text(self.last_run),
-            "nextRun": _time_text(self.next_run),
+            "lastRun": _format_time(self.last_run),
+            "nextRun": _format_time(self.next_run),
             "lag": self.lag,
         }
 
@@ -124,10 +124,10 @@ async def pause_reason(store: ConsensusStore) -> str:
     return ""
 
 
-def _time_text(time: datetime | None) -> str | None:
+def _format_time(time: datetime | None) -> str | None:
     """Return a time in UTC as ISO 8601.
 
-    >>> _time_text(datetime(2026, 5, 1, 12, tzinfo=UTC))
+    >>> _format_time(datetime(2026, 5, 1, 12, tzinfo=UTC))
     '2026-05-01T12:00:00Z'
     """
     return time.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z") if time is not None else None

@@ -86,7 +86,7 @@ class OutgoingHttp:
 
         received = bytearray()
         limit = asyncio.timeout(TIMEOUT_S)
-        sent = content if isinstance(content, bytes) else _extending(limit, content)
+        sent = content if isinstance(content, bytes) else _stream_extending_timeout(limit, content)
         try:
             async with (
                 limit,
@@ -98,7 +98,7 @@ class OutgoingHttp:
                         break
                 return HttpResponse(response.status_code, bytes(received))
         except (httpx.HTTPError, httpx.InvalidURL, TimeoutError, OSError, ValueError) as error:
-            raise DeliveryError(f"{shorten_address(url)} does not answer: {_reason(error)}") from None
+            raise DeliveryError(f"{shorten_address(url)} does not answer: {_explain_error(error)}") from None
 
     def _client(self, url: str) -> httpx.AsyncClient:
         import httpx
@@ -120,14 +120,14 @@ class OutgoingHttp:
         self._clients.clear()
 
 
-async def _extending(limit: asyncio.Timeout, parts: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _stream_extending_timeout(limit: asyncio.Timeout, parts: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Yield the parts of a content, and give the request more time with each. A large one may take hours."""
     async for part in parts:
         limit.reschedule(asyncio.get_running_loop().time() + TIMEOUT_S)
         yield part
 
 
-def _reason(error: Exception) -> str:
+def _explain_error(error: Exception) -> str:
     import httpx
 
     if isinstance(error, httpx.TimeoutException | TimeoutError):

@@ -54,14 +54,14 @@ async def take_page(database: DocumentDatabase, page: IO[bytes]) -> PageReceipt:
     page.seek(0)
     try:
         found = read_page(iter(page))
-        items = _checked(found.items, database.limits.document_bytes_max)
+        items = _check_items(found.items, database.limits.document_bytes_max)
         count = await database.apply(replace(found, items=items))
     except (BrokenPageError, InvalidVectorError, ValueError, TypeError, LookupError, AttributeError) as error:
         raise ReplicationPageError(f"the page cannot be taken over: {error}") from None
     return PageReceipt(database.file.known, count)
 
 
-def _checked(items: Iterable[Item], bytes_max: int) -> Iterator[Item]:
+def _check_items(items: Iterable[Item], bytes_max: int) -> Iterator[Item]:
     """Yield the items of a page, as long as they are what a database can store."""
     for item in items:
         check_id(item.key)

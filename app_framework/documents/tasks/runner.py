@@ -462,7 +462,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         if found is not None:
             for id_ in found.again:
                 refusal = await sender.send_again(database, record, id_, now)
-                edit = functools.partial(_after_attempt, id_, refusal)
+                edit = functools.partial(_record_attempt, id_, refusal)
                 await self._edit_list(database.name, record.name, edit)
 
     async def _report(self, run: TaskRun, failure: str) -> None:
@@ -511,6 +511,6 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         run.changed.set()
 
 
-def _after_attempt(id_: str, refusal: RefusedDocument | None, found: Undelivered) -> Undelivered:
+def _record_attempt(id_: str, refusal: RefusedDocument | None, found: Undelivered) -> Undelivered:
     """Return the list after a document was sent again."""
     return found.remove([id_]) if refusal is None else found.add(id_, refusal)

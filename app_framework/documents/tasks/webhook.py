@@ -88,7 +88,7 @@ class WebhookSender:
         if response.is_success:
             return WebhookStep(record.sent(batch.progress, count, now), batch.is_last)
         id_ = str(parse(batch.documents[0])["@metadata"]["@id"])
-        return WebhookStep(record.sent(batch.progress, 0, now), batch.is_last, (id_, _refusal(response, now)))
+        return WebhookStep(record.sent(batch.progress, 0, now), batch.is_last, (id_, _build_refusal(response, now)))
 
     async def send_again(
         self, database: DocumentDatabase, record: TaskRecord, id_: str, now: str
@@ -99,7 +99,7 @@ class WebhookSender:
             DeliveryError: the receiver accepts no documents now.
         """
         try:
-            text = _text_of(database, id_)
+            text = _read_document_text(database, id_)
         except DocumentConflictError as error:
             return RefusedDocument(str(error)[:REASON_CHARS_MAX], now)
         response = await self._post(database.name, record.name, [text])
@@ -107,7 +107,7 @@ class WebhookSender:
             return None
         if response.status in _BUSY | _OF_THE_ADDRESS:
             raise DeliveryError(f"{self.target.shown_url}: {response}")
-        return _refusal(response, now)
+        return _build_refusal(response, now)
 
     def _check(self, response: HttpResponse) -> None:
         """Decide whether the documents are the cause of an error response.
@@ -148,11 +148,11 @@ def _hide_address(content: bytes, url: str) -> bytes:
     return content
 
 
-def _refusal(response: HttpResponse, now: str) -> RefusedDocument:
+def _build_refusal(response: HttpResponse, now: str) -> RefusedDocument:
     return RefusedDocument(str(response)[:REASON_CHARS_MAX], now)
 
 
-def _text_of(database: DocumentDatabase, id_: str) -> str:
+def _read_document_text(database: DocumentDatabase, id_: str) -> str:
     """Return a document as JSON text; only its `@metadata` if it was deleted.
 
     Raises:

@@ -229,7 +229,7 @@ class ClusterTransactions:
         """
         for number in range(SHELVES):
             if number not in buckets:
-                entry = await self._databases.store.get(_bucket_key(id_, number))
+                entry = await self._databases.store.get(_name_bucket(id_, number))
                 if entry is None or len(entry.value) + size + SPARE_BYTES <= VALUE_BYTES_MAX:
                     return number
         raise TransactionTooLargeError(
@@ -246,7 +246,7 @@ class ClusterTransactions:
 
     async def _read_buckets(self, id_: str, numbers: set[int]) -> tuple[TransactionLog, dict[int, ValueBucket]]:
         ordered = sorted(numbers)
-        keys = [f"{TRANSACTIONS}.{id_}", *(_bucket_key(id_, number) for number in ordered)]
+        keys = [f"{TRANSACTIONS}.{id_}", *(_name_bucket(id_, number) for number in ordered)]
         entry, *stored = await self._databases.store.read(keys)
         log = TransactionLog.from_bytes(entry.value, entry.revision) if entry else TransactionLog()
         buckets = {
@@ -269,7 +269,7 @@ class ClusterTransactions:
         """
         store = self._databases.store
         for number, bucket in changed.items():
-            key = _bucket_key(id_, number)
+            key = _name_bucket(id_, number)
             try:
                 await write_record(store, key, bucket.as_bytes(), bucket.revision)
             except (ConflictError, UnknownOutcomeError):
@@ -419,7 +419,7 @@ def _check_distinct(keys: Sequence[str]) -> None:
             raise InvalidDocumentError(f"{key!r} is {count} times in the transaction; write it once")
 
 
-def _bucket_key(id_: str, number: int) -> str:
+def _name_bucket(id_: str, number: int) -> str:
     return f"{VALUES}.{id_}.{number:02}"
 
 

@@ -115,7 +115,7 @@ async def read_entries(tables: KeyedTables, name: str, files: Sequence[Path], se
     record = tables.record(name)
     with closing(sqlite3.connect(files[0], check_same_thread=False)) as connection:
         rows = iter(connection.execute("SELECT key, entry FROM entries WHERE entry IS NOT NULL"))
-        while batch := await asyncio.to_thread(_next_rows, rows):
+        while batch := await asyncio.to_thread(_take_rows, rows):
             by_partition: defaultdict[int, list[dict[str, Any]]] = defaultdict(list)
             for key, text in batch:
                 by_partition[record.partition_of(key)].append(_operation(do, key, EntryRow(text)))
@@ -168,7 +168,7 @@ def _store(connection: sqlite3.Connection, rows: Sequence[Row]) -> None:
     connection.executemany(_PUT, [(row.key, row.value) for row in rows if not row.key.startswith(REQUEST_PREFIX)])
 
 
-def _next_rows(rows: Iterator[tuple[str, str]]) -> list[tuple[str, str]]:
+def _take_rows(rows: Iterator[tuple[str, str]]) -> list[tuple[str, str]]:
     """Return the next rows, not more than fit into memory."""
     found: list[tuple[str, str]] = []
     size = 0

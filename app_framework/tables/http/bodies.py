@@ -21,15 +21,13 @@ PARTITIONS_MAX = 1_024
 COPIES_MAX = 100
 
 
-def _checked_key(key: str) -> str:
+def _check_key(key: str) -> str:
     if problem := explain_invalid_key(key):
         raise FieldError(problem)
     return key
 
 
-EntryKey = Annotated[
-    str, AfterValidator(_checked_key), Field(description="The key of an entry.", examples=["greeting"])
-]
+EntryKey = Annotated[str, AfterValidator(_check_key), Field(description="The key of an entry.", examples=["greeting"])]
 Moment = Annotated[
     str,
     WithJsonSchema({"type": "string", "format": "date-time", "examples": ["2030-01-01T00:00:00Z"]}),

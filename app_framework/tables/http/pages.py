@@ -49,27 +49,27 @@ def tables_page_router(context: ApplicationContext) -> APIRouter:
             names=sorted({DEFAULT, *visible_names}),
             streams=get_args(Stream),
             may_send=access.may("POST", f"/tables/{DEFAULT}/streams/UpdateStream"),
-            counted=_counted,
-            sized=_sized,
+            counted=_format_count,
+            sized=_format_size,
         )
 
     return router
 
 
-def _counted(number: int, noun: str) -> str:
+def _format_count(number: int, noun: str) -> str:
     """Return a number with its noun.
 
-    >>> _counted(1, "partition"), _counted(2_000, "entry")
+    >>> _format_count(1, "partition"), _format_count(2_000, "entry")
     ('1 partition', '2,000 entries')
     """
     plural = f"{noun[:-1]}ies" if noun.endswith("y") else f"{noun}s"
     return f"{number:,} {noun if number == 1 else plural}"
 
 
-def _sized(number: int) -> str:
+def _format_size(number: int) -> str:
     """Return a number of bytes in megabytes.
 
-    >>> _sized(1_260_000)
+    >>> _format_size(1_260_000)
     '1.3 MB'
     """
     return f"{number / 1e6:,.1f} MB"

@@ -247,7 +247,7 @@ async def run_operations(table: Name, request: Request, tables: Tables, request_
     operations = await parsed(await read_body(request, BODY_BYTES_MAX), lambda body: prepare_request(_parse(body)))
     found = await tables.run(table, operations, request_id=request_id)
     if isinstance(found, dict):
-        return _refusal(found, f"operations.{found['at']}")
+        return _render_refusal(found, f"operations.{found['at']}")
     return json_response([outcome | {name: _embed(outcome[name]) for name in ("entry", "before")} for outcome in found])
 
 
@@ -314,7 +314,7 @@ async def _run_operation(
     else:
         found = await tables.run(table, [operation], request_id=request_id)
     if isinstance(found, dict):  # the operation was refused
-        return _refusal(found if may_read else {**found, "entry": None}, "key")
+        return _render_refusal(found if may_read else {**found, "entry": None}, "key")
     (result,) = found
     text = result["before"] if shows_before else result["entry"]
     if text is None:
@@ -351,7 +351,7 @@ def _embed(text: str | None) -> object:
     return json_text(f"{text[:-1]}{defaults}}}")
 
 
-def _refusal(refused: Mapping[str, Any], field: str) -> Response:
+def _render_refusal(refused: Mapping[str, Any], field: str) -> Response:
     """Return the problem of a refused operation, with the present value."""
     facts = {"value": EntryRow(refused["entry"]).value} if refused["entry"] else {}
     entry = ErrorEntry(refused["code"], refused["detail"], field)

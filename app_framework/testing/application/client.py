@@ -42,7 +42,7 @@ class Client(httpx.Client):
         **options: Any,
     ) -> None:
         transport = _LoopTransport(context, management)
-        super().__init__(transport=transport, auth=_auth(auth, token), **(_DEFAULTS | options))
+        super().__init__(transport=transport, auth=_choose_auth(auth, token), **(_DEFAULTS | options))
 
 
 class AsyncClient(httpx.AsyncClient):
@@ -65,7 +65,9 @@ class AsyncClient(httpx.AsyncClient):
         management: bool = False,
         **options: Any,
     ) -> None:
-        super().__init__(transport=_transport(context, management), auth=_auth(auth, token), **(_DEFAULTS | options))
+        super().__init__(
+            transport=_transport(context, management), auth=_choose_auth(auth, token), **(_DEFAULTS | options)
+        )
 
 
 class BearerAuth(httpx.Auth):
@@ -99,7 +101,7 @@ class _LoopTransport(httpx.BaseTransport):
         return httpx.Response(response.status_code, headers=response.headers, stream=body)
 
 
-def _auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:
+def _choose_auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:
     if auth and token:
         raise ValueError("a client has either auth or a token")
     return BearerAuth(token) if token else httpx.BasicAuth(*auth) if auth else None

@@ -53,13 +53,13 @@ class RealCluster(ApplicationCluster):
         self._files = ProjectFiles(folder / "project.copies")
         self._notes: list[str] = []
         with ExitStack() as held:  # until all are chosen, so that they differ
-            self._ports = {name: _free_port(held) for name in settings.names}
+            self._ports = {name: _reserve_port(held) for name in settings.names}
             managed = [name for name in settings.names if settings.has(name, "management.server.port")]
-            self._management_ports = {name: _free_port(held) for name in managed}
+            self._management_ports = {name: _reserve_port(held) for name in managed}
         urls = {name: f"http://127.0.0.1:{port}" for name, port in self._ports.items()}
         self._peers = urls | {name: f"http://127.0.0.1:{port}" for name, port in self._management_ports.items()}
         self.processes = {name: RealProcess(folder / name, {}) for name in settings.names}
-        self.nodes = {name: ApplicationNode(self, name, url, _client_of(url)) for name, url in urls.items()}
+        self.nodes = {name: ApplicationNode(self, name, url, _create_client(url)) for name, url in urls.items()}
 
     @override
     def start(self, names: Sequence[str]) -> None:
@@ -207,7 +207,7 @@ def _find_variable(app: Application) -> tuple[ModuleType, str]:
     return found[0]
 
 
-def _free_port(held: ExitStack) -> int:
+def _reserve_port(held: ExitStack) -> int:
     return int(held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1])
 
 
@@ -216,7 +216,7 @@ def _is_server_running(ports_file: Path) -> bool:
     return is_running(int(ports_file.stem.rpartition("_")[2])) and ports_file.exists()
 
 
-def _client_of(url: str) -> httpx.Client:
+def _create_client(url: str) -> httpx.Client:
     """Return a client that keeps no connections, because they do not survive a restart."""
     limits = httpx.Limits(max_keepalive_connections=0)
     return httpx.Client(base_url=url, timeout=REQUEST_TIMEOUT_S, limits=limits, trust_env=False)

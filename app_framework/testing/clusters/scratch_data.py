@@ -88,7 +88,7 @@ class ScratchData:
                     await storage.create(NAME, replication_factor=min(3, 1 + len(storage.other_nodes())))
                 self._cluster.note(f"created {what}")
             elif deletes:
-                (entry,) = await _registry_of(kind, storage).store.read([record.key])
+                (entry,) = await _get_registry(kind, storage).store.read([record.key])
                 self._deleted |= {record.id, find_live_id(entry)}
                 await storage.delete(NAME)
                 self._cluster.note(f"deleted {what}")
@@ -132,13 +132,13 @@ class ScratchData:
         return missing
 
 
-def _registry_of(kind: str, storage: Any) -> Any:
+def _get_registry(kind: str, storage: Any) -> Any:
     return storage._registry if kind == _TABLES else storage.registry
 
 
 async def _delete_all(kind: str, storage: Any, ids: list[str]) -> None:
     """Delete the present one, and the retained files of former ones, which the health of the node would name."""
-    registry = _registry_of(kind, storage)
+    registry = _get_registry(kind, storage)
     for id_ in ids:
         await clear_revocation(registry.store, id_)
         await record_deletion(registry.store, id_)

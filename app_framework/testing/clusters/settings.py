@@ -56,9 +56,9 @@ class ClusterSettings:
         self.app = app
         self.scanned = import_scanned(app.sources)  # before a simulation replaces the clock and the locks
         self.overrides = overrides
-        self.names = _names_of(nodes)
+        self.names = _name_nodes(nodes)
         self.profiles = (profiles,) if isinstance(profiles, str) else tuple(profiles)
-        self.environ = {name: _environ_of(name, environ) for name in self.names}
+        self.environ = {name: _build_environ(name, environ) for name in self.names}
         for key in (key for key, value in environ.items() if isinstance(value, Mapping) and key not in self.names):
             raise ValueError(f"`environ` has variables for a node {key!r}, but the nodes are {', '.join(self.names)}")
         self.directory = Path.cwd()
@@ -154,13 +154,13 @@ class ClusterSettings:
         )
 
 
-def _environ_of(name: str, environ: Mapping[str, str | Mapping[str, str]]) -> dict[str, str]:
+def _build_environ(name: str, environ: Mapping[str, str | Mapping[str, str]]) -> dict[str, str]:
     own = environ.get(name)
     common = {key: value for key, value in environ.items() if not isinstance(value, Mapping)}
     return {**common, **own} if isinstance(own, Mapping) else common
 
 
-def _names_of(nodes: int | Sequence[str] | Mapping[str, object]) -> tuple[str, ...]:
+def _name_nodes(nodes: int | Sequence[str] | Mapping[str, object]) -> tuple[str, ...]:
     if isinstance(nodes, str):
         raise TypeError(f"nodes={nodes!r} is a text; pass a number, or a list of names")
     if not 1 <= (count := nodes if isinstance(nodes, int) else len(nodes)) <= NODES_MAX:

@@ -28,7 +28,7 @@ def shrink(faults: Sequence[int], fails: Callable[[frozenset[int]], bool], runs_
     best = tuple(faults)
     tried = {tuple(faults)}
     while True:
-        for candidate in _candidates(best, faults):
+        for candidate in _propose_candidates(best, faults):
             if candidate in tried or len(candidate) >= len(best):
                 continue
             if len(tried) > runs_max:
@@ -41,7 +41,7 @@ def shrink(faults: Sequence[int], fails: Callable[[frozenset[int]], bool], runs_
             return Shrunk(best, is_complete=True)
 
 
-def _candidates(best: tuple[int, ...], faults: Sequence[int]) -> Iterator[tuple[int, ...]]:
+def _propose_candidates(best: tuple[int, ...], faults: Sequence[int]) -> Iterator[tuple[int, ...]]:
     """Yield parts of the best faults as in delta debugging: halves, quarters and so on, and everything except them."""
     yield ()
     size = len(best)

@@ -90,7 +90,7 @@ class SimulatedCluster(ApplicationCluster):
             hosts = {process.host: process for process in self.processes.values()}
             transport = _Transport(SimulatedHttp(exits, machine, network, self.timeline, hosts))
             self.nodes = {
-                name: ApplicationNode(self, name, url, exits.enter_context(_client_of(url, transport)))
+                name: ApplicationNode(self, name, url, exits.enter_context(_create_client(url, transport)))
                 for name, url in self.urls.items()
             }
             self._replace_framework_parts(exits)
@@ -291,5 +291,5 @@ class _Transport(httpx.BaseTransport):
         return self._http.send(request)
 
 
-def _client_of(url: str, transport: httpx.BaseTransport) -> httpx.Client:
+def _create_client(url: str, transport: httpx.BaseTransport) -> httpx.Client:
     return httpx.Client(base_url=url, transport=transport, timeout=REQUEST_TIMEOUT_S, trust_env=False)

@@ -41,10 +41,10 @@ def read_status(context: ApplicationContext) -> NodeStatus:
             )
     members = [member.id for member in node.view().nodes if member.status == "ACTIVE"]
     waiting = [
-        *_membership_work(context, node),
-        *_table_work(context),
-        *_document_work(context),
-        *_placement_work(context, members),
+        *_list_membership_work(context, node),
+        *_list_table_work(context),
+        *_list_document_work(context),
+        *_list_placement_work(context, members),
     ]
     has_diverged = node.agent.folder.diverged_path.exists()
     return NodeStatus(
@@ -72,7 +72,7 @@ def find_component(context: ApplicationContext, name: str) -> Any:
     return context.store.get(name) if context.store.has(name) else None
 
 
-def _membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator[str]:
+def _list_membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator[str]:
     view = node.view()
     session = node.agent.session
     if (reason := node.ready_reason()) or session is None or session.registry is None:
@@ -88,7 +88,7 @@ def _membership_work(context: ApplicationContext, node: ClusterNode) -> Iterator
             yield "waits for further nodes to vote"
 
 
-def _table_work(context: ApplicationContext) -> Iterator[str]:
+def _list_table_work(context: ApplicationContext) -> Iterator[str]:
     if (tables := find_component(context, "keyed_tables")) is None:
         return
     yield from (f"waits for table {name!r}" for name in tables._declared if name not in tables.records)
@@ -101,7 +101,7 @@ def _table_work(context: ApplicationContext) -> Iterator[str]:
             yield f"waits for the copies of table {name!r}"
 
 
-def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iterator[str]:
+def _list_placement_work(context: ApplicationContext, members: Sequence[str]) -> Iterator[str]:
     if (distribution := find_component(context, "distribution")) is None:
         return
     from app_framework.distribution.placement.copies import ABSENT, LOADING, UNKNOWN
@@ -118,7 +118,7 @@ def _placement_work(context: ApplicationContext, members: Sequence[str]) -> Iter
             yield f"waits for the copy of cube {name!r} on {node}"
 
 
-def _document_work(context: ApplicationContext) -> Iterator[str]:
+def _list_document_work(context: ApplicationContext) -> Iterator[str]:
     if (databases := find_component(context, "document_databases")) is None:
         return
     from app_framework.documents.properties import DocumentsProperties

@@ -200,8 +200,8 @@ class CubeResult:
         if isinstance(expected, CellSet):
             expected = CubeResult(expected)
         if isinstance(expected, CubeResult):
-            return [*_column_differences(self, expected)] or [*_row_differences(self, expected)]
-        return [*_plain_differences(self.rows, expected)]
+            return [*_compare_columns(self, expected)] or [*_compare_rows(self, expected)]
+        return [*_compare_plain_rows(self.rows, expected)]
 
     def assert_equals(self, expected: CubeResult | CellSet | Sequence[Sequence[object]]) -> None:
         """Compare with another result, or with rows in their order.
@@ -288,7 +288,7 @@ def explain_comparison(operator: str, left: object, right: object) -> list[str] 
     if isinstance(left, CubeResult) and isinstance(right, CubeResult | CellSet | list):
         lines = left.difference(right)
     elif isinstance(left, CellTable) and isinstance(right, Mapping):
-        lines = [*_table_differences(left, right)]
+        lines = [*_compare_tables(left, right)]
     else:
         return None
     return ["the answers differ (found | expected):", *clipped(lines)]
@@ -310,7 +310,7 @@ def _is_member(value: object, wanted: object) -> bool:
     return same_value(value, wanted)
 
 
-def _column_differences(found: CubeResult, expected: CubeResult) -> Iterator[str]:
+def _compare_columns(found: CubeResult, expected: CubeResult) -> Iterator[str]:
     if [column.name for column in found.columns] != [column.name for column in expected.columns]:
         names = [", ".join(column.name for column in result.columns) for result in (found, expected)]
         yield f"columns: {names[0]} | {names[1]}"
@@ -324,7 +324,7 @@ def _about(column: CellColumn) -> str:
     return " ".join([column.role, column.type, *([f"format {column.format}"] if column.format else [])])
 
 
-def _row_differences(found: CubeResult, expected: CubeResult) -> Iterator[str]:
+def _compare_rows(found: CubeResult, expected: CubeResult) -> Iterator[str]:
     """Compare row by row if both results have the same rows. Otherwise return the rows that only one of them has."""
     found_rows = _placed(found)
     expected_rows = _placed(expected)
@@ -332,18 +332,20 @@ def _row_differences(found: CubeResult, expected: CubeResult) -> Iterator[str]:
     others = [place for place, _ in expected_rows]
     if places == others:
         for (place, row), (_, other) in zip(found_rows, expected_rows, strict=True):
-            yield from _cell_differences(_where(found, place), found.measures, row, other)
+            yield from _compare_cells(_where(found, place), found.measures, row, other)
         return
     seen = dict(found_rows)
     known = dict(expected_rows)
     yield from (
-        f"only found: {_where(found, place)} {_row_text(found, row)}" for place, row in found_rows if place not in known
+        f"only found: {_where(found, place)} {_format_row(found, row)}"
+        for place, row in found_rows
+        if place not in known
     )
     for place, row in expected_rows:
         if place in seen:
-            yield from _cell_differences(_where(found, place), found.measures, seen[place], row)
+            yield from _compare_cells(_where(found, place), found.measures, seen[place], row)
         else:
-            yield f"only expected: {_where(found, place)} {_row_text(found, row)}"
+            yield f"only expected: {_where(found, place)} {_format_row(found, row)}"
     if set(places) == set(others) and len(places) == len(others):
         first = next(at for at, (a, b) in enumerate(zip(places, others, strict=True)) if a != b)
         yield f"order: row {first} is {_where(found, places[first])} | {_where(found, others[first])}"
@@ -355,12 +357,12 @@ _CellKey = tuple[int, tuple[object, ...]]
 def _placed(result: CubeResult) -> list[tuple[_CellKey, tuple[object, ...]]]:
     levels = len(result.levels)
     return [
-        ((bits, tuple(_hashable(member) for member in row[:levels])), row[levels:])
+        ((bits, tuple(_make_hashable(member) for member in row[:levels])), row[levels:])
         for row, bits in zip(result.rows, result.grouping, strict=True)
     ]
 
 
-def _hashable(member: object) -> object:
+def _make_hashable(member: object) -> object:
     """Return a member as a dictionary key. NaN is replaced, because it is not equal to itself."""
     return "NaN" if member != member else member
 
@@ -374,11 +376,11 @@ def _where(result: CubeResult, place: _CellKey) -> str:
     return ", ".join(parts) or "the total"
 
 
-def _row_text(result: CubeResult, row: Sequence[object]) -> str:
+def _format_row(result: CubeResult, row: Sequence[object]) -> str:
     return f"({', '.join(f'{name} {value!r}' for name, value in zip(result.measures, row, strict=True))})"
 
 
-def _cell_differences(
+def _compare_cells(
     where: str, measures: Sequence[str], row: Sequence[object], other: Sequence[object]
 ) -> Iterator[str]:
     for name, value, wanted in zip(measures, row, other, strict=True):
@@ -386,7 +388,7 @@ def _cell_differences(
             yield f"{where}: {name} {value!r} | {wanted!r}"
 
 
-def _plain_differences(rows: Sequence[Sequence[object]], expected: Sequence[Sequence[object]]) -> Iterator[str]:
+def _compare_plain_rows(rows: Sequence[Sequence[object]], expected: Sequence[Sequence[object]]) -> Iterator[str]:
     for at, (row, other) in enumerate(zip(rows, expected, strict=False)):
         if not _same(tuple(row), tuple(other)):
             yield f"row {at}: {tuple(row)!r} | {tuple(other)!r}"
@@ -394,7 +396,7 @@ def _plain_differences(rows: Sequence[Sequence[object]], expected: Sequence[Sequ
     yield from (f"only expected: row {at}: {tuple(expected[at])!r}" for at in range(len(rows), len(expected)))
 
 
-def _table_differences(found: Mapping[object, object], expected: Mapping[object, object]) -> Iterable[str]:
+def _compare_tables(found: Mapping[object, object], expected: Mapping[object, object]) -> Iterable[str]:
     for key, value in found.items():
         if key not in expected:
             yield f"only found: {key!r}: {value!r}"

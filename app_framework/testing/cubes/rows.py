@@ -72,21 +72,24 @@ def column_types(
     given = given or {}
     known = known or {}
     names = dict.fromkeys([*given, *(name for row in rows for name in row), *([] if rows else known)])
-    return {name: given.get(name) or _column_type(name, _values(rows, name), known.get(name)) for name in names}
+    return {
+        name: given.get(name) or _choose_column_type(name, _collect_values(rows, name), known.get(name))
+        for name in names
+    }
 
 
-def _values(rows: Sequence[Mapping[str, object]], name: str) -> list[object]:
+def _collect_values(rows: Sequence[Mapping[str, object]], name: str) -> list[object]:
     return [value for row in rows if (value := row.get(name)) is not None]
 
 
-def _column_type(name: str, values: Sequence[object], known: str | None) -> str:
-    needed = _needed(name, values)
+def _choose_column_type(name: str, values: Sequence[object], known: str | None) -> str:
+    needed = _infer_type(name, values)
     if needed is None:
         return known or "varchar"
-    return known if known is not None and _holds(known, needed) else needed
+    return known if known is not None and _can_hold(known, needed) else needed
 
 
-def _needed(name: str, values: Iterable[object]) -> str | None:
+def _infer_type(name: str, values: Iterable[object]) -> str | None:
     kinds = list(dict.fromkeys(map(_kind, values)))
     while len(kinds) > 1:
         together = _TOGETHER.get(frozenset(kinds[:2]))
@@ -98,9 +101,9 @@ def _needed(name: str, values: Iterable[object]) -> str | None:
     kind = kinds[0]
     if kind == "array":
         elements = [element for value in values for element in cast("list[object]", value) if element is not None]
-        return f"{_needed(name, elements) or 'double'}[]"
+        return f"{_infer_type(name, elements) or 'double'}[]"
     if kind == "decimal":
-        return _decimal(values)
+        return _infer_decimal_type(values)
     if kind == "bigint" and not all(cast("int", value) in INTEGERS for value in values):
         return "hugeint"
     return kind
@@ -138,14 +141,14 @@ _KINDS: tuple[tuple[type[Any], str], ...] = (
 )
 
 
-def _decimal(values: Iterable[object]) -> str:
-    digits = list(_digits(values))
+def _infer_decimal_type(values: Iterable[object]) -> str:
+    digits = list(_count_digits(values))
     scale = max(scale for _, scale in digits)
     width = max(whole for whole, _ in digits) + scale
     return f"decimal({max(width, DECIMAL_WIDTH)},{scale})"
 
 
-def _digits(values: Iterable[object]) -> Iterator[tuple[int, int]]:
+def _count_digits(values: Iterable[object]) -> Iterator[tuple[int, int]]:
     """Yield the number of digits before and after the point of each number."""
     for value in values:
         number = Decimal(cast("Decimal | int", value)).as_tuple()
@@ -154,7 +157,7 @@ def _digits(values: Iterable[object]) -> Iterator[tuple[int, int]]:
         yield max(0, len(number.digits) + exponent), scale
 
 
-def _holds(known: str, needed: str) -> bool:
+def _can_hold(known: str, needed: str) -> bool:
     """Return whether a type can store every value that needs another type."""
     a = DataType.parse(known)
     b = DataType.parse(needed)
@@ -163,7 +166,7 @@ def _holds(known: str, needed: str) -> bool:
     if a.family == "decimal" and b.family == "decimal":
         return a.scale >= b.scale
     if a.family == "array" and b.family == "array":
-        return _holds(a.element.sql, b.element.sql)
+        return _can_hold(a.element.sql, b.element.sql)
     return (a.family, b.family) in _WIDER
 
 

@@ -162,8 +162,8 @@ def rows_of(database: Database, table: str, branch: str) -> Iterator[Row]:
 
     for row in database.submit_job(read).result():
         named = zip((column.name for column in columns), row, strict=True)
-        yield {name: _moment(value) if name in zoned else value for name, value in named}
+        yield {name: _convert_to_datetime(value) if name in zoned else value for name, value in named}
 
 
-def _moment(since_1970_us: object) -> datetime | None:
+def _convert_to_datetime(since_1970_us: object) -> datetime | None:
     return EPOCH + timedelta(microseconds=since_1970_us) if isinstance(since_1970_us, int) else None

@@ -267,10 +267,10 @@ class SimulatedMachine:
 
             self.replace(kind, method, self._for_processes(real, note_and_call))
 
-        watch(socket.socket, "connect", lambda address: f"socket to {_address_text(address)}")
-        watch(socket.socket, "connect_ex", lambda address: f"socket to {_address_text(address)}")
-        watch(socket.socket, "bind", lambda address: f"socket on {_address_text(address)}")
-        watch(subprocess.Popen, "__init__", lambda command: f"program {_program_of(command)!r}")
+        watch(socket.socket, "connect", lambda address: f"socket to {_format_address(address)}")
+        watch(socket.socket, "connect_ex", lambda address: f"socket to {_format_address(address)}")
+        watch(socket.socket, "bind", lambda address: f"socket on {_format_address(address)}")
+        watch(subprocess.Popen, "__init__", lambda command: f"program {_name_program(command)!r}")
 
     def _note_real(self, name: str, module: str) -> None:
         places = self._code.places_in_thread(sys._getframe())
@@ -284,9 +284,9 @@ class SimulatedMachine:
             self.note_outside(name or "socket that the event loop watches")
 
 
-def _address_text(address: object) -> str:
+def _format_address(address: object) -> str:
     return f"{address[0]}:{address[1]}" if isinstance(address, tuple) else repr(address)
 
 
-def _program_of(command: Any) -> str:
+def _name_program(command: Any) -> str:
     return str(command[0] if isinstance(command, list | tuple) and command else command).partition(" ")[0]

@@ -50,7 +50,11 @@ class ModuleState:
         self._exits = exits
         self._code = code
         self._by_id = {id(real): new for real, new in replaced.items()}
-        self._by_id |= {id(threading): _Threading(), id(threading.Lock): _Lock, id(threading.RLock): _reentrant_lock}
+        self._by_id |= {
+            id(threading): _Threading(),
+            id(threading.Lock): _Lock,
+            id(threading.RLock): _make_reentrant_lock,
+        }
         self._seen: set[int] = set()
         self._before: list[tuple[str, Any, Any]] = []
         """The name of each collection, the collection, and a copy. Those of overrides have no name."""
@@ -73,7 +77,7 @@ class ModuleState:
         names: list[str] = []
         for name, holder, before in self._before:
             if name.endswith("."):
-                now = _attributes(holder)
+                now = _read_attributes(holder)
                 names += [name + key for key in now if now[key] is not before.get(key, before)]
             elif name and not _has_same_items(holder, before):
                 names.append(name)
@@ -90,7 +94,7 @@ class ModuleState:
                 holder.clear()
                 holder.extend(before)
             else:
-                for key in _attributes(holder).keys() - before.keys():
+                for key in _read_attributes(holder).keys() - before.keys():
                     delattr(holder, key)
                 for key, value in before.items():
                     if vars(holder).get(key, before) is not value and id(value) not in replacements:
@@ -113,19 +117,19 @@ class ModuleState:
 
     def _visit_attributes(self, name: str, holder: Any, depth: int) -> None:
         self._seen.add(id(holder))
-        for key, value in _attributes(holder).items():
+        for key, value in _read_attributes(holder).items():
             if (new := self._replacement_of(value)) is not None:
                 self._exits.callback(_set, holder, key, value)
                 _set(holder, key, new)
             else:
                 self._visit(name and f"{name}.{key}", value, depth)
-        self._before.append((name and f"{name}.", holder, _attributes(holder)))
+        self._before.append((name and f"{name}.", holder, _read_attributes(holder)))
 
     def _replacement_of(self, value: Any) -> object:
         if id(value) not in self._by_id:
             kind: Any = type(value)
             if kind in (_LOCK, _REENTRANT_LOCK):
-                self._by_id[id(value)] = _OfEachProcess(_Lock if kind is _LOCK else _reentrant_lock)
+                self._by_id[id(value)] = _OfEachProcess(_Lock if kind is _LOCK else _make_reentrant_lock)
             elif kind is asyncio.Lock:
                 self._by_id[id(value)] = _OfEachProcess(asyncio.Lock)
             elif kind in (asyncio.Semaphore, asyncio.BoundedSemaphore, threading.Semaphore, threading.BoundedSemaphore):
@@ -138,14 +142,14 @@ class ModuleState:
         state = app.state
         attributes = {
             "__module__": kind.__module__,
-            "state": _attribute_of_each_process("state", lambda: type(state)(_copies_of(state._state))),
-            "middleware_stack": _attribute_of_each_process("middleware_stack", lambda: None),
+            "state": _make_process_attribute("state", lambda: type(state)(_copy_values(state._state))),
+            "middleware_stack": _make_process_attribute("middleware_stack", lambda: None),
         }
         self._exits.callback(setattr, app, "__class__", kind)
         app.__class__ = type(kind.__name__, (kind,), attributes)
 
 
-def _attributes(holder: object) -> dict[str, Any]:
+def _read_attributes(holder: object) -> dict[str, Any]:
     """Return the variables of a module, class or object, without those of Python and of libraries for classes."""
     hidden = ("_", "model_") if isinstance(holder, type) and type(holder) is not type else ("__", "@")
     found = vars(holder).items()
@@ -171,14 +175,14 @@ def _has_same_items(holder: Any, before: Any) -> bool:
     return all(one is other for one, other in zip(holder, before, strict=True))
 
 
-def _copies_of(values: Mapping[str, Any]) -> dict[str, Any]:
+def _copy_values(values: Mapping[str, Any]) -> dict[str, Any]:
     return {
         key: copy.copy(value) if isinstance(value, dict | list | set | deque) else value
         for key, value in values.items()
     }
 
 
-def _attribute_of_each_process(name: str, make: Callable[[], object]) -> property:
+def _make_process_attribute(name: str, make: Callable[[], object]) -> property:
     values: dict[str, object] = {}
 
     def read(holder: object) -> object:
@@ -244,7 +248,7 @@ class _Lock:
         self.release()
 
 
-def _reentrant_lock() -> object:
+def _make_reentrant_lock() -> object:
     lock = threading._PyRLock()  # type: ignore[attr-defined]
     lock._block = _Lock()
     return lock
@@ -254,7 +258,7 @@ class _Threading:
     """The module `threading` as the application sees it."""
 
     Lock = _Lock
-    RLock = staticmethod(_reentrant_lock)
+    RLock = staticmethod(_make_reentrant_lock)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(threading, name)

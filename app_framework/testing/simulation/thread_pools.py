@@ -69,7 +69,7 @@ class _PoolOfProcess:
         self._owner = owner
         self._size = DEFAULT_THREADS if executor is None else executor._max_workers
         self._name = "asyncio" if executor is None else executor._thread_name_prefix
-        self._initialize = _initializer_of(executor)
+        self._initialize = _find_initializer(executor)
         self._queue: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self._workers: list[threading.Thread] = []
         self._idle: list[threading.Thread] = []
@@ -119,7 +119,7 @@ def _run(future: Future[Any], work: Callable[[], Any]) -> None:
             future.set_result(result)
 
 
-def _initializer_of(executor: Any) -> Callable[[], object]:
+def _find_initializer(executor: Any) -> Callable[[], object]:
     """Return the function with which each thread of a pool begins."""
     if hasattr(executor, "_create_worker_context"):  # from Python 3.14 on
         return executor._create_worker_context().initialize  # type: ignore[no-any-return]
