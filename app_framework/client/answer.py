@@ -489,7 +489,11 @@ def _read_text(value: Any, kind: str) -> object:
     """Return the date, time or UUID for its text in JSON."""
     if isinstance(value, list):
         return [_read_text(item, kind.removesuffix("[]")) for item in value]
-    return None if value is None else UUID(value) if kind == "uuid" else _time(value, kind)
+    if value is None:
+        return None
+    if kind == "uuid":
+        return UUID(value)
+    return _time(value, kind)
 
 
 def _time(text: str, kind: str) -> object:

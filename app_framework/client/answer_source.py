@@ -94,4 +94,8 @@ def _describe(kept: object) -> str:
     if isinstance(kept, list):
         more = f" and {len(kept) - MEMBERS_NAMED} more" if len(kept) > MEMBERS_NAMED else ""
         return ", ".join(map(_describe, kept[:MEMBERS_NAMED])) + more
-    return "N/A" if kept is None else json.dumps(kept) if isinstance(kept, bool) else str(kept)
+    if kept is None:
+        return "N/A"
+    if isinstance(kept, bool):
+        return json.dumps(kept)
+    return str(kept)

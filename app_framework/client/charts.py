@@ -278,7 +278,13 @@ class _Chart:
 
     def _line_style(self, series: _ChartSeries, *, is_stacked: bool) -> Settings:
         has_markers = (len(series.exact) <= MARKERS_MAX or None in series.exact) and not is_stacked
-        area = {} if self._kind != "area" else {"stackgroup": "all"} if is_stacked else {"fill": "tozeroy"}
+        area: Settings
+        if self._kind != "area":
+            area = {}
+        elif is_stacked:
+            area = {"stackgroup": "all"}
+        else:
+            area = {"fill": "tozeroy"}
         mode = "lines+markers" if has_markers else "lines"
         return {"type": "scatter", "mode": mode, "line": {"color": series.color}, **area}
 

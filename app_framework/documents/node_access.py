@@ -103,7 +103,12 @@ class LocalAccess:
     async def events(self, after: str, collection: str) -> AsyncIterator[Event]:
         """Yield the changes after a position as they happen, and from time to time only the position."""
         database = self._database
-        position = position_of(database) if not after else EMPTY if after == "0" else ChangeVector.parse(after)
+        if not after:
+            position = position_of(database)
+        elif after == "0":
+            position = EMPTY
+        else:
+            position = ChangeVector.parse(after)
         await asyncio.to_thread(check_position, database, position)
         yield None, str(position) or "0"
         async with aclosing(changes_after(database, position, idle_s=IDLE_S)) as pages:

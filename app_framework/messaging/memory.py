@@ -264,7 +264,12 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         await asyncio.sleep(0)
 
     def __repr__(self) -> str:
-        state = "closed" if self._closed else "connected" if self._connected else "disconnected"
+        if self._closed:
+            state = "closed"
+        elif self._connected:
+            state = "connected"
+        else:
+            state = "disconnected"
         return f"<MemoryBus {self.name!r} {state}, {len(self._subscriptions)} subscriptions>"
 
 

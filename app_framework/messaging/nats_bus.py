@@ -209,7 +209,12 @@ class NatsBus(BaseBus["NatsSubscription"]):
         self._emit("closed")
 
     def __repr__(self) -> str:
-        state = "closed" if self._closed else "connected" if self.connected else "disconnected"
+        if self._closed:
+            state = "closed"
+        elif self.connected:
+            state = "connected"
+        else:
+            state = "disconnected"
         servers = ", ".join(self._connection.servers)
         return f"<NatsBus {self.name!r} {state} to {servers}, {len(self._subscriptions)} subscriptions>"
 

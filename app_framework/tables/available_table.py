@@ -259,7 +259,13 @@ class AvailableTables(ForwardingEngine):
         for key, versions in self._open_conflicts(database):
             ordered = sorted((version for _, version in versions), key=lambda version: version.modified_ms)
             written = [version for by, version in versions if by == node]
-            chosen = merge(tuple(ordered)) if merge else written[-1] if written else None
+            chosen: Version | None
+            if merge:
+                chosen = merge(tuple(ordered))
+            elif written:
+                chosen = written[-1]
+            else:
+                chosen = None
             if chosen is None:
                 report["open"] += 1
                 continue

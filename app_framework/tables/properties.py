@@ -94,7 +94,10 @@ def read_seconds(time: Any) -> float:
     Raises:
         ValueError: it is something else, or negative.
     """
-    time = time.replace(" ", "") if isinstance(time, str) else float(time) if isinstance(time, Decimal) else time
+    if isinstance(time, str):
+        time = time.replace(" ", "")
+    elif isinstance(time, Decimal):
+        time = float(time)
     if (seconds := parse_duration(time).total_seconds()) < 0:
         raise ValueError("is negative")
     return seconds

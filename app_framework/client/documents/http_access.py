@@ -218,7 +218,12 @@ def _read(method: str, path: str, body: bytes | None = None, **more: Any) -> Req
 
 def _encode_change(change: DocumentWrite) -> str:
     """Return a change as an entry of a batch."""
-    action = "delete" if change.text is None else "patch" if change.is_patch else "document"
+    if change.text is None:
+        action = "delete"
+    elif change.is_patch:
+        action = "patch"
+    else:
+        action = "document"
     expected = "" if change.expected is None else f',"changeVector":{write(change.expected)}'
     return f'{{"id":{write(change.id)},"{action}":{change.text or "true"}{expected}}}'
 

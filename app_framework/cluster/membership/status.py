@@ -158,7 +158,12 @@ class ClusterStatus:
         state = self.state
         if leader_id is None and registry is not None and member is not None and member.uid == identity.uid:
             state = "CANDIDATE" if member in eligible(registry.members) else "FOLLOWER"
-        tolerates = self.election.tolerates if election.leads else heartbeat.tolerates if heartbeat else 0
+        if election.leads:
+            tolerates = self.election.tolerates
+        elif heartbeat:
+            tolerates = heartbeat.tolerates
+        else:
+            tolerates = 0
         storage_errors = self.list_storage_errors()
         revision = self._store.follower.revision
         if quorum.votes:

@@ -255,7 +255,13 @@ def _register(
         )
     if there is None and len(registry.members) >= MEMBERS_MAX:
         raise NodeRefusedError(node, f"the cluster has {MEMBERS_MAX} members, which is the maximum")
-    status: NodeStatus = "ACTIVE" if active else (there.status if there else "INACTIVE")
+    status: NodeStatus
+    if active:
+        status = "ACTIVE"
+    elif there:
+        status = there.status
+    else:
+        status = "INACTIVE"
     base = there or Member(node, uid, url, route)
     member = replace(base, url=url, route=route, wants=wants, status=status, stopped=False)
     changed = _with(registry if there else _disown_voter(registry, node), member)

@@ -214,7 +214,12 @@ class LocalConsensusStore(FollowedStore):
         place = str(self.path) if self.path else "memory"
         if self._closed:
             return f"<LocalConsensusStore {place} closed>"
-        state = " retired" if self._retired else " frozen" if self._frozen else ""
+        if self._retired:
+            state = " retired"
+        elif self._frozen:
+            state = " frozen"
+        else:
+            state = ""
         return f"<LocalConsensusStore {place} at revision {self.last_revision}{state}>"
 
     # -- internals -----------------------------------------------------------------------------------------------------

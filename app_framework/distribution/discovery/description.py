@@ -45,7 +45,12 @@ def _read_node(registry: DataCubeRegistry, view: View, id_: str, now_s: float | 
     heard_s = registry.beacon.heard_s.get(id_)
     known = view.published[id_].contribution if id_ in view.published else None
     source = registry.announced.get(id_) or view.required.get(id_)
-    data_cube = known.id if known else DataCubeId(source.node, source.cube) if source else DataCubeId(id_, "")
+    if known:
+        data_cube = known.id
+    elif source:
+        data_cube = DataCubeId(source.node, source.cube)
+    else:
+        data_cube = DataCubeId(id_, "")
     return DataNode(
         data_cube.node,
         data_cube.cube,

@@ -60,7 +60,11 @@ class WriteRecord:
     @property
     def reason(self) -> str:
         """The reason of the warning for the data cube; empty if it needs none."""
-        return LOST if self.lost else MISSED if self.missed else ""
+        if self.lost:
+            return LOST
+        if self.missed:
+            return MISSED
+        return ""
 
     def merge(self, announced: Iterable[StoredVersions], missed: MissedWrites) -> WriteRecord:
         """Return the record with what one query cube has seen."""

@@ -179,7 +179,12 @@ def _read(
     levels = {level.name for hierarchy in merged.hierarchies.values() for level in hierarchy.levels}
     for definition in own_measures(measures, path, problems):
         name = definition.name
-        known = "measure" if name in merged.measures else "level" if name in levels else ""
+        if name in merged.measures:
+            known = "measure"
+        elif name in levels:
+            known = "level"
+        else:
+            known = ""
         if known:
             text = f"the applications have a {known} {name!r} already. Give this measure another name."
             problems.append(ModelProblem((*path, name), "DUPLICATE_NAME", text, of_key=True))

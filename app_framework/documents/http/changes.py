@@ -59,7 +59,12 @@ async def follow_changes(
     """
     found = databases[database]
     text = request.headers.get("last-event-id", after).strip()
-    position = position_of(found) if not text else EMPTY if text == "0" else ChangeVector.parse(text)
+    if not text:
+        position = position_of(found)
+    elif text == "0":
+        position = EMPTY
+    else:
+        position = ChangeVector.parse(text)
     await asyncio.to_thread(check_position, found, position)
     limit = properties.streams.max_connections
     if sum(stream.databases is databases for stream in _open) >= limit:

@@ -82,7 +82,13 @@ class RoundTrip:
         if not field.get("serialization_exclude"):
             self.written_fields[owner][written] = field["schema"]["type"] == "default"
         if written not in (name, read := field.get("validation_alias", name)):
-            paths = [[read]] if isinstance(read, str) else read if isinstance(read[0], list) else [read]
+            paths: list[Any]
+            if isinstance(read, str):
+                paths = [[read]]
+            elif isinstance(read[0], list):
+                paths = read
+            else:
+                paths = [read]
             field["validation_alias"] = [[written], *paths]
             self._has_new_aliases = True
 

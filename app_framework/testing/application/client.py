@@ -104,7 +104,11 @@ class _LoopTransport(httpx.BaseTransport):
 def _choose_auth(auth: tuple[str, str] | None, token: str | None) -> httpx.Auth | None:
     if auth and token:
         raise ValueError("a client has either auth or a token")
-    return BearerAuth(token) if token else httpx.BasicAuth(*auth) if auth else None
+    if token:
+        return BearerAuth(token)
+    if auth:
+        return httpx.BasicAuth(*auth)
+    return None
 
 
 def _transport(context: ApplicationContext, management: bool) -> httpx.ASGITransport:
