@@ -304,13 +304,15 @@ def is_answered(case: Mapping[str, Any], url: str) -> bool:
     """Send a request, and return whether the response has the expected content. Wait for restarting nodes."""
     found: dict[str, httpx.Response] = {}
 
-    headers = case.get("headers", {})
+    headers = {"Content-Type": "application/json", **case.get("headers", {})}
+    # A retry with an Idempotency-Key must have the bytes of the first request, and httpx would write others.
+    body = None if case.get("body") is None else json.dumps(case["body"])
 
     def answered() -> bool:
         found["last"] = httpx.request(
             case["method"],
             f"{url}{case['path']}",
-            json=case.get("body"),
+            content=body,
             headers=headers if "Cookie" in headers else ADMIN | headers,
             timeout=30,
         )
