@@ -145,10 +145,10 @@ def test_the_page_runs_nothing_that_is_not_ours(client: Client) -> None:
 
 @pytest.mark.over_budget
 def test_the_page_is_small(client: Client) -> None:
-    """With all scripts and styles that its table waits for, at most 187 kB. Vectors and branches need 7 of them."""
+    """With all files that its table waits for, at most 192 kB. Vectors and branches need 7, aggregations 2."""
     page = client.get("/studio/cubes/sales")
     files = set(re.findall(r'(?:src|href)="(/assets/[^"]+)"', page.text))
-    assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 190_000
+    assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 192_000
 
 
 @pytest.mark.parametrize(
