@@ -34,6 +34,9 @@ def keep_context_in_executor(loop: asyncio.AbstractEventLoop) -> None:
     run_plainly = loop.run_in_executor
 
     def run_in_executor(executor: Executor | None, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:
-        return run_plainly(executor, keep_context(func) if executor is None else func, *args)
+        if executor is not None:
+            return run_plainly(executor, func, *args)
+        # A wrapper of ours would be named as the place of a thread that delays the exit.
+        return run_plainly(None, copy_context().run, func, *args)
 
     vars(loop).update({"run_in_executor": run_in_executor, _IS_PREPARED: True})
