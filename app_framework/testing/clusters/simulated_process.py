@@ -61,7 +61,7 @@ class Life:
 
 
 class ProcessHost(Protocol):
-    """What the processes of a simulated cluster share."""
+    """The state that the processes of a simulated cluster share."""
 
     settings: ClusterSettings
     machine: SimulatedMachine

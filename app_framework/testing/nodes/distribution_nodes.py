@@ -39,7 +39,7 @@ D = TypeVar("D", DataCube, QueryCube)
 
 
 class NodeHelper(Protocol):
-    """What nodes need from the test that runs them. `DistributionTestHelper` describes the methods."""
+    """The services of the test that runs the nodes. `DistributionTestHelper` describes the methods."""
 
     limits: DistributionLimits
     clock: LoopClock

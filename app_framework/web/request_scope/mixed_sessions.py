@@ -73,7 +73,7 @@ def _list_parameters(dependant: Dependant) -> Iterator[tuple[object, str, Resolv
 
 
 def _select_used(sessions: frozenset[tuple[str, str]], function: object) -> Iterator[tuple[str, str]]:
-    """Of a component with both kinds of session, a function uses its own kind. A class only stores the component."""
+    """Yield the sessions that a function uses. If a component has both kinds, that is the kind of the function."""
     own = None
     if inspect.isroutine(function):
         inner = inspect.unwrap(function)

@@ -52,7 +52,7 @@ _FACTORY = re.compile(r"\w*Router|FastAPI|Starlette")
 
 
 class Effect(Enum):
-    """What a line does with an object. The values complete the sentence "line 7 … it"."""
+    """The use of an object in a line. The values complete the sentence "line 7 … it"."""
 
     INCLUDES = "includes or mounts"
     LISTS = "provides or lists"

@@ -1,4 +1,4 @@
-"""What an expression in the source code may stand for. A collection stands for all its items."""
+"""The possible values of an expression in the source code. A collection stands for all its items."""
 
 from __future__ import annotations
 
