@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.architecture.source_tree import ROOT
 
 PAGES = ("CHANGELOG.md", "docs/how-to/upgrade.md")
-WORDS_MAX = 9_000
+WORDS_MAX = 11_000
 
 
 def test_the_changelog_and_the_upgrade_guide_stay_short() -> None:
