@@ -63,6 +63,10 @@ class Feeds(Lifecycle):
 
     async def start(self) -> None:
         """Start all feeds. If one fails, stop the others."""
+        from app_framework.feeds.directory import DirectoryFeed, recognise_renamed_feeds
+
+        if directory_feeds := [feed for feed in self.feeds if isinstance(feed, DirectoryFeed)]:
+            await recognise_renamed_feeds(directory_feeds, are_all=True)
         begun: list[Feed] = []
         try:
             for feed in self.feeds:

@@ -13,9 +13,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Literal, cast
+from typing import IO, TYPE_CHECKING, Literal, cast
 
-from app_framework.database.database import Database
+from app_framework.database.database import Database, core_of
 from app_framework.database.errors import InvalidRowsError, RowProblem, TooManyCommitsError
 from app_framework.database.files.compression import compression_of
 from app_framework.database.files.formats import FileFormat, format_of
@@ -28,7 +28,11 @@ from app_framework.feeds import defaults
 from app_framework.feeds.batch import UNREADABLE_NUMBER
 from app_framework.feeds.feed import FeedState
 from app_framework.feeds.folder import Folder, ScannedFile
+from app_framework.feeds.former_names import FeedLocation, adopt_receipts
 from app_framework.olap.execution.row_formats import RowFormat, RowFormatError, is_row_format, read_rows
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
 
 _logger = logging.getLogger(__name__)
 
@@ -53,7 +57,7 @@ class DirectoryFeed:
     """Commits the files of a directory to a table.
 
     Args:
-        name: the name of the feed, under which committed files are recorded.
+        name: the name of the feed. With another name, it still recognises the files that it has committed.
         table: the table that receives the rows.
         folder: the directory with the files.
         database: the database with the table.
@@ -83,6 +87,7 @@ class DirectoryFeed:
         Raises:
             DatabaseError: when the records of committed files cannot be read.
         """
+        await recognise_renamed_feeds([self], are_all=False)
         # If files are moved, only few committed ones are left, and those are simply read again.
         if self._rules.afterwards == "keep":
             for receipt in await self._database.receipts(self.name).wait():
@@ -253,6 +258,21 @@ class DirectoryFeed:
 
     def __repr__(self) -> str:
         return f"<DirectoryFeed {self.name!r}: {self._folder.path}/{self._folder.pattern} into {self.table!r}>"
+
+
+async def recognise_renamed_feeds(feeds: Sequence[DirectoryFeed], *, are_all: bool) -> None:
+    """Give the feeds of a database the receipts of their former names. See `adopt_receipts`."""
+    core = core_of(feeds[0]._database)
+
+    def adopt(cursor: Cursor) -> None:
+        core.snapshots.prepare_ledger()
+        locations = [
+            FeedLocation(feed.name, feed.table, str(feed._folder.path.resolve()), feed._folder.pattern)
+            for feed in feeds
+        ]
+        adopt_receipts(cursor, locations, are_all=are_all)
+
+    await core.submit_commit_job(adopt).wait()
 
 
 def _describe_problems(error: InvalidRowsError | RowFormatError) -> list[Mapping[str, object]]:

@@ -107,6 +107,6 @@ class FeedProperties(FileProperties):
 
 
 class FeedsProperties(ConfigProperties, prefix=""):
-    """The feeds by name. A feed of files records committed files under its name."""
+    """The feeds by name. A renamed feed still recognises the files that it has committed."""
 
     feeds: dict[str, FeedProperties] = Field(default_factory=dict, description="Feeds by name.")
