@@ -41,6 +41,8 @@ from app_framework.database.model.schema import Column
 
 SyntaxTree = dict[str, object]
 MEMORY = ":memory:"
+STORAGE_VERSION = "v2.0.0"
+"""The format of database files. A newer DuckDB would choose one that the previous release may be unable to open."""
 FETCHED_AT_ONCE = 4_096
 """The number of rows that are converted to Python values at a time, which takes about five milliseconds."""
 PARSED_MAX = 200
@@ -111,6 +113,8 @@ class Engine:
             "allow_community_extensions": False,
             # Makes `x // 0` and `x % 0` null, like `x / 0` (see expression.py).
             "error_on_division_by_zero": False,
+            # Applies to new files, also to the copies that ATTACH creates. An existing file keeps its version.
+            "storage_compatibility_version": STORAGE_VERSION,
         }
         self.threads = threads or data_threads(memory_limit)
         self.memory_limit = memory_limit or data_memory_bytes()
