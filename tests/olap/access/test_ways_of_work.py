@@ -493,7 +493,7 @@ WAYS = {
         for way in ("constructor", "@runner", "@scheduled", "@background_task")
     },
     "WebSocket": read_socket,
-    "streamed answer": lambda _, client: client.get("/stream").json(),
+    "streaming response": lambda _, client: client.get("/stream").json(),
     "actuator endpoint": lambda _, client: client.get("/actuator/spend").raise_for_status().json()["spend"],
     "gauge": read_gauge,
     "health indicator": probe,
