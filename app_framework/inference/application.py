@@ -11,6 +11,7 @@ from app_framework.database.model.schema import Table
 from app_framework.inference.column_fields import add_columns
 from app_framework.inference.declarations import Declarations, find_percentages, read_file_declarations
 from app_framework.inference.main_date import guess_main_date
+from app_framework.inference.main_table import choose_main_table
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, infer_cube
 from app_framework.inference.profile import Reader, TableProfile, profile_table
 from app_framework.inference.references import (
@@ -18,7 +19,6 @@ from app_framework.inference.references import (
     REFERRED_TABLES_MAX,
     FoundReference,
     RejectedReference,
-    base_table,
     find_references,
     list_rejected,
     reach_tables,
@@ -92,7 +92,7 @@ async def infer_with_declarations(
         roles = [find_roles(reader, table, known[table.name]) for table in tables]
         references = find_references(reader, roles, declared, {table.name: table.key for table in tables})
         study = TableStudy(tables, roles, known)
-        return build_application(reader, database, study, references, base_table(roles, references).profile.name)
+        return build_application(reader, database, study, references, choose_main_table(reader, roles, references))
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
     if found := [
@@ -121,7 +121,7 @@ def build_application(
     cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
     add_trees(reader, cube, referred)
     add_columns(cube, base, referred, known)
-    cube = guess_main_date(cube, base, referred)
+    cube = guess_main_date(reader, cube, base, referred, references)
     used = {cube.name, *(referred_table.table.profile.name for referred_table in referred)}
     for name in sorted(reach_tables(references, cube.name) - used):
         cube.omitted[f"{name}.*"] = f"beyond {REFERRED_TABLES_MAX} tables or {PATH_LENGTH_MAX} joins in a row"

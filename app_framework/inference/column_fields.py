@@ -10,7 +10,7 @@ from app_framework.inference.column_words import caption
 from app_framework.inference.corrections import list_hierarchies
 from app_framework.inference.declarations import Declarations
 from app_framework.inference.field_names import FieldNames, choose_heading
-from app_framework.inference.model import InferredCube, ReferredTable, TableRoles
+from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, declare_part
 from app_framework.inference.roles import SPREADSHEET_DATE, ColumnRole, Use
 from app_framework.olap.builder.cube_builder import RESERVED
 from app_framework.olap.model.calendar import PARTS, STANDARD
@@ -100,7 +100,7 @@ class _ColumnAdder:
             self._add_level(dimension, f"{hierarchy} values", name, level)
         else:
             name = self._names.choose(stem, owner="" if table.path else column.name)
-            level = {"column": text, "caption": shown}
+            level = {"column": text, "caption": shown, **declare_part(role, role)}
             self._add_level(self._find_heading(table), hierarchy, name, level)
         return name, level
 

@@ -1,46 +1,122 @@
-"""The main date of an inferred cube. Pages begin with the first date of a cube, so it is a matter of order alone."""
+"""The main date of an inferred cube. Pages begin with the first date of a cube, unless it declares `trends: false`."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
-from itertools import islice
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from app_framework.inference.corrections import CorrectionError, list_hierarchies
+from app_framework.inference.event_dates import (
+    EVIDENCE_MIN,
+    find_this_year,
+    find_years,
+    has_several_periods,
+    is_named_as_own,
+    list_dates,
+    weigh_evidence,
+)
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles
-from app_framework.inference.roles import SPREADSHEET_DATE, ColumnRole, Use
+from app_framework.inference.profile import Reader
+from app_framework.inference.references import FoundReference
+from app_framework.inference.roles import ColumnRole, Use
+from app_framework.olap.date_levels import read_named_part
+from app_framework.olap.model.definition import HierarchyDefinition
+
+NO_DATE = "(none)"
+"""The choice of no main date. No inferred level has such a name."""
+OUTDATED_YEARS = 10
+"""The years by which a date of the main table must end before another one to be passed over, as birthdays are."""
 
 
-def guess_main_date(cube: InferredCube, base: TableRoles, referred: Sequence[ReferredTable]) -> InferredCube:
-    """Return a cube that begins with a date of its main table, or else of the table that is nearest to it in rows.
+@dataclass(frozen=True, slots=True)
+class _Date:
+    """A column of dates or years, with its place in the cube."""
 
-    There are fewer drivers than races, so race results run along the days of the races and not along birthdays.
-    """
-    if _list_dates(base) or any(part_role.part == "year" for part_role in base.having(Use.PART)):
+    table: ReferredTable
+    role: ColumnRole
+    level: str  # the name of its first level
+
+    @property
+    def is_stray_year(self) -> bool:
+        """Whether it is a column of years whose name may say of what, such as `model_year`."""
+        return self.role.role is Use.PART and not read_named_part(self.role.column.label)
+
+
+def guess_main_date(
+    reader: Reader,
+    cube: InferredCube,
+    base: TableRoles,
+    referred: Sequence[ReferredTable],
+    references: Sequence[FoundReference],
+) -> InferredCube:
+    """Return a cube that begins with the date on which its rows happened, or without a date if none says that."""
+    dates = [*_locate_dates(cube, [ReferredTable(base, (), ()), *referred])]
+    usable = [found for found in dates if has_several_periods(found.table.table, found.role)]
+    own = _choose_own_date([found for found in usable if not found.table.path])
+    joined = [found for found in usable if found.table.path]
+    named = [found for found in joined if is_named_as_own(found.table.table, found.role)]
+    if own and not (own.is_stray_year and named):
+        return cube if own is dates[0] else _lead_with_level(cube, own.level, "the main date: it is in the main table")
+    if not joined:
         return cube
-    dated = [(referred_table, role) for referred_table in referred for role in _list_dates(referred_table.table)]
-    if not dated:
-        return cube
-    nearest, role = min(dated, key=lambda pair: abs(pair[0].table.profile.rows - base.profile.rows))
-    name = _find_calendars(cube)[nearest.table.write_date(role, nearest.expression(role.column))]
-    reason = f"the main date: of the tables with dates, {nearest.table.profile.name} is nearest in rows"
-    led = _lead_with(cube, name, reason)
+    weights = {
+        table.path: weigh_evidence(reader, base, table, references)
+        for table in referred
+        if any(found.table is table for found in named or joined)
+    }
+    events = named or [found for found in joined if weights[found.table.path] >= EVIDENCE_MIN]
+    if not events:
+        return _drop_main_date(cube, "no main date: the joined dates seem to describe people or things, not events")
+    main = max(events, key=lambda found: (found.role.role is not Use.PART, weights[found.table.path]))
+    led = _lead_with_level(cube, main.level, f"the main date: the rows of {main.table.table.profile.name} are events")
     # The hours of a single day are no calendar, but they are still a good first view.
-    hours = dict(islice(cube.dimensions.items(), 1 if base.having(Use.DATE) else 0))
+    first = cube.definition.dimensions[0]
+    hours = {first.name: cube.dimensions[first.name]} if _has_only_hours(first.hierarchies[0]) else {}
     return replace(led, dimensions=hours | led.dimensions)
 
 
+def _has_only_hours(hierarchy: HierarchyDefinition) -> bool:
+    return hierarchy.date is not None and hierarchy.levels[0].text.startswith("hour(")
+
+
+def _locate_dates(cube: InferredCube, tables: Sequence[ReferredTable]) -> Iterator[_Date]:
+    """Yield the dates of some tables in the order of the cube."""
+    columns: dict[str, tuple[ReferredTable, ColumnRole]] = {}
+    for table in tables:
+        for role in list_dates(table.table):
+            columns[table.table.write_date(role, table.expression(role.column))] = table, role
+    for dimension in cube.definition.dimensions:
+        for hierarchy in dimension.hierarchies:
+            first = hierarchy.levels[0]
+            found = columns.pop(hierarchy.date or first.text, None) if first.visible else None
+            if found and not _has_only_hours(hierarchy):
+                yield _Date(*found, first.name)
+
+
+def _choose_own_date(dates: Sequence[_Date]) -> _Date | None:
+    """Return the first of the main table's dates that is not outdated. Whole dates come before stray years."""
+    ends = {found.level: find_years(found.role)[1] for found in dates}
+    latest = max((end for end in ends.values() if end <= find_this_year()), default=0)
+    current = [found for found in dates if ends[found.level] > latest - OUTDATED_YEARS]
+    return min(current, key=lambda found: found.is_stray_year, default=None)
+
+
 def choose_main_date(cube: InferredCube, level: str) -> InferredCube:
-    """Return a cube that begins with the date that has a level.
+    """Return a cube that begins with the date that has a level, or without a date for `NO_DATE`.
 
     Raises:
         CorrectionError: the cube has no such level.
     """
-    reason = "the main date, chosen in the Studio"
+    if level == NO_DATE:
+        return _drop_main_date(cube, "no main date, as chosen in the Studio")
+    return _lead_with_level(cube, level, "the main date, chosen in the Studio")
+
+
+def _lead_with_level(cube: InferredCube, level: str, reason: str) -> InferredCube:
     for dimension in cube.definition.dimensions:
         for hierarchy in dimension.hierarchies:
             for found in (candidate for candidate in hierarchy.levels if candidate.name == level):
-                if calendar := _find_calendars(cube).get(found.text):
+                if calendar := _find_calendars(cube).get(hierarchy.date or found.text):
                     return _lead_with(cube, calendar, reason)
                 body = cube.dimensions[dimension.name]
                 if "hierarchies" in body and dimension.name not in _find_calendars(cube).values():
@@ -49,12 +125,6 @@ def choose_main_date(cube: InferredCube, level: str) -> InferredCube:
                 ordered = replace(cube, dimensions=cube.dimensions | {dimension.name: body})
                 return _lead_with(ordered, dimension.name, reason)
     raise CorrectionError(f"The cube has no date {level!r}.")
-
-
-def _list_dates(table: TableRoles) -> list[ColumnRole]:
-    """Return the dates of a table that have more than one day."""
-    dates = (role for role in table.roles.values() if role.role is Use.DATE or role.reason == SPREADSHEET_DATE)
-    return [date for date in dates if str(date.column.low)[:10] != str(date.column.high)[:10]]
 
 
 def _find_calendars(cube: InferredCube) -> dict[str, str]:
@@ -66,6 +136,14 @@ def _find_calendars(cube: InferredCube) -> dict[str, str]:
 
 
 def _lead_with(cube: InferredCube, name: str, reason: str) -> InferredCube:
-    reasons = {path: text for path, text in cube.reasons.items() if not text.startswith("the main date")}
     dimensions = {name: cube.dimensions[name], **cube.dimensions}
-    return replace(cube, dimensions=dimensions, reasons=reasons | {("dimensions", name): reason})
+    reasons = _list_other_reasons(cube) | {("dimensions", name): reason}
+    return replace(cube, dimensions=dimensions, reasons=reasons, _has_trends=True)
+
+
+def _drop_main_date(cube: InferredCube, reason: str) -> InferredCube:
+    return replace(cube, reasons=_list_other_reasons(cube) | {("trends",): reason}, _has_trends=False)
+
+
+def _list_other_reasons(cube: InferredCube) -> dict[tuple[str, ...], str]:
+    return {path: text for path, text in cube.reasons.items() if not text.startswith(("the main date", "no main date"))}

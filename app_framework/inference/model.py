@@ -15,7 +15,9 @@ from app_framework.inference.column_words import AMOUNTS, caption, has_word, is_
 from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choose_heading
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
-from app_framework.inference.roles import SPREADSHEET_DATE, ColumnRole, Use, find_roles
+from app_framework.inference.roles import SPREADSHEET_DATE, ColumnRole, Use, find_roles, find_stem
+from app_framework.olap.date_levels import read_named_part
+from app_framework.olap.model.calendar import STANDARD
 from app_framework.olap.model.definition import CubeDefinition, read_cube
 
 PERCENTAGES = "written with a percent sign"
@@ -56,6 +58,7 @@ class InferredCube:
     _aliases: dict[str, list[str]] = field(default_factory=dict)  # the fields for which each further name stands
     _time_zone: str = ""
     _base: str = ""  # its base table, if the user has chosen another one
+    _has_trends: bool = True  # false if none of its dates is the main one
 
     @property
     def definition(self) -> CubeDefinition:
@@ -68,7 +71,8 @@ class InferredCube:
         zone = {"time-zone": self._time_zone} if self._time_zone else {}
         aliases = {alias: names[0] if len(names) == 1 else names for alias, names in self._aliases.items() if names}
         fields = {"dimensions": self.dimensions, "measures": self.measures}
-        return {"caption": self.caption, **zone, **fields, **({"aliases": aliases} if aliases else {})}
+        trends = {} if self._has_trends else {"trends": False}
+        return {"caption": self.caption, **zone, **trends, **fields, **({"aliases": aliases} if aliases else {})}
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +187,8 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
     """Return the fields that an analyst would look at first. `add_columns` adds all others."""
     builder = _Builder(base)
     hierarchies = find_hierarchies(reader, base.profile, _list_level_columns(base))
-    periods = list(builder.periods()) or list(builder.referred_dates(referred))[:1]
+    periods = list(builder.periods())
+    borrowed = [] if periods else list(builder.referred_dates(referred))[:1]
     dimensions = [*periods, *map(builder.levels, hierarchies), *map(builder.referred, referred)]
     dimensions += (
         replace(builder.levels((column_role,)), caption=f"{_write_caption(column_role.column)} values")
@@ -192,7 +197,7 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
     opening = _choose_opening_dimension(dimensions)
     dimensions.sort(key=lambda dimension: (dimension is not opening, _ORDER.index(dimension.role)))
     cube = builder.cube
-    for dimension in dimensions:
+    for dimension in [*dimensions, *borrowed]:  # `guess_main_date` decides whether a joined date comes first
         if dimension.document:
             name = choose_heading(dimension.caption, cube.dimensions)
             cube.dimensions[name] = dimension.document
@@ -289,7 +294,10 @@ class _Builder:
         if calendar:
             levels = [part for part in parts if calendar[part.part] is part]
             names = [self.names.name_column(level.column.name) for level in levels]
-            document = {name: _declare_level(level.column) for name, level in zip(names, levels, strict=True)}
+            document = {
+                name: _declare_level(level.column) | declare_part(level, levels[0])
+                for name, level in zip(names, levels, strict=True)
+            }
             reasons: dict[Path, str] = {
                 ("levels", name): level.reason for name, level in zip(names, levels, strict=True)
             }
@@ -344,7 +352,7 @@ class _Builder:
         """Return the dimension of a second year, or of the hours of a time."""
         column = part.column
         name = column.name
-        level = _declare_level(column)
+        level = _declare_level(column) | declare_part(part, part)
         members = column.distinct
         if part.part in ("clock", "time"):
             text = f"{quote(name)} // 100" if part.part == "clock" else f"hour({quote(name)})"
@@ -469,6 +477,21 @@ def _write_inner_caption(column: ColumnProfile) -> str:
 def _declare_level(column: ColumnProfile) -> dict[str, str]:
     """Return a level with the values of a column as its members."""
     return {"column": column_text(column.name), "caption": _write_caption(column)}
+
+
+def declare_part(role: ColumnRole, year: ColumnRole) -> dict[str, str]:
+    """Return the key that makes a column a part of the date that begins with a column of years.
+
+    Pages know a column `year` by its name. `order_month` belongs to `order_year`, but not to `birth_year`, and the
+    months of a fiscal year are not those of the calendar.
+    """
+    if year.part != "year" or role.part not in STANDARD:
+        return {}
+    if year.column.type.family == "integer" and read_named_part(column_text(year.column.name)) == "year":
+        return {}
+    stem = find_stem(year.column)
+    is_own = role is year or (find_stem(role.column) == stem and "fiscal" not in stem)
+    return {"part": role.part} if is_own else {}
 
 
 def _shown(name: str) -> str:

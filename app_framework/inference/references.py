@@ -1,4 +1,4 @@
-"""References between the tables of several files, and the table whose rows the cube counts."""
+"""References between the tables of several files."""
 
 # ruff: noqa: S608 - names are quoted
 
@@ -162,13 +162,6 @@ def _reject(
 
 def _describe_share(share: float) -> str:
     return f"only {max(1, floor(100 * share))}% of the values are found" if share else "none of the values is found"
-
-
-def base_table(tables: Sequence[TableRoles], references: Iterable[FoundReference]) -> TableRoles:
-    """Return the table from which most others can be reached; the longest of them."""
-    known = list(references)
-
-    return max(tables, key=lambda table: (len(reach_tables(known, table.profile.name)), table.profile.rows))
 
 
 def referred_tables(

@@ -113,6 +113,11 @@ def _part(column: ColumnProfile) -> ColumnRole | None:
     return None
 
 
+def find_stem(column: ColumnProfile) -> tuple[str, ...]:
+    """Return the words of a column's name without those for parts of dates: `order` for `order_year`."""
+    return tuple(word for word in column.words if word not in _PARTS)
+
+
 def _text(column: ColumnProfile) -> ColumnRole:
     is_varied = column.distinct > 0.5 * column.rows
     # The last word says what a text is: the state of an address is no address.

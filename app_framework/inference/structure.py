@@ -10,7 +10,8 @@ from app_framework.database.model.schema import Reference, ReferenceSyntaxError
 from app_framework.errors import near_matches
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, build_application
 from app_framework.inference.corrections import CorrectionError
-from app_framework.inference.references import FoundReference, base_table, reach_tables
+from app_framework.inference.main_table import choose_main_table
+from app_framework.inference.references import FoundReference, reach_tables
 
 
 def change_references(
@@ -66,7 +67,9 @@ async def restructure(
     assert study is not None
     if not main_table:
         present = application.cube.definition.base
-        best = base_table(study.roles, references).profile.name
+        best = await database.submit_job(
+            lambda reader: choose_main_table(reader, study.roles, references), INFERENCE_S_MAX
+        ).wait()
         is_new = present in reach_tables(references, best) - reach_tables(application.references, best)
         main_table = best if is_new else present
     if main_table not in application.profiles:

@@ -6,10 +6,12 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from math import isfinite
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.text.relative_period import span_of
-from app_framework.olap.model.calendar import PARTS
+from app_framework.olap.model.calendar import PARTS, STANDARD, read_part
 from app_framework.olap.query import AtPath, Between
 
 if TYPE_CHECKING:
@@ -103,7 +105,10 @@ class DayLevels:
         if not self.parts:
             day = members[0].date() if isinstance(members[0], datetime) else members[0]
             return span_of(day, self.unit)[1] if isinstance(day, date) else None
-        known = {part: member for (part, _), member in zip(self.parts, members, strict=True)}
+        known: dict[str, Any] = {
+            part: int(member) if isinstance(member, float | Decimal) and isfinite(member) else member
+            for (part, _), member in zip(self.parts, members, strict=True)
+        }
         try:
             if "week" in known:
                 weekday = _DAY_NAMES.index(known["dayname"]) + 1 if "dayname" in known else known.get("isodow", 7)
@@ -123,6 +128,25 @@ def _span(day: date, unit: str) -> tuple[date, date]:
     return date.fromisocalendar(year, 1, 1), date.fromisocalendar(year + 1, 1, 1) - timedelta(1)
 
 
+def read_named_part(column: str) -> str:
+    """Return the part of a date for which a column is taken because of its name alone, or an empty text.
+
+    >>> read_named_part("Year"), read_named_part("d_moy"), read_named_part("fiscal_year")
+    ('year', 'month', '')
+    """
+    found = _COLUMN.fullmatch(_normalize(column))
+    part = found["part"].replace("_", "") if found else ""
+    part = _SAME.get(part, part)
+    # Columns number their weeks and name their months in many ways.
+    return part if part in STANDARD else ""
+
+
+def _normalize(text: str) -> str:
+    """Return an expression in one spelling. Quoted names lose their quotes and spaces."""
+    plain = re.sub(r'"([^"]*)"', lambda name: re.sub(r"\W", "_", name[1]), text)
+    return " ".join(plain.lower().split()).replace(" (", "(")
+
+
 class DateLevels:
     """Finds the levels of a model on which relative periods can be filtered.
 
@@ -133,8 +157,8 @@ class DateLevels:
         self.model = model
         # The levels of a query cube read an empty table; their definitions have the expressions of the data cubes.
         dimensions = model.definition.dimensions if model.definition else ()
-        self._origins = {
-            f"{dimension.name}.{hierarchy.name}.{level.name}": level.origin
+        self._definitions = {
+            f"{dimension.name}.{hierarchy.name}.{level.name}": (hierarchy, level)
             for dimension in dimensions
             for hierarchy in dimension.hierarchies
             for level in hierarchy.levels
@@ -151,7 +175,8 @@ class DateLevels:
 
     def expression_of(self, level: Level) -> str:
         """Return the expression of a level over the rows."""
-        return self._origins.get(level.full_name) or level.expression.text
+        known = self._definitions.get(level.full_name)
+        return (known[1].origin if known else "") or level.expression.text
 
     def find_span(self, level: Level) -> str:
         """Return the unit that each member of a level of dates or times stands for; "" for other levels."""
@@ -195,32 +220,46 @@ class DateLevels:
             part = self.read_part(definition)
             if part is None or own is None or part[1] != own[1] or part[0] not in _STEPS.get(unit, ()):
                 break
+            if self._read_stored_part(hierarchy.levels[0]) and not self._read_stored_part(definition):
+                break  # a column `month` need not be a month of a declared year, such as a fiscal one
             unit = _STEPS[unit][part[0]]
             parts.append((part[0], unit))
         return DayLevels(hierarchy.levels[: len(parts)], unit, tuple(parts)) if unit in _UNITS else None
 
     def read_part(self, level: Level) -> tuple[str, str] | None:
-        """Return the part of a date that a level is, and the date; "" if the level is a column named after the part."""
+        """Return the part of a date that a level is, and the date; "" if a column stores the part."""
+        if stored := self._read_stored_part(level):
+            return stored, ""
         text = self._spelling(level)
-        found = next(filter(None, (pattern.fullmatch(text) for pattern in (*_COMPUTED, _COLUMN))), None)
-        if found is None:
-            return None
-        part = found["part"].replace("_", "")
-        of = found.groupdict().get("of", "")
+        found = next(filter(None, (pattern.fullmatch(text) for pattern in _COMPUTED)), None)
+        computed = (found["part"], found["of"]) if found else self._read_converted_part(level)
+        part, of = computed or (read_named_part(text), "")
+        part = part.replace("_", "")
         part = _SAME.get(part, part)
-        is_text = part.endswith("name")
-        # Columns number their weeks and name their months in many ways.
-        is_known = part in PART_VALUES if of else part in ("year", "quarter", "month", "day")
-        return (part, of) if is_known and level.type.family == ("text" if is_text else "integer") else None
+        family = "text" if part.endswith("name") else "integer"
+        return (part, of) if part in PART_VALUES and level.type.family == family else None
+
+    def _read_stored_part(self, level: Level) -> str:
+        known = self._definitions.get(level.full_name)
+        return known[1].part if known else ""
+
+    def _read_converted_part(self, level: Level) -> tuple[str, str] | None:
+        """Return the part and the date of a hierarchy whose `date` converts a text, a number or a time zone.
+
+        Other expressions over a date, such as one that is three months later, are not what a reader means by today.
+        """
+        known = self._definitions.get(level.full_name)
+        date = known[0].date if known else None
+        if date is None or (level.date and not date.startswith("timezone(")):
+            return None
+        return read_part(self._spelling(level))
 
     def _read_date(self, level: Level) -> str:
         found = re.fullmatch(_NAME, self._spelling(level))
         return found["of"] if found else ""
 
     def _spelling(self, level: Level) -> str:
-        """Return the expression of a level in one spelling. Quoted names lose their quotes and spaces."""
-        text = re.sub(r'"([^"]*)"', lambda name: re.sub(r"\W", "_", name[1]), self.expression_of(level))
-        return " ".join(text.lower().split()).replace(" (", "(")
+        return _normalize(self.expression_of(level))
 
 
 def _rank_unit(levels: DayLevels) -> int:

@@ -136,7 +136,7 @@ _CUBE = {
             "auto": {"type": "boolean"}, "dimensions": DIMENSIONS, "measures": measure_schema(),
             "aggregates": _AGGREGATES, "calendars": {"type": "array", "items": _TEXT},
             "aliases": _build_mapping_schema({"type": ["string", "array"], "items": _TEXT}), "time-zone": _TEXT,
-            "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
+            "trends": {"type": "boolean"}, "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
         }),
     ]
 }  # fmt: skip

@@ -50,6 +50,7 @@ class FieldTraits:
     levels: Mapping[str, Mapping[str, object]] = field(default_factory=dict)  # by full name
     measures: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
     dates: tuple[CubeDate, ...] = ()
+    has_main_date: bool = True  # whether pages begin with the first of the dates
 
 
 def find_traits(manager: Manager, cube: str) -> FieldTraits:
@@ -88,7 +89,8 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest), days))
         for level in members[key]:
             traits[level.full_name]["date"] = last.full_name
-    return FieldTraits(traits, _find_sources(model), tuple(described))
+    has_main_date = model.definition is None or model.definition.trends
+    return FieldTraits(traits, _find_sources(model), tuple(described), has_main_date)
 
 
 def _has_whole_days(level: Level) -> bool:
@@ -111,7 +113,7 @@ def _write_day(levels: DayLevels) -> str:
     """Return the first day of a row's finest unit as an expression over levels."""
     if not levels.parts:
         return f"CAST({quote(levels.levels[0].full_name)} AS DATE)"
-    known = {part: quote(level.full_name) for (part, _), level in zip(levels.parts, levels.levels, strict=True)}
+    known = {part: _write_member(level) for (part, _), level in zip(levels.parts, levels.levels, strict=True)}
     if "week" in known:
         weekday = known.get("isodow") or (
             _number_names(known["dayname"], "weekday_name") if "dayname" in known else "1"
@@ -124,6 +126,11 @@ def _write_day(levels: DayLevels) -> str:
     if "dayofyear" in known:
         first = f"CAST({first} + to_days(CAST({known['dayofyear']} - 1 AS INTEGER)) AS DATE)"
     return f"TRY({first})"  # columns may have a month 0 for "unknown"
+
+
+def _write_member(level: Level) -> str:
+    name = quote(level.full_name)
+    return f"CAST({name} AS BIGINT)" if level.type.family in ("decimal", "float") else name
 
 
 def _number_names(level: str, part: str) -> str:

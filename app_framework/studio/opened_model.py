@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import ModelError
 from app_framework.inference.corrections import CorrectionError, FieldSettings, correct_cube, list_fields
-from app_framework.inference.main_date import choose_main_date
+from app_framework.inference.main_date import NO_DATE, choose_main_date
 from app_framework.inference.own_fields import OwnDefinition, PageFormula, add_own_fields, describe_field, list_owners
 from app_framework.inference.references import RejectedReference
 from app_framework.inference.saved_application import save_application
@@ -183,7 +183,8 @@ class OpenedModel:
                 raise CorrectionError(f"The cube has no field {'.'.join(correction.path)!r}.")
             model = _apply_settings(model, correction)
         if corrections.main_date is not None:
-            if not any(corrections.main_date in calendar.names for calendar in find_traits(manager, cube.name).dates):
+            names = [name for calendar in find_traits(manager, cube.name).dates for name in calendar.names]
+            if corrections.main_date not in (NO_DATE, *names):
                 raise CorrectionError(f"The cube has no date {corrections.main_date!r}.")
             model = replace(model, main_date=corrections.main_date.rpartition(".")[2])
         described = manager.describe(cube.name)
@@ -226,7 +227,7 @@ async def _correct_structure(model: _Model, corrections: Corrections, running: C
     inferred = await restructure(running.database, before, references, main_table)
     known = [*model.removed, *(link.reference for link in before.references)]
     removed = tuple(reference for reference in known if all(reference != link.reference for link in references))
-    is_gone = all(level.name != model.main_date for level in inferred.cube.definition.levels)
+    is_gone = model.main_date not in (NO_DATE, *(level.name for level in inferred.cube.definition.levels))
     main_date = "" if is_gone and corrections.main_date is None else model.main_date
     return replace(model, inferred=inferred, main_table=main_table, main_date=main_date, removed=removed)
 

@@ -78,12 +78,12 @@ def _choose_levels(dimensions: Sequence[Fields]) -> list[str]:
 async def find_spans(manager: Manager, fields: Fields, access: AccessCheck) -> dict[str, Mapping[str, object]]:
     """Return the days with data for each date of a cube. A date without any is left out, as is one that fails."""
     name = fields["name"]
-    if not fields["dates"] or not access.allows("POST", f"/cubes/{name}/query"):
+    dates = [*fields["dates"], *fields.get("other_dates", ())]
+    if not dates or not access.allows("POST", f"/cubes/{name}/query"):
         return {}
     traits = find_traits(manager, name)
     readers = [
-        CalendarReader(manager.cube(name), traits, calendar["name"], fields["limits"], access)
-        for calendar in fields["dates"]
+        CalendarReader(manager.cube(name), traits, calendar["name"], fields["limits"], access) for calendar in dates
     ]
     found = await asyncio.gather(*(reader.read_coverage() for reader in readers))
-    return {calendar["name"]: span.describe() for calendar, span in zip(fields["dates"], found, strict=True) if span}
+    return {calendar["name"]: span.describe() for calendar, span in zip(dates, found, strict=True) if span}

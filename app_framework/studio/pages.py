@@ -237,6 +237,16 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
         formula = {"formula": measure["expression"]} if measure["kind"] == "formula" else {}
         return {**own, **formula, **traits.measures.get(measure["name"], {})}
 
+    dates = [
+        {
+            "name": names[date.level],
+            "names": date.names,
+            "unit": date.unit,
+            "day": date.day,
+            "days": names.get(date.days),
+        }
+        for date in traits.dates
+    ]
     return {
         "name": cube["name"],
         "caption": cube["caption"],
@@ -266,16 +276,8 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
         ],
         "measures": [describe_measure(measure) for measure in cube["measures"]],
         "aggregations": cube.get("aggregations") or describe_aggregations(AGGREGATIONS, cube),  # for user code
-        "dates": [
-            {
-                "name": names[date.level],
-                "names": date.names,
-                "unit": date.unit,
-                "day": date.day,
-                "days": names.get(date.days),
-            }
-            for date in traits.dates
-        ],
+        "dates": dates if traits.has_main_date else [],  # the main one first
+        **({} if traits.has_main_date else {"other_dates": dates}),
     }
 
 

@@ -476,6 +476,10 @@ class DimensionBuilder:
             text = f"a level cannot have members of type {value.type.name}; take a part of it."
             self._reader.add(definition.path, "TYPE_MISMATCH", text)
             return None
+        if definition.part and value.type.family not in ("integer", "decimal", "float"):
+            text = f"a column with the part `{definition.part}` has numbers, not values of type {value.type.name}."
+            self._reader.add(definition.path, "TYPE_MISMATCH", text)
+            return None
         value = _cast_enum_to_text(value)
         self._reader.check_format(definition.format, value.type, (*definition.path[:-1], "format"))
         return Level(

@@ -54,6 +54,7 @@ class LevelDefinition:
     calendar: str = ""  # in a query cube, the full name of the date to whose calendar it belongs
     is_listed: bool = False  # whether its members are then read from a calendar table, not computed from the day
     period: PeriodTraits | None = None  # in a query cube, what its data cubes have found in a calendar table
+    part: str = ""  # the part of a date that its column has, such as ``year``, if the model declares one
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +142,7 @@ class CubeDefinition:
         calendars: the referenced tables that are calendars; None to recognise them by their rows and names.
         aliases: further names that queries may use, each with the level or measure that it stands for, or one of each.
         time_zone: the time zone of queries that name none; an empty text for UTC.
+        trends: whether pages begin with trends along its first date. Without them, the reader chooses a date.
 
     >>> CubeDefinition.of("flights", base="flights", dimensions={"Carrier": ["carrier"]},
     ...                   measures={"flights": {"count": "*"}})
@@ -163,6 +165,7 @@ class CubeDefinition:
     calendars: tuple[str, ...] | None = None
     aliases: tuple[tuple[str, tuple[str, ...]], ...] = ()
     time_zone: str = ""
+    trends: bool = True
 
     @property
     def levels(self) -> tuple[LevelDefinition, ...]:

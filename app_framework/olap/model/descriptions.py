@@ -21,6 +21,7 @@ CUBE = {
     "auto": "Derives further levels and measures from the columns of the base table.",
     "aliases": "Further names for queries, each with the level or measure that it stands for, or one of each.",
     "time-zone": "Time zone of queries that name none, such as Europe/Vienna. Default: UTC.",
+    "trends": "With `false`, pages begin without a date. By default, their trends follow the first date of the cube.",
     "calendars": "The referenced tables that are calendars. By default, their rows and names decide.",
     "dimensions": "Dimensions by name, by which queries group and filter: `Place: [country, city]`.",
     "facts": "Has no effect.",
@@ -47,7 +48,7 @@ LEVEL = {
     "expression": "SQL expression that computes the members from columns.",
     "of": "Measure whose values are the members of this level.",
     "order": "Order of the members: a list of those that come first, or `by` and `descending`.",
-    "part": "Part of the hierarchy's date that this level has, such as `month`.",
+    "part": "Part of the hierarchy's date that this level has, such as `month`. Beside `column`: the part it stores.",
     "per": "Levels for each member of which the measure `of` is computed, such as `customer`.",
 }
 ORDER = {

@@ -108,7 +108,9 @@ def lacks(document: object, key: str) -> bool:
     return not any(near_matches(str(other), (key,)) for other in document if other != key)
 
 
-CUBE_KEYS = ("auto", "dimensions", "measures", "aggregates", "calendars", "facts", "aliases", "time-zone", *TEXTS)
+CUBE_KEYS = (
+    "auto", "dimensions", "measures", "aggregates", "calendars", "facts", "aliases", "time-zone", "trends", *TEXTS,
+)  # fmt: skip
 
 
 def read_model(
@@ -196,6 +198,7 @@ class ModelReader(ShapeReader):
             self._read_calendars(entries, (*path, "calendars")),
             tuple(self._read_aliases(entries, path).items()),
             self._read_time_zone(entries, path),
+            self.flag(entries, "trends", path, default=True),
         )
 
     def _read_aliases(self, entries: Mapping[str, object], path: ConfigurationPath) -> dict[str, tuple[str, ...]]:
@@ -421,6 +424,8 @@ class DimensionReader(ShapeReader):
         sources = ("column", "expression", "part")
         entries = self.mapping(body, path, "a level", (*sources, "order", *_SHOWN))
         written = [key for key in sources if key in entries]
+        if date is None and written == ["column", "part"]:
+            return self._read_stored_part(name, entries, path)
         if len(written) != 1:
             if written or (isinstance(body, Mapping) and all(lacks(body, key) for key in sources)):
                 choice = "`column` and `expression`" if date is None else "`part`, `column` and `expression`"
@@ -433,6 +438,19 @@ class DimensionReader(ShapeReader):
         part = written[0] == "part"
         level = self._part(name, text, date, place) if part else LevelDefinition(name, text, place)
         return level and self._shown(level, entries, path)
+
+    def _read_stored_part(
+        self, name: str, entries: Mapping[str, object], path: ConfigurationPath
+    ) -> LevelDefinition | None:
+        """Read a level whose column has a part of a date, such as a column of years."""
+        column = self.text(entries, "column", path)
+        part = self.text(entries, "part", path)
+        if column is None or part is None:
+            return None
+        if part not in STANDARD:
+            self.add((*path, "part"), "UNKNOWN_PART", f"the `part` of a column is one of: {', '.join(STANDARD)}.")
+            return None
+        return self._shown(LevelDefinition(name, column, (*path, "column"), part=part), entries, path)
 
     def _measured(self, name: str, body: object, path: ConfigurationPath) -> LevelDefinition | None:
         """Read a level whose members are the values of a measure."""

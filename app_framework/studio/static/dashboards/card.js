@@ -71,7 +71,7 @@ export class Card {
     const { cube, own, shared: { where, period } } = this;
     const applying = Object.entries(where).filter(([level]) => cube.fields.get(level)?.role === "level");
     const date = dateOf(cube, period) && period.date ? period.date : own.period?.date;
-    const hasRange = Boolean(period.range) && cube.dates.length > 0;
+    const hasRange = Boolean(period.range && dateOf(cube, { date }));
     const layout = { ...own, where: { ...own.where, ...Object.fromEntries(applying) }, period: hasRange ? { ...own.period, ...(date ? { date } : {}), range: period.range } : own.period };
     const ignored = [...Object.keys(where).filter((level) => cube.fields.get(level)?.role !== "level"), ...(period.range && !hasRange ? ["the period"] : [])];
     const rest = { ...own, where: Object.fromEntries(Object.entries(own.where).filter(([level]) => !Object.hasOwn(where, level))) };
@@ -108,7 +108,7 @@ export class Card {
     const measure = layout.values.map(baseOf).find((name) => isNumeric(fields.get(name)?.type ?? "int"));
     if (!measure) throw new Error("A key figure needs a number among the values.");
     const compare = layout.period?.compare ?? this.shared.period.compare;
-    const period = this.cube.dates.length ? { ...layout.period, ...(compare ? { compare } : {}) } : {};
+    const period = this.cube.dates.length || layout.period?.date ? { ...layout.period, ...(compare ? { compare } : {}) } : {};
     const plan = await askForTrend(this.cube, layout, period, signal);
     const { queries, read } = planFigures(this.cube, { ...layout, values: [measure] }, period, plan);
     const answers = await askAll(queries, signal);

@@ -9,8 +9,8 @@ import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
 import { askForPlan } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
 
-// Returns the plan of the key figures of a layout in a period; null if the cube has no dates.
-export const askForTrend = async (cube, layout, period, signal) => (cube.dates.length ? askForPlan(cubeFor(cube, layout), { ...layout, rows: [], columns: [], period }, signal, { trend: period.grain ?? "auto" }) : null);
+// Returns the plan of the key figures of a layout in a period; null without a date.
+export const askForTrend = async (cube, layout, period, signal) => (cube.dates.length || period.date ? askForPlan(cubeFor(cube, layout), { ...layout, rows: [], columns: [], period }, signal, { trend: period.grain ?? "auto" }) : null);
 
 // Returns the layout of a pivot table with the values of a layout over time. Its total row has the key figures.
 export const withTrend = (cube, layout, period, grain) => {

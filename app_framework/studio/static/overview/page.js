@@ -109,7 +109,9 @@ const fail = (error) => {
 
 const loader = new LiveLoader(cube, one("numbers"), { load, fail, tellAway: (isAway) => say("away", isAway ? "Live updates are paused. Retrying automatically." : "") });
 const filters = new FilterBar(one("filters"), () => [cube], (where) => change({ ...state, where }));
-const control = new PeriodControl(cube, (period) => change({ ...state, period }), { withoutGrain: "Automatic grain" });
+// A cube without a main date begins to compare when the reader chooses a date.
+const choosePeriod = (period) => change({ ...state, period: !cube.dates.length && period.date && !state.period.date ? { ...period, ...COMPARED } : period });
+const control = new PeriodControl(cube, choosePeriod, { withoutGrain: "Automatic grain" });
 control.latest.checked = isHistoric(cube);
 one("filters").before(control.element);
 

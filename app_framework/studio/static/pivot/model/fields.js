@@ -1,7 +1,7 @@
 // The fields of a cube by name: those of its model, the grains of its dates, and those that a layout defines.
 import { addAggregations } from "./aggregations.js";
 import { BRANCH } from "./branches.js";
-import { grainsOf, nameOfGrain, truncate } from "../period/period.js";
+import { grainsOf, listDates, nameOfGrain, truncate } from "../period/period.js";
 import { treesOf } from "../tree/field.js";
 import { Fields } from "./derived.js";
 import { isNumeric } from "./format.js";
@@ -49,13 +49,14 @@ const findSums = (fields) => {
 };
 
 // Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
-export const fieldsOf = ({ dimensions, measures, dates = [], branches, own = {}, aggregations }, define = {}) => {
+export const fieldsOf = (cube, define = {}) => {
+  const { dimensions, measures, branches, own = {}, aggregations } = cube;
   addAggregations(aggregations);
   const all = [...levelsOf(dimensions), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
   const fields = new Fields(all.map((field) => [field.name, field]));
   for (const { field, body } of Object.values(own)) if (body) Object.assign(fields.get(field), { isOwn: true, formula: body.formula });
   const add = (field) => fields.hasPlain(field.name) || fields.set(field.name, field);
-  [...treesOf(dimensions), ...grainFields(dates, fields)].forEach(add);
+  [...treesOf(dimensions), ...grainFields(listDates(cube), fields)].forEach(add);
   // A link may show branches before the first one is created.
   if (branches) add({ name: BRANCH, id: BRANCH, role: "level", type: "string", slicing: true, visible: false, caption: "Branch", short: "Branch", dimension: "Branch" });
   for (const [name, body] of Object.entries(define)) add(definedField(name, body, fields));

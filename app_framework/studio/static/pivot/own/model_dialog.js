@@ -3,6 +3,7 @@ import { el, openForm } from "../dom.js";
 import { loadStyles } from "../style_sheets.js";
 import { baseOf } from "../model/derived.js";
 import { captionOfDate } from "../model/fields.js";
+import { listDates } from "../period/period.js";
 import { remove } from "../model/layout.js";
 import { changeModel, deleteOwn, listLinked, openMeasure, openRanges, readModel, rereadCube } from "./kept_fields.js";
 import { listJoins, makeMainChoices, makeSelect } from "./structure.js";
@@ -23,10 +24,10 @@ const suggestCaption = ({ caption, aggregation }, wanted) => {
 const makeAggregation = (cube, field, caption) => {
   const levels = [...cube.fields.values()].filter(({ name, role, visible, date, definition }) => name === field.per || (role === "level" && visible && !date && !definition));
   const kind = makeSelect(`Aggregation of ${field.caption}`, Object.entries(AGGREGATIONS), field.aggregation);
-  const level = makeSelect(`Date of ${field.caption}`, cube.dates.map((date) => [date.name, `On the last ${captionOfDate(date, cube.fields)}`]), field.level);
+  const level = makeSelect(`Date of ${field.caption}`, listDates(cube).map((date) => [date.name, `On the last ${captionOfDate(date, cube.fields)}`]), field.level);
   const per = makeSelect(`Last date of ${field.caption}`, [["", "of all rows"], ...levels.map((each) => [each.name, `of each ${each.caption}`])], field.per);
   const balance = el("div", { class: "balance", hidden: field.aggregation !== "closing" }, level, per);
-  if (!cube.dates.length) Object.assign(kind.lastChild, { disabled: true, text: "Closing balance (needs a date)" });
+  if (!listDates(cube).length) Object.assign(kind.lastChild, { disabled: true, text: "Closing balance (needs a date)" });
   let suggested = field.caption;
   kind.addEventListener("change", () => {
     const isTyped = caption.value !== suggested;

@@ -1,21 +1,25 @@
 // The parts of *Edit model* that decide which rows and dates a cube has: its main table, its main date and its joins.
 import { el } from "../dom.js";
 import { captionOfDate } from "../model/fields.js";
+import { listDates } from "../period/period.js";
+
+const NO_DATE = "(none)";
 
 export const makeSelect = (label, choices, chosen) => el("select", { "aria-label": label }, choices.map(([value, text]) => new Option(text, value, false, value === chosen)));
 
 // Returns the choices of the main table and the main date, and a function that reads what has changed.
 export const makeMainChoices = (cube, { tables, main_table: mainTable }) => {
-  const dates = cube.dates.filter(({ name }) => cube.fields.get(name).visible);
+  const dates = listDates(cube).filter(({ name }) => cube.fields.get(name).visible);
+  const mainDate = (cube.dates.length && dates[0]?.name) || NO_DATE;
   const table = makeSelect("Main table", tables.map(({ name, rows }) => [name, `${name} (${rows.toLocaleString()} ${rows === 1 ? "row" : "rows"})`]), mainTable);
-  const date = makeSelect("Main date", dates.length ? dates.map((each) => [each.name, captionOfDate(each, cube.fields)]) : [["", "None"]], dates[0]?.name);
+  const date = makeSelect("Main date", [...dates.map((each) => [each.name, captionOfDate(each, cube.fields)]), [NO_DATE, "None"]], mainDate);
   table.disabled = tables.length < 2;
-  date.disabled = dates.length < 2;
+  date.disabled = !dates.length;
   table.addEventListener("change", () => {
-    date.disabled = dates.length < 2 || table.value !== mainTable; // another table has other dates
+    date.disabled = !dates.length || table.value !== mainTable; // another table has other dates
   });
   const label = (text, select, about) => el("div", { class: "labelled" }, el("label", {}, text, select), el("small", {}, about));
-  const read = () => (table.value !== mainTable ? { mainTable: table.value } : date.selectedIndex > 0 ? { mainDate: date.value } : {});
+  const read = () => (table.value !== mainTable ? { mainTable: table.value } : date.value !== mainDate ? { mainDate: date.value } : {});
   return { read, element: el("div", { class: "model-main" }, label("Main table", table, "The cube counts its rows."), label("Main date", date, "Trends and periods follow it.")) };
 };
 

@@ -2,7 +2,7 @@
 import { el } from "../dom.js";
 import { captionOfDate } from "../model/fields.js";
 import { writeDays } from "../model/format.js";
-import { COMPARISONS, OF_LATEST, PRESETS, dateOf, grainsOf } from "./period.js";
+import { COMPARISONS, OF_LATEST, PRESETS, dateOf, grainsOf, listDates } from "./period.js";
 
 const [CUSTOM, OWN] = ["custom", "own"];
 const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
@@ -17,7 +17,7 @@ export class PeriodControl {
   // the choice of no grain, and `hasGrain: false` hides the grains. A cube without dates has a hidden control.
   // On a phone it folds into one button, unless `hasFold: false` leaves that to the page.
   constructor(cube, change, { hasGrain = true, hasFold = true, withoutGrain = "No time grain" } = {}) {
-    Object.assign(this, { cube, withoutGrain, period: {} });
+    Object.assign(this, { cube, hasGrain, withoutGrain, period: {} });
     this.set = (part) => change(Object.fromEntries(Object.entries({ ...this.period, ...part }).filter(([, value]) => value)));
     const select = (label, choose) => el("select", { "aria-label": label, title: label, onchange: ({ target }) => choose(target.value) });
     this.date = select("Date", (date) => this.#chooseDate(date));
@@ -26,10 +26,8 @@ export class PeriodControl {
     this.compare = select("Compare with", (compare) => this.set({ compare }));
     this.latest = el("input", { type: "checkbox", onchange: () => this.#chooseRange(this.#words) });
     this.anchor = el("label", { title: "Count the period from the last day with data instead of today" }, this.latest, " As of latest data");
-    this.grain.hidden = !hasGrain;
-    this.date.hidden = cube.dates.length < 2;
     this.fold = el("button", { type: "button", class: "only-small fold", "aria-expanded": false, onclick: () => this.fold.setAttribute("aria-expanded", this.fold.ariaExpanded !== "true") });
-    this.element = el("div", { class: "period", role: "group", "aria-label": "Time", hidden: !cube.dates.length, "data-testid": "period" }, hasFold && this.fold, this.date, this.range, this.grain, this.compare, this.anchor);
+    this.element = el("div", { class: "period", role: "group", "aria-label": "Time", "data-testid": "period" }, hasFold && this.fold, this.date, this.range, this.grain, this.compare, this.anchor);
     this.update({});
   }
 
@@ -37,11 +35,18 @@ export class PeriodControl {
   update(period, { zone = null } = {}) {
     const date = dateOf(this.cube, period) ?? this.cube.dates[0];
     Object.assign(this, { period: period ?? {}, zone });
+    const dates = listDates(this.cube).map((each) => [each.name, captionOfDate(each, this.cube.fields)]);
+    const choices = this.cube.dates.length ? dates : [["", "No date"], ...dates];
+    fill(this.date, choices, date?.name);
+    this.element.hidden = !dates.length;
+    this.date.hidden = choices.length < 2;
+    for (const part of [this.range, this.compare, this.anchor]) part.hidden = !date;
+    this.grain.hidden = !date || !this.hasGrain;
+    this.fold.textContent = "No date";
     if (!date) return;
     const { range, grain, compare } = this.period;
     const presets = PRESETS[date.unit];
     const own = range && !presets.includes(this.#words) ? [[OWN, this.#words ? capitalized(this.#words) : writeDays(range)]] : [];
-    fill(this.date, this.cube.dates.map((each) => [each.name, captionOfDate(each, this.cube.fields)]), date.name);
     fill(this.range, [["", "All time"], ...presets.map((words) => [words, capitalized(words)]), ...own, [CUSTOM, "Custom\u2026"]], own.length ? OWN : this.#words);
     fill(this.grain, [["", this.withoutGrain], ...grainsOf(date).map((each) => [each, `By ${each}`])], grain);
     fill(this.compare, [["", "No comparison"], ...Object.entries(COMPARISONS).map(([kind, name]) => [kind, `vs. ${name}`])], compare);
@@ -58,6 +63,7 @@ export class PeriodControl {
 
   // A date of months has no weeks, so what it lacks is dropped.
   #chooseDate(name) {
+    if (!name) return this.set({ date: null, range: null, grain: null, compare: null });
     const [before, date] = [dateOf(this.cube, this.period), dateOf(this.cube, { date: name })];
     const isLacking = PRESETS[before?.unit ?? "day"].includes(this.#words) && !PRESETS[date.unit].includes(this.#words);
     this.set({ date: name, ...(isLacking ? { range: null } : {}), ...(grainsOf(date).includes(this.period.grain) ? {} : { grain: null }) });

@@ -1,12 +1,12 @@
 // The period of a pivot table. Its grain is a level like any other, which readers may move to the columns or remove.
 import { put, remove } from "../model/layout.js";
-import { dateOf, nameOfGrain } from "./period.js";
+import { dateOf, listDates, nameOfGrain } from "./period.js";
 
 const levelsOf = ({ rows, columns }, cube) => [...rows, ...columns].map((name) => cube.fields.get(name));
 
 // Returns the state of the control for a layout. Until a period is chosen, its date is the one that the table shows.
 export const periodOf = (layout, cube) => {
-  const shown = cube.dates.length > 1 && levelsOf(layout, cube).findLast((field) => field?.date)?.date;
+  const shown = listDates(cube).some((date) => date !== cube.dates[0]) && levelsOf(layout, cube).findLast((field) => field?.date)?.date;
   const period = layout.period ?? (shown ? { date: shown } : {});
   return { ...period, grain: levelsOf(layout, cube).findLast((field) => field?.grain && field.date === dateOf(cube, period)?.name)?.grain };
 };

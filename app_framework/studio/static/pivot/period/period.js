@@ -26,7 +26,10 @@ export const isPeriod = ({ date, range, grain, compare, ...others }) => {
 };
 
 // Returns the date of a period: {name, names, unit, day}; undefined if the cube does not have it.
-export const dateOf = ({ dates = [] }, period) => (period?.date ? dates.find(({ name }) => name === period.date) : dates[0]);
+export const dateOf = (cube, period) => (period?.date ? listDates(cube).find(({ name }) => name === period.date) : cube.dates?.[0]);
+
+// Returns the dates that a reader can choose. A cube without a main date has them as `other_dates`.
+export const listDates = (cube) => cube.other_dates ?? cube.dates ?? [];
 
 // ---- the range ----
 
