@@ -139,17 +139,28 @@ def select_headlines(results: Sequence[Line | Figure]) -> dict[str, Row]:
     for measured in results:
         if isinstance(measured, Line):
             own = f"{_number(measured.ours.median)} ms"
-            result = own if measured.ratio is None else f"{ratio_text(measured.ratio)} times the time ({own})"
+            result = own if measured.ratio is None else f"{_describe_ratio(measured.ratio)} ({own})"
             name = measured.case.name
             cells = (result, measured.reference, str(measured.target or ""), measured.verdict)
         else:
             _, middle, *_, target, _ = _figure_row(measured)
-            result = f"{ratio_text(median(measured.values))} times the time" if measured.unit == "x" else middle
+            result = _describe_ratio(median(measured.values)) if measured.unit == "x" else middle
             name = measured.name
             cells = (result, measured.reference, target, measured.verdict)
         if title := HEADLINES.get(name):
             found.setdefault(title, dict(zip(HEADLINE_HEADS, (title, *cells), strict=True)))
     return found
+
+
+def _describe_ratio(ratio: float) -> str:
+    """Return our time divided by that of the reference, in words for readers who do not know the method.
+
+    >>> [_describe_ratio(ratio) for ratio in (0.25, 1.5)]
+    ['4.0 times as fast', '1.50 times as long']
+    """
+    if 0 < ratio < 1:
+        return f"{1 / ratio:.1f} times as fast"
+    return f"{ratio_text(ratio)} times as long"
 
 
 def format_rows(results: Sequence[Line | Figure]) -> list[Row]:

@@ -353,12 +353,12 @@ ON_REQUEST = Section(
 )
 
 HEADLINES: Mapping[str, str] = {
-    "visit-star": "Step of the first visit to a pivot table, over a star",
-    "visit-work-star": "… that visit with its background work",
-    "visits-star": "… five visits with their background work",
-    "visit-wide": "The same step over one wide table",
-    "routes": "Route with three components",
-    "start": "Start of the sample application",
-    "node-death": "New leader after `kill -9` of the old one",
+    "visit-star": "One click in a pivot table, over joined tables",
+    "visit-work-star": "The first 30 clicks, including background work",
+    "visits-star": "The first 150 clicks, including background work",
+    "visit-wide": "One click in a pivot table, over a single table",
+    "routes": "A request to a route with three injected components",
+    "start": "Starting the sample application",
+    "node-death": "Failover: a new leader after `kill -9` of the old one",
 }
 """The titles of the headline figures, by the names of their cases and figures."""

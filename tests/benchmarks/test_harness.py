@@ -90,7 +90,7 @@ def test_the_page_begins_with_the_headline_figures() -> None:
     figures = [Figure("A failover", [2.5], "s", Bound(10), "node-death"), Figure("Another", [1.0])]
     text = Page(headlines=select_headlines([*lines, *figures])).render([], fact_rows=1)
     assert squeeze(text).partition("\n## ")[0].strip().splitlines()[-2:] == [
-        f"| {HEADLINES['routes']} | 0.50 times the time (1.00 ms) | FastAPI | ≤ 1.00 | met |",
+        f"| {HEADLINES['routes']} | 2.0 times as fast (1.00 ms) | FastAPI | ≤ 1.00 | met |",
         f"| {HEADLINES['node-death']} | 2.500 s | | ≤ 10 s | met |",
     ]
     assert len(HEADLINES) <= 8, "the README repeats them"

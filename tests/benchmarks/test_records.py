@@ -149,7 +149,7 @@ def test_an_update_also_writes_the_figures_of_the_readme(bench: Bench, tmp_path:
     readme = tmp_path / "README.md"
     readme.write_text("Before\n\n| benchmark | result | compared with |\n| --- | --- | --- |\n| old | 1 | |\n\nAfter\n")
     assert bench.run(2.1, options="--only routes --update") == 0
-    row = "| Route with three components | 2.10 times the time (2.10 ms) | bare |"
+    row = "| A request to a route with three injected components | 2.10 times as long (2.10 ms) | bare |"
     assert readme.read_text().splitlines()[3:] == ["| --- | --- | --- |", row, "", "After"]
 
 

@@ -80,10 +80,10 @@ def test_application_and_cube_of_the_readme() -> None:
         "run",
         "main:app",
         "--server.port=0",
-        "--shop.tax-rate=0.07",
+        "--shop.revenue-target=80",
         "--management.endpoints.web.exposure.include=health,prometheus",
     ) as node:
-        assert node.call("GET", "/gross?net=100") == "107.0"
+        assert node.call("GET", "/shortfalls") == '{"north":10.5}'
         assert "process_resident_memory_bytes" in node.call("GET", "/actuator/prometheus")
         for path in ("/actuator/health", "/docs", "/studio"):
             node.call("GET", path)
@@ -132,11 +132,11 @@ def test_relational_database_with_durable_events(system: str, monkeypatch: pytes
 
 
 def test_reload_keeps_the_port_open() -> None:
-    save_examples("main.py")
+    save_examples("main.py", "application.yml", "sales.csv")
     with start("run", "main:app", "--reload", "--server.port=0") as node:
-        assert node.call("GET", "/gross?net=100") == "120.0"
-        save("main.py", EXAMPLES["main.py"].replace("0.2", "0.55"))
-        node.wait_until(lambda: node.call("GET", "/gross?net=100") == "155.0")
+        assert node.call("GET", "/shortfalls") == '{"north":30.5,"south":11.5}'
+        save("main.py", EXAMPLES["main.py"].replace("= 100", "= 70"))
+        node.wait_until(lambda: node.call("GET", "/shortfalls") == '{"north":0.5}')
 
 
 def test_backup_and_restore() -> None:
