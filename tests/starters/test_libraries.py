@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -93,6 +94,26 @@ def test_repositories_commit_and_mutations_are_atomic(client: httpx.Client, fold
     assert stored & {"tea", "half", "milk"} == {"tea", "milk"}
     counted = client.post("/graphql", json={"query": "{ a: count b: count c: count }"}).json()
     assert counted == {"data": dict.fromkeys("abc", len(stored))}
+
+
+def test_the_repository_for_users_of_spring_responds_as_its_page_says(
+    installation: Installation, tmp_path: Path
+) -> None:
+    page = ROOT / "docs" / "how-to" / "coming-from-spring-boot.md"
+    exchanges = re.findall(r"^\| `(GET|POST) (\S+)` \| (\d+) \| `(.+)` \|$", page.read_text("utf-8"), re.MULTILINE)
+    assert {"200", "201", "404", "409"} <= {status for _, _, status, _ in exchanges}
+    (tmp_path / "main.py").write_text(next(block.text for block in blocks(page) if block.file == "catalog.py"))
+    (tmp_path / "application.yml").write_text(SETTINGS)
+    installation.run(tmp_path, "af", "migrate", "new", "products")
+    with (
+        installation.start(tmp_path, "main:app", "--server.port=0") as node,
+        httpx.Client(base_url=node.url, timeout=DEADLINE_S, trust_env=False) as catalog,
+    ):
+        for method, path, status, content in exchanges:
+            response = catalog.request(method, path)
+            assert response.status_code == int(status), response.text
+            assert content in response.text
+            assert response.is_error == (response.headers["content-type"] == "application/problem+json")
 
 
 @pytest.mark.usefixtures("client")
