@@ -3,6 +3,7 @@
 | the fence says | what happens |
 | --- | --- |
 | ```` ```yaml application.yml ```` (any language, then a file) | the file is written into the page's own folder |
+| ```` ```diff shop.py ```` | the lines with ``-`` in that file are replaced by those with ``+`` |
 | ```` ```console ```` | each line after ``$ `` goes to one shell; what it prints must be what the page shows |
 | ```` ```python ```` | it runs, and so do its tests; with ``>>>`` it is a doctest; all blocks share their names |
 | ```` ```yaml ```` without a file | it must be a valid application.yml for what is installed and exported |
@@ -123,6 +124,8 @@ class Page:
             self._section = block.section
             if wrong := self.terminal.stop_cluster():
                 return wrong
+        if block.file and block.language == "diff":
+            return self._patch(block)
         if block.file:
             self._write(block)
             return None
@@ -135,6 +138,17 @@ class Page:
         file = self.folder / block.file
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(self._here(block.text))
+
+    def _patch(self, block: Block) -> str | None:
+        lines = self._here(block.text).splitlines(keepends=True)
+        before = "".join(line[1:] for line in lines if not line.startswith("+"))
+        after = "".join(line[1:] for line in lines if not line.startswith("-"))
+        file = self.folder / block.file
+        text = file.read_text()
+        if text.count(before) != 1:
+            return f"{block.file} does not have these lines exactly once:\n{before}"
+        file.write_text(text.replace(before, after))
+        return None
 
     def _console(self, block: Block) -> str | None:
         for command, expected in commands(self._here(block.text)):
