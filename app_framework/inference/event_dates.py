@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 
@@ -68,8 +69,8 @@ def is_named_as_own(table: TableRoles, role: ColumnRole) -> bool:
         finer = (other for other in table.having(Use.PART) if other.part in ("quarter", "month"))
         return not find_stem(role.column) and any(not find_stem(other.column) for other in finer)
     rest = "".join(word for word in role.column.words if word not in {*PERIODS, "time", "timestamp", "datetime"})
-    nouns = _list_nouns(table)
-    return rest in ("", *nouns) or any(rest == noun + word for noun in nouns for word in PERIODS)
+    endings = "|".join(["", "e?d(at|on)?", *PERIODS])  # `orderdate`, `ordered_at`
+    return not rest or any(re.fullmatch(f"{re.escape(noun)}({endings})", rest) for noun in _list_nouns(table))
 
 
 def _list_nouns(table: TableRoles) -> set[str]:
@@ -91,7 +92,7 @@ def weigh_evidence(
             weight += 2
         if rows <= LINES_MAX * keys:
             weight += 1
-    if any(join.source == table.profile.name for join in joins) or _has_foreign_ids(table):  # an order has a customer
+    if any(join.source == table.profile.name for join in joins) or _has_other_ids(referred):  # an order has a customer
         weight += 1
     if _list_nouns(table) & _list_nouns(base) - _list_shared_words(joins):  # `order_lines` belong to `orders`
         weight += 1
@@ -112,8 +113,9 @@ def _count_runs(reader: Reader, base: TableRoles, columns: Sequence[str]) -> tup
     return rows, keys, runs
 
 
-def _has_foreign_ids(table: TableRoles) -> bool:
-    return any(role.column.words[-1:] == ("id",) and not role.column.is_unique for role in table.roles.values())
+def _has_other_ids(referred: ReferredTable) -> bool:
+    columns = [*referred.table.profile.columns.values()][1:]
+    return any(column.words[-1:] == ("id",) and column.name not in referred.keys for column in columns)
 
 
 def _list_shared_words(joins: Sequence[Reference]) -> set[str]:

@@ -1,4 +1,4 @@
-"""Pages begin with the date on which the rows happened, or without a date. They know every date that inference knows."""
+"""Pages begin with the date on which the rows happened, or without a date. They know every inferred date."""
 
 from __future__ import annotations
 
@@ -134,8 +134,8 @@ def test_the_pages_of_a_saved_application_know_every_inferred_date(infer: Infer,
         "coded_day": "day",
         "period_month": "month",
         "paid_date_day": "day",
-        "person_born_day": "day",
-        "person_since": "year",
+        "people_born": "day",
+        "people_since": "year",
     }
     assert page["spans"].keys() == {found["name"] for found in page["dates"]}
     assert page["spans"]["season"]["to"] == "2023-12-31"
