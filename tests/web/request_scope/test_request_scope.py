@@ -289,13 +289,14 @@ def test_background_tasks_come_after_the_commit(shop: ContextRunner, journal: Jo
     assert journal == ["commit", "background task"]
 
 
-def test_background_tasks_of_a_stream_come_after_it_too(listening: ContextRunner, journal: Journal) -> None:
+@pytest.mark.parametrize("fails", [False, True])
+def test_background_tasks_of_a_stream_come_after_it_too(
+    listening: ContextRunner, journal: Journal, fails: bool
+) -> None:
     """One that fails changes neither the commit nor the response."""
     with listening.sources(router, session, outbox, stock, notes, cursor).override(Journal, journal).run() as context:
-        url = f"{context.addresses['http']}/later-streams"
-        assert httpx.get(f"{url}?fails=false").text == "row"
-        assert httpx.get(f"{url}?fails=true").text == "row"
-    assert journal == ["commit", "background task"] * 2
+        assert httpx.get(f"{context.addresses['http']}/later-streams", params={"fails": fails}).text == "row"
+    assert journal == ["commit", "background task"]
 
 
 def test_a_websocket_is_committed_when_its_handler_returns(listening: ContextRunner, journal: Journal) -> None:
