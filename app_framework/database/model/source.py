@@ -100,10 +100,12 @@ class Source:
         Tables are not loaded in this way. See `app_framework.database.reading`.
         """
         files = "[" + ", ".join(literal(str(path)) for path in paths) + "]"
-        together = ", union_by_name = true" if len(paths) > 1 else ""
+        options = ", union_by_name = true" if len(paths) > 1 else ""
+        if self.format == "parquet":
+            options += ", can_have_nan = true"  # the statistics of a file leave out NaN
         forced = ", ".join(f"{literal(name)}: {literal(kind)}" for name, kind in types.items())
         option = {"csv": "types", "json": "columns"}.get(self.format, "") if forced else ""
-        return f"read_{self.format}({files}{together}{f', {option} = {{{forced}}}' if option else ''})"
+        return f"read_{self.format}({files}{options}{f', {option} = {{{forced}}}' if option else ''})"
 
     def found(self) -> tuple[SourceFile, ...]:
         """Return the existing files, with their names for messages.

@@ -100,7 +100,9 @@ def _select_all_rows(cursor: Cursor, files: Sequence[SourceFile]) -> str:
     queries = []
     for (folder, _), inside in alike.items():
         paths = ", ".join(literal_path(file.path) for file in inside)
-        read = f"read_parquet([{paths}], union_by_name = {str(len(inside) > 1).lower()}, hive_partitioning = false)"
+        # The statistics of a file leave out NaN. Without `can_have_nan`, DuckDB would decide conditions by them.
+        options = f"union_by_name = {str(len(inside) > 1).lower()}, hive_partitioning = false, can_have_nan = true"
+        read = f"read_parquet([{paths}], {options})"
         own = {column.name.casefold() for column in cursor.describe(f"FROM {read}")} if folder else set()
         more = "".join(f", {values[item]} AS {quote(item[0])}" for item in folder if item[0].casefold() not in own)
         queries.append(f"SELECT *{more} FROM {read}")
