@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from app_framework.database.engine.zone_rules import is_time_zone
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
 from app_framework.inference.file_heads import read_head
 from app_framework.inference.profile import TableProfile
-from app_framework.olap.query import is_time_zone
 
 if TYPE_CHECKING:
     import pyarrow

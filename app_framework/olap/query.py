@@ -11,14 +11,12 @@ from copy import copy
 from dataclasses import dataclass, field, fields
 from datetime import date, datetime, time
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, ROUND_DOWN, Context, Decimal
-from functools import cache
 from types import MappingProxyType
 from typing import Any, Literal, TypeGuard, TypeVar, cast, get_args
-from zoneinfo import available_timezones
 
 from app_framework._internal.text.format import seconds_of
 from app_framework._internal.text.relative_period import EXAMPLES, RELATIVE, RelativePeriod
-from app_framework._internal.text.time_zones import is_offset, load_zone
+from app_framework.database.engine.zone_rules import is_time_zone, list_zones, load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.nanoseconds import add_nanoseconds, split_nanoseconds
 from app_framework.database.model.values import Value, ValueRefusedError, explain_misfit, parse_value
@@ -233,17 +231,6 @@ class CubeQuery:
         if self.unavailable != "fail":
             document["unavailable"] = self.unavailable
         return document
-
-
-@cache
-def _time_zones() -> frozenset[str]:
-    """Return the names of all time zones. They are read only once, because this takes several milliseconds."""
-    return frozenset(available_timezones())
-
-
-def is_time_zone(name: str) -> bool:
-    """Return whether a time zone exists."""
-    return is_offset(name) or name in _time_zones()
 
 
 def _write_filters(filters: Mapping[str, Filter]) -> dict[str, object]:
@@ -467,7 +454,7 @@ class _QueryReader:
             return None
         if not is_time_zone(value):
             text = f"there is no time zone {value!r}; write one such as Europe/Vienna."
-            near = near_matches(value, _time_zones())
+            near = near_matches(value, list_zones())
             self._add_invalid("time-zone", text, near)
             return None
         return value

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework._internal.text.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
-from app_framework._internal.text.time_zones import load_zone
+from app_framework.database.engine.zone_rules import load_zone
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import re
-from datetime import datetime, tzinfo
-from typing import cast
-from zoneinfo import ZoneInfo
 
 _OFFSET = re.compile(r"[+-](0[0-9]|1[0-4]):(00|15|30|45)")
 
@@ -13,13 +10,6 @@ _OFFSET = re.compile(r"[+-](0[0-9]|1[0-4]):(00|15|30|45)")
 def is_offset(zone: str) -> bool:
     """Return whether a zone is an offset. Like those of all clocks, it has whole quarters of an hour."""
     return _OFFSET.fullmatch(zone) is not None
-
-
-def load_zone(zone: str) -> tzinfo:
-    """Return the rules of a zone."""
-    return (
-        cast("tzinfo", datetime.fromisoformat(f"2000-01-01T00:00{zone}").tzinfo) if is_offset(zone) else ZoneInfo(zone)
-    )
 
 
 def write_duckdb_zone(zone: str) -> str:

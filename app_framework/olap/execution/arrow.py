@@ -7,7 +7,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import IO, TYPE_CHECKING, cast
 
-from app_framework._internal.text.time_zones import load_zone
+from app_framework.database.engine.zone_rules import load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.rows import ArrowBatch, ArrowStream, ArrowTable, Row
 from app_framework.olap.cellset import CellColumn, CellSet, shown_in, value_text

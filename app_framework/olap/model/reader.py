@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from app_framework.database.engine.zone_rules import is_time_zone
 from app_framework.database.errors import ModelProblem
 from app_framework.errors import near_matches
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregation, Aggregations
@@ -29,7 +30,6 @@ from app_framework.olap.model.definition import (
 )
 from app_framework.olap.model.language import FORMS, SIGNS, Form
 from app_framework.olap.model.tree import DEPTH_MAX
-from app_framework.olap.query import is_time_zone
 
 TEXTS = ("caption", "description")
 """The keys that every part of a model may have."""

@@ -18,6 +18,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from app_framework._internal.text.time_zones import write_duckdb_zone
+from app_framework.database.model.quoting import literal
 from app_framework.sql_endpoint import types
 from app_framework.sql_endpoint.types import PostgresType, is_array, postgres_type
 from app_framework.sql_endpoint.typing.signatures import text_template
@@ -121,10 +123,12 @@ def _format_moments(column: pa.Array, zone: str) -> pa.Array:
     moments = microseconds(column).cast(pa.int64())
     if zone == UTC:
         return _format_calendar_values(moments.cast(pa.timestamp("us")), moments, _DAY_US, "+00")
-    # Arrow knows the offsets of the years that it can write. Others have the offset of the nearest one.
+    # Years that Arrow cannot write have the offset of the nearest one that it can.
     known = pc.min_element_wise(moments, (_LAST_DAY - 1) * _DAY_US, skip_nulls=False)
     known = pc.max_element_wise(known, (_FIRST_DAY + 1) * _DAY_US, skip_nulls=False)
-    offsets = pc.subtract(pc.local_timestamp(known.cast(pa.timestamp("us", zone))).cast(pa.int64()), known)
+    # Arrow would use the system's rules of the zone, which may differ from those by which DuckDB has grouped the rows.
+    to_local = f"timezone({literal(write_duckdb_zone(zone))}, make_timestamptz(v))"
+    offsets = _evaluate_in_duckdb(known, f"epoch_us({to_local}) - v", pa.int64())
     local = pc.if_else(_is_finite(moments), pc.add(pc.if_else(_is_finite(moments), moments, 0), offsets), moments)
     found = offsets.dictionary_encode()
     names = pa.array([_format_offset(offset // 1_000_000) for offset in found.dictionary.to_pylist()], pa.string())
@@ -234,10 +238,10 @@ def lists_of(column: pa.Array, elements: pa.Array) -> pa.Array:
     return pc.if_else(column.is_valid(), lists, None)
 
 
-def _evaluate_in_duckdb(column: pa.Array, expression: str) -> pa.Array:
-    """Return the result of an expression of DuckDB for the values `v`, for types that Arrow cannot write."""
+def _evaluate_in_duckdb(column: pa.Array, expression: str, kind: pa.DataType | None = None) -> pa.Array:
+    """Return the result of an expression of DuckDB for the values `v`, by default as texts."""
     relation = database().cursor().from_arrow(pa.table({"v": column}))
-    return relation.project(expression).to_arrow_table().column(0).combine_chunks().cast(pa.string())
+    return relation.project(expression).to_arrow_table().column(0).combine_chunks().cast(kind or pa.string())
 
 
 @cache

@@ -11,7 +11,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
 
-from app_framework._internal.text.time_zones import load_zone
+from app_framework.database.engine.zone_rules import load_zone
 from app_framework.database.model.datatype import DataType
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of, text_of, uncast
 from app_framework.sql_endpoint.translation.constants import Constants, reads_columns
