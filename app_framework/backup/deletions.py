@@ -12,6 +12,7 @@ import shutil
 from collections.abc import Collection
 from datetime import datetime
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.backup.choice import list_installations
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError
 from app_framework.backup.repository import REPLICATED, BackupItem, BackupRepository
@@ -55,7 +56,9 @@ def explain_deletion(repository: BackupRepository, item: BackupItem, until: date
             except (ValueError, TypeError, KeyError):
                 raise DamagedBackupError(sentinel, f"{MANIFEST} cannot be read") from None
             if is_deleted:
-                command = f"af restore {repository.storage.address} --database {item[1]}"
+                command = (
+                    f"af restore {quote_argument(repository.storage.address)} --database {quote_argument(item[1])}"
+                )
                 return f"{'/'.join(item)} is not restored, because it was deleted. To get it back, run: {command}"
     return ""
 

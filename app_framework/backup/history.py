@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from app_framework._internal.files.damage import check_pages, find_damage
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.backup.choice import COUNTS
 from app_framework.backup.errors import DamagedBackupError
 from app_framework.backup.labels import ID, Label, time_of
@@ -86,9 +87,9 @@ def describe_former_files(
 def describe_restore(backup: Backup) -> str:
     """Return the command that restores an item beside the present one."""
     if not is_file_kind(backup.kind):
-        return f"af restore --database {backup.name} --as NAME"
-    database = "" if backup.kind == NODES else f" --database {backup.facts.get('database', 'NAME')}"
-    return f"af restore --node {backup.name}{database} --into FILE"
+        return f"af restore --database {quote_argument(backup.name)} --as NAME"
+    database = "" if backup.kind == NODES else f" --database {quote_argument(backup.facts.get('database', 'NAME'))}"
+    return f"af restore --node {quote_argument(backup.name)}{database} --into FILE"
 
 
 def find_gaps(repository: BackupRepository, until: datetime | None = None) -> list[str]:

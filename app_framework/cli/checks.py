@@ -25,6 +25,7 @@ from app_framework import __version__
 from app_framework._internal.files.disk import nearest_existing
 from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command, source_of
 from app_framework._internal.system.machine import file_system
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cli.failures import CommandError
 
 if TYPE_CHECKING:
@@ -148,7 +149,7 @@ def stale_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
             yield fail(
                 distribution.metadata["Name"],
                 f"its pyproject.toml was changed after it was installed: {', '.join(changed)}",
-                f"Reinstall it: pip install --no-deps -e {folder}",
+                f"Reinstall it: pip install --no-deps -e {quote_argument(folder)}",
             )
 
 

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cli.cluster_text import NO_QUORUM
 from app_framework.cli.connection import UNREACHABLE
 
@@ -80,7 +81,7 @@ class NoCommandResponseError(click.ClickException):
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
-        others = " or ".join(f"--url {url} (node {name})" for name, url in _list_running_nodes())
+        others = " or ".join(f"--url {quote_argument(url)} (node {name})" for name, url in _list_running_nodes())
         self.action = f"Add {others} to use a running node." if others else _START
         if "certificate is not trusted" in message:
             self.action = "Specify the CA certificate: --ca FILE (AF_CA)"

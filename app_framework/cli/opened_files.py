@@ -10,6 +10,7 @@ from math import isinf
 from pathlib import Path
 from typing import Any
 
+from app_framework._internal.system.terminal import join_command
 from app_framework._internal.text import yaml_text
 from app_framework.boot import FailureAnalysis, configuration, failure_analyzer
 from app_framework.cli.file_settings import options_in, with_options
@@ -149,8 +150,13 @@ def _format_list(items: list[str]) -> str:
 def _describe_unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
     """Yield a warning for each table that the cube does not reach, with the reason."""
     reached = reach_tables(application.references, application.cube.name)
-    option = 'references="{}"' if for_python else '--reference "{}"'
     otherwise = "read them with a `lookup`" if for_python else "open their files separately"
+
+    def suggest(join: str) -> str:
+        """End with the option, so that no comma is copied with it."""
+        option = f"references={join!r}" if for_python else join_command(["--reference", join])
+        return f"Either {otherwise}, or join them with {option}"
+
     for table in application.profiles.values():
         if table.name in reached or (table.rows == 1 and for_python):  # a single row has parameters
             continue
@@ -161,7 +167,7 @@ def _describe_unused_tables(application: InferredApplication, *, for_python: boo
         if referring := [join.source for join in joins if join.target == table.name]:
             yield f"{opening}, because those of {_format_list(referring)} are not, which refer to them"
         elif rejected and rejected.can_be_declared:
-            hint = f"Join them anyway with {option.format(rejected.reference)}, or {otherwise}"
+            hint = suggest(str(rejected.reference))
             yield f"{opening}. {rejected.reference} is not joined, because {rejected.reason}. {hint}"
         elif rejected:
             yield f"{opening}. {rejected.reference} cannot be joined, because {rejected.reason}"
@@ -171,13 +177,14 @@ def _describe_unused_tables(application: InferredApplication, *, for_python: boo
         else:
             keys = (name for name, column in table.columns.items() if column.is_unique and name.isidentifier())
             example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {table.name}."
-            hint = f"Join them with {option.format(example + next(keys, 'KEY'))}, or {otherwise}"
+            hint = suggest(example + next(keys, "KEY"))
             yield f"{opening}, because no name or text in another table points to them. {hint}"
 
 
 def _describe_infinite(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
     """Yield a warning for each column with an infinite number, which results show like a missing one."""
-    option = "settings='null-values=Infinity,-inf'" if for_python else "--set null-values=Infinity,-inf"
+    setting = "null-values=Infinity,-inf"
+    option = f"settings={setting!r}" if for_python else join_command(["--set", setting])
     for table in application.tables:
         has_texts = table.source is not None and format_of_files(table.source.format) != "parquet"
         hint = f"name them as the file writes them, such as {option}" if has_texts else "replace them by missing values"

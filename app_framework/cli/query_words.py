@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cli.failures import CommandError
 
 _FILTER = re.compile(r"(?P<level>[^=!<>]+)(?P<sign>!=|>=|<=|=|>|<)(?P<member>.*)", re.DOTALL)
@@ -115,7 +116,8 @@ def definitions(given: Iterable[str]) -> dict[str, Any]:
             measure = read_flow(body, Origin("--define")).plain()
         if not isinstance(measure, dict):
             raise CommandError(
-                f"--define {text!r} is not a measure.", "Write it as in a model: --define 'part={share: flights}'"
+                f"--define {text!r} is not a measure.",
+                "Write it as in a model: --define " + quote_argument("part={share: flights}"),
             )
         found[name.strip()] = measure
     return found

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from app_framework._internal.files.damage import describe_corruption, find_loss
 from app_framework._internal.files.inventory import Inventory, create_file_id
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.backup.source import UPGRADED
 from app_framework.database.core import DatabaseCore
 from app_framework.database.database import Database, core_of
@@ -25,7 +26,8 @@ def open_listed(
         LostFileError: the file is lost, with rows that no source has.
     """
     restore = (
-        f"move what is left of it away with its .wal file, and run 'af restore ADDRESS --node {node} --into {path}'."
+        "move what is left of it away with its .wal file, and run "
+        f"'af restore ADDRESS --node {node} --into {quote_argument(path)}'."
     )
     known = inventory.find(ROLE, path)
     damage = find_loss(path) if known or path.is_file() else ""

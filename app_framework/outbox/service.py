@@ -15,6 +15,7 @@ from typing_extensions import override
 from app_framework._internal.clock import RetentionClock
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework._internal.private_state import PrivateState
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.boot import ApplicationContext, Lifecycle
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.events import Started, Stopping
@@ -300,13 +301,21 @@ class DurableEvents(Lifecycle):
             name = subscriptions.find_name(target)
             count = outbox.backlogs[target].total
             if target in subscriptions.expired:
-                advice = f"Its subscription has expired, so no more are stored. Start it, or: af messages retire {name}"
+                advice = (
+                    "Its subscription has expired, so no more are stored. "
+                    f"Start it, or: af messages retire {quote_argument(name)}"
+                )
             elif find_users(subscriptions, outbox.running, target):
                 advice = "Start a process that has this listener"
             elif target in outbox.names:
-                advice = f"Start a process that has this listener. If it was removed, run: af messages retire {name}"
+                advice = (
+                    "Start a process that has this listener. "
+                    f"If it was removed, run: af messages retire {quote_argument(name)}"
+                )
             else:
-                advice = f"Restore it until they are delivered, or delete them: af messages discard {name}"
+                advice = (
+                    f"Restore it until they are delivered, or delete them: af messages discard {quote_argument(name)}"
+                )
             text = f"{count} events wait for {name!r}, which no running process delivers. {advice}"
             yield (target, advice, bool(count)), text
 
@@ -320,7 +329,8 @@ class DurableEvents(Lifecycle):
                 advice = (
                     f"The code on {users[subject]} has one, so deploy the same version everywhere"
                     if subject in users
-                    else f"Unless a deployment is about to add one, run: af messages retire {name} --type {subject}"
+                    else "Unless a deployment is about to add one, run: "
+                    f"af messages retire {quote_argument(name)} --type {quote_argument(subject)}"
                 )
                 text = f"{name!r} is subscribed to {subject}, for which no running worker has a method"
                 yield (target, subject, subject in users), f"{text}. Such events hold back their keys. {advice}"

@@ -25,6 +25,7 @@ from app_framework._internal.files.damage import (
 )
 from app_framework._internal.files.disk import measure_with_logs, size_of
 from app_framework._internal.files.inventory import Inventory, create_file_id
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.backup.errors import DamagedSourceError
 from app_framework.backup.source import SQLITE, BackupContent, BackupSource, choose_sql_kind, compare_counts
 from app_framework.errors import UserError
@@ -67,7 +68,8 @@ class ListedFile:
         if damage:
             restore = (
                 "move what is left of it away with its -wal file, and run "
-                f"'af restore ADDRESS --node {node} --database {self.name} --into {self.path}'."
+                f"'af restore ADDRESS --node {node} --database {quote_argument(self.name)} "
+                f"--into {quote_argument(self.path)}'."
             )
             self.inventory.settle_loss(
                 self.kind, self.path, damage, restore, section=section_of(self.name), is_disposable=self.is_disposable
@@ -136,7 +138,8 @@ class SqliteBackups(BackupSource):
     @override
     async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> None:
         raise UserError(
-            f"a running node keeps its SQLite file. Write: af restore --node {name} --database {self._database} "
+            f"a running node keeps its SQLite file. Write: af restore --node {name} "
+            f"--database {quote_argument(self._database)} "
             "--into FILE"
         )
 

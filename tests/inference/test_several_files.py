@@ -131,7 +131,7 @@ def test_a_few_empty_keys_and_unused_rows_prevent_no_join(infer: Infer) -> None:
     [
         ([1, *range(1, 20)], "cannot be joined, because shops has several rows with the same shop_id"),
         ([f"S{row}" for row in range(20)], "cannot be joined, because their types differ"),
-        (range(16, 36), "is not joined, because only 25% of the values are found. Join them anyway"),
+        (range(16, 36), "is not joined, because only 25% of the values are found. Either open their files separately"),
         ([*range(1, 13), *[None] * 8], "is not joined, because 8 of the 20 rows of shops have no shop_id"),
     ],
 )

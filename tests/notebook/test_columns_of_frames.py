@@ -218,4 +218,4 @@ def test_a_declared_chain_replaces_the_guess(capsys: pytest.CaptureFixture[str])
         assert [*cube.query("amount", "city")] == [("Hof", 300), ("Ulm", 21)]
     printed = capsys.readouterr().out
     assert "orders.buyer -> customers.id (declared)" in printed
-    assert 'references="TABLE.COLUMN -> staff.id"' in printed
+    assert "references='TABLE.COLUMN -> staff.id'" in printed

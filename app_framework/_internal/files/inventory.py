@@ -20,6 +20,7 @@ from typing import TypeVar
 
 from app_framework._internal.files.damage import check_pages, describe_corruption, find_damage, find_loss, quarantine
 from app_framework._internal.files.disk import LostFileError, replace_file
+from app_framework._internal.system.terminal import quote_argument
 
 T = TypeVar("T")
 _logger = logging.getLogger("app_framework.storage.inventory")
@@ -108,7 +109,8 @@ class Inventory:
             raise LostFileError(
                 f"The file {path} {damage}. It had data of this node, which does not begin empty by itself.",
                 f"If its disk is not mounted, mount it.\nTo restore it from a backup, {restore}\nTo begin empty, start "
-                f"once with --app.begin-empty={','.join([*self._given_up, id_])}. What is left of {remains} is kept."
+                f"once with --app.begin-empty={quote_argument(','.join([*self._given_up, id_]))}. "
+                f"What is left of {remains} is kept."
                 f"{always if section else ''}",
             )
         quarantined = quarantine(remains, remains.parent)

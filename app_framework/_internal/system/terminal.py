@@ -24,12 +24,21 @@ def use_utf8_streams() -> None:
 
 
 def join_command(words: Iterable[str]) -> str:
-    """Return a command as the user can type it. The command prompt of Windows knows only double quotes."""
+    """Return a command as the user can type it."""
+    return " ".join(map(quote_argument, words))
+
+
+def quote_argument(value: object) -> str:
+    """Return a name or a path as one argument of a command. Every value in a suggested command goes through here."""
     if sys.platform == "win32":
-        return " ".join(word if re.fullmatch(r"[\w.:=/\\-]+", word) else _quote_for_windows(word) for word in words)
+        return _quote_for_windows(str(value))
     else:
-        return shlex.join(words)
+        return shlex.quote(str(value))
 
 
 def _quote_for_windows(word: str) -> str:
-    return '"' + word.replace('"', '""') + '"'
+    """Quote for the command prompt, which knows only double quotes. A backslash before one would escape it."""
+    if re.fullmatch(r"[\w.:=/\\-]+", word):
+        return word
+    escaped = re.sub(r'(\\+)(?="|\Z)', r"\1\1", word)
+    return '"' + escaped.replace('"', '""') + '"'

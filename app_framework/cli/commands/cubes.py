@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.completion import complete_cube
 from app_framework.cli.connection import Connection, connecting
@@ -29,9 +30,13 @@ def command(connection: Connection, cube: str | None, output: str) -> None:
         click.echo(as_json(found))
     elif cube is not None:
         click.echo(cube_text(found, terminal_width()))
-        say(f"\nQuery it: af query {cube} --measure {found['measures'][0]['name']}" if found["measures"] else "")
+        say(
+            f"\nQuery it: af query {quote_argument(cube)} --measure {quote_argument(found['measures'][0]['name'])}"
+            if found["measures"]
+            else ""
+        )
     elif cubes := cubes_in(found):
         click.echo(cubes_text(cubes, terminal_width()))
-        say(f"\nDescribe one: af cubes {cubes[0]['name']}")
+        say(f"\nDescribe one: af cubes {quote_argument(cubes[0]['name'])}")
     else:
         say("The node has no cubes. Define them under `schemas` in its application.yml.")

@@ -9,6 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import click
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import CommandError
@@ -36,7 +37,7 @@ def command(connection: Connection, node: str | None, no_browser: bool, print_to
     if print_token:
         token = saved_token(url)
         if token is None:
-            raise CommandError(f"You are not logged in to {url}.", f"Log in first: af login {address}")
+            raise CommandError(f"You are not logged in to {url}.", f"Log in first: af login {quote_argument(address)}")
         click.echo(token)
         return
     with cluster_call():

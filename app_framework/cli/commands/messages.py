@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cli.cluster_call import CommandRefusedError, cluster_call, problem_of
 from app_framework.cli.connection import Connection, connecting, use_configured_node
 from app_framework.cli.failures import CommandError, NotPreparedError
@@ -168,7 +169,7 @@ def _call_without_node(selection: Selection, letter: str, after: int, body: obje
             request = EndpointRequest(letter, {"after": [str(after)]}, body)
             response = opened.run(endpoint.read if body is None else endpoint.write, request)
     except EndpointError as error:
-        raise CommandError(f"{error}.", f"List them: af messages --app {selection.target}") from None
+        raise CommandError(f"{error}.", f"List them: af messages --app {quote_argument(selection.target)}") from None
     except Exception as error:
         raise NotPreparedError(context.failure(error), context.redactor()) from error
     return context.redactor().mask_value(response.body)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from app_framework._internal.installation import ENTRY_POINT_GROUP
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.output import DEBUG, say
 
@@ -57,7 +58,10 @@ def command(name: str, starter: bool, sql: bool) -> None:
     elif not starter:
         _write_schema(folder)
     run = "" if starter else "  af run main:app --reload --profile dev\n"
-    say(f'\nNext:\n\n  cd {folder}\n  pip install -r requirements.txt -e ".[dev]"\n{run}  python -m pytest\n')
+    say(
+        f"\nNext:\n\n  cd {quote_argument(folder)}\n"
+        f'  pip install -r requirements.txt -e ".[dev]"\n{run}  python -m pytest\n'
+    )
 
 
 def _list_installed() -> set[str]:

@@ -15,6 +15,7 @@ from zipfile import ZipFile
 import click
 from click.core import ParameterSource
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework._internal.text.progress import progress
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.completion import complete_cube, completes
@@ -269,7 +270,8 @@ def _explain_missing_measures(cube: Cube) -> CommandError:
     shown = ", ".join(measures[:MEASURES_SHOWN]) + (", …" if len(measures) > MEASURES_SHOWN else "")
     return CommandError(
         f"Choose what to calculate with --measure. Cube {cube.name!r} has {shown}.",
-        f"For example: af query {cube.name} --measure {measures[0]}\nSee its levels, too: af cubes {cube.name}",
+        f"For example: af query {quote_argument(cube.name)} --measure {quote_argument(measures[0])}\n"
+        f"See its levels, too: af cubes {quote_argument(cube.name)}",
     )
 
 
@@ -306,7 +308,7 @@ def _members(cell: Sequence[str], cube: Cube) -> dict[str, Any]:
     """Return the cell of a proof: one member for each level."""
     found = where(cell, cube.levels, option="--at") if cell else {}
     if wrong := [name for name, members in found.items() if not isinstance(members, list) or len(members) != 1]:
-        raise CommandError(f"--at needs one member of {wrong[0]!r}.", f"Write --at {wrong[0]}=MEMBER.")
+        raise CommandError(f"--at needs one member of {wrong[0]!r}.", f"Write --at {quote_argument(wrong[0])}=MEMBER.")
     return {name: members[0] for name, members in found.items()}
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework._internal.text.progress import progress
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.commands.backup import INSTALLATION, open_repository, summary, time_of
@@ -141,7 +142,7 @@ def _restore(
         hint = did_you_mean(near_matches(wanted, [name for _, name in restorable]))
         raise CommandError(
             f"There is no backup of a database or table {wanted!r}.",
-            hint or f"List the backups: af backup list {repository.storage.address}",
+            hint or f"List the backups: af backup list {quote_argument(repository.storage.address)}",
         )
     existing = []
     failed = []
@@ -183,8 +184,8 @@ def _restore(
     if existing:
         name = existing[0].partition("/")[2]
         descriptions.append(f"Not restored, because they exist and have content: {', '.join(existing)}.")
-        which = "" if is_file else f"--database {name} "
-        actions.append(f"Restore under another name: {which}--as {name}-restored. Or delete it first.")
+        which = "" if is_file else f"--database {quote_argument(name)} "
+        actions.append(f"Restore under another name: {which}--as {quote_argument(name)}-restored. Or delete it first.")
     if failed:
         descriptions.append("\n".join(["Not restored, because of errors:", *failed]))
         actions.append("Fix the problem and run the command again. It restores only what is missing.")
@@ -206,4 +207,4 @@ def _write_file(repository: BackupRepository, item: tuple[str, str], into: Path,
     for former in describe_former_files(repository, item, until=until):
         say(f"{former}.")
     if item[0] == "nodes":
-        say(f"Start the node with it: --database.path={into}")
+        say(f"Start the node with it: --database.path={quote_argument(into)}")

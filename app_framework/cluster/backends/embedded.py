@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.files.disk import MEGABYTE, diagnose_disk
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.backends.servers import ServerSet
 from app_framework.cluster.backends.voter_files import VoterFiles, read_voter_files
@@ -228,7 +229,7 @@ class EmbeddedBackend(ClusterBackend):
     def _explain(self, name: str) -> str:
         """Return why the cluster cannot count on a server; empty if it can."""
         store = self._directory / name / "store"
-        option = f"--data-dir {self._directory.parents[1]}"
+        option = f"--data-dir {quote_argument(self._directory.parents[1])}"
         last_resort = f"If the others are gone for good, stop the node and run 'af cluster recover {option}'"
         if name in self._damages:
             return (

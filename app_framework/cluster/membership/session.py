@@ -19,6 +19,7 @@ from typing import Any
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again, wait_briefly
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.errors import ClusterDataError, NoQuorumError, OlderNodeError, brief
 from app_framework.cluster.identity import KnownPeer, StoreKind
@@ -311,7 +312,7 @@ class ClusterSession:
 
     async def _stop_deciding(self, known: Snapshot) -> None:
         """Leave the choice between two histories to an operator. The other nodes treat this one as stopped."""
-        option = f"--data-dir {self.me.folder.path.parent}"
+        option = f"--data-dir {quote_argument(self.me.folder.path.parent)}"
         self.status.divergence = (
             f"{DIVERGED}, as after a restore of old snapshots. Stop the node. Then run 'af cluster replace {option}' "
             f"to follow the majority, or 'af cluster recover {option}' to rebuild the cluster from this node"

@@ -11,6 +11,7 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
+from app_framework._internal.system.terminal import quote_argument
 from app_framework.cluster.errors import ClusterDataError
 from app_framework.cluster.identity import NodeFolder, NodeIdentity
 from app_framework.cluster.membership.conflicts import DAMAGED_STORE, conflicts_folder, keep_conflicts
@@ -35,7 +36,7 @@ def open_store(folder: NodeFolder, identity: NodeIdentity) -> LocalConsensusStor
     if not damage and known is not None and _read_last_revision(path) < known.revision:
         damage = "it lacks the newest decisions"
     elif damage and identity.has_metadata and (known is None or len(identity.peers) < 2):
-        copy = f"This node has a copy of the decisions (--data-dir {folder.path.parent})"
+        copy = f"This node has a copy of the decisions (--data-dir {quote_argument(folder.path.parent)})"
         if known is None:
             copy = "This node has no copy of the decisions, but the other nodes of its cluster have one"
         raise ClusterDataError(str(path), damage, f"{copy}. A damaged file can be recovered with 'af cluster recover'")

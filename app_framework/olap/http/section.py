@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
+from app_framework._internal.system.terminal import join_command
 from app_framework.web.studio.section import StudioItem, StudioPage, StudioSection
 
 if TYPE_CHECKING:
@@ -148,7 +149,7 @@ def _write_example(name: str, levels: Sequence[str], measures: Sequence[str], ba
     query = json.dumps({"measures": list(measures[:2]), "levels": list(levels[:1]), "limit": 10}).replace(
         "'", "\\u0027"
     )
-    return f"curl {base_url}/cubes/{quote(name, safe='')}/query -d '{query}'"
+    return join_command(["curl", f"{base_url}/cubes/{quote(name, safe='')}/query", "-d", query])
 
 
 def _count(number: int, noun: str) -> str:
