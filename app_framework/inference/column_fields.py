@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from app_framework.inference.column_words import caption
+from app_framework.inference.column_words import caption, cut_heading
 from app_framework.inference.corrections import list_hierarchies
 from app_framework.inference.declarations import Declarations
 from app_framework.inference.field_names import FieldNames, choose_heading
@@ -113,7 +113,7 @@ class _ColumnAdder:
             dimension, known = self._dates[date]
             stem = column.name
             hierarchy = dimension
-            shown = dimension
+            shown = self._cube.dimensions[dimension].get("caption", dimension)
         else:
             dimension = choose_heading(hierarchy, self._cube.dimensions)
             known = []
@@ -163,5 +163,5 @@ def _name_column(table: ReferredTable, role: ColumnRole) -> tuple[str, str, str]
     """Return the stem of the names of a column's levels, the name of its hierarchy, and its caption."""
     column = role.column
     if not table.path:
-        return column.name, caption(column.label), caption(column.label)
+        return column.name, cut_heading(caption(column.label)), caption(column.label)
     return f"{table.title}_{column.label}", table.name_hierarchy(column), table.write_caption(column)

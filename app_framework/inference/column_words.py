@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Sequence
 from functools import lru_cache
 
-CAPTION_CHARS_MAX = 80
+HEADING_CHARS_MAX = 80
 SHORT_ENDINGS = frozenset({"qty", "amt", "pct", "bal", "cost"})
 """Words that also count at the end of joined words, such as `acctbal`, although they are short."""
 
@@ -165,6 +165,9 @@ def caption(name: str) -> str:
         words = [word for word in words if word]
         unit = _UNITS.get(words.pop()) if len(words) > 1 and words[-1] in _UNITS else None
         text = " ".join(_WRITTEN_OUT.get(word, word) for word in words) + (f", {unit}" if unit else "")
-    if len(text) > CAPTION_CHARS_MAX:
-        text = f"{text[: CAPTION_CHARS_MAX - 1]}…"
     return text[:1].upper() + text[1:] or "Column"
+
+
+def cut_heading(text: str) -> str:
+    """Return the name that a dimension or a hierarchy with a caption has in queries. The caption stays whole."""
+    return f"{text[: HEADING_CHARS_MAX - 1]}…" if len(text) > HEADING_CHARS_MAX else text

@@ -11,7 +11,7 @@ from typing import Any
 from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.expressions.parser import column_text
 from app_framework.database.model.quoting import literal, quote
-from app_framework.inference.column_words import AMOUNTS, caption, has_word, is_share, singular
+from app_framework.inference.column_words import AMOUNTS, caption, cut_heading, has_word, is_share, singular
 from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choose_heading
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
@@ -176,7 +176,7 @@ class ReferredTable:
     def name_hierarchy(self, column: ColumnProfile) -> str:
         """Return the name of the hierarchy of one of its columns in queries, such as `Customer city`."""
         label = column.label
-        return f"{caption(self.title)} {label}" if " " in label else caption(f"{self.title}_{label}")
+        return f"{caption(self.title)} {label}" if " " in label else cut_heading(caption(f"{self.title}_{label}"))
 
     def expression(self, column: ColumnProfile) -> str:
         """Return a column of the table as an expression over the base table."""
@@ -190,17 +190,14 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
     periods = list(builder.periods())
     borrowed = [] if periods else list(builder.referred_dates(referred))[:1]
     dimensions = [*periods, *map(builder.levels, hierarchies), *map(builder.referred, referred)]
-    dimensions += (
-        replace(builder.levels((column_role,)), caption=f"{_write_caption(column_role.column)} values")
-        for column_role in base.whole_dates
-    )
+    dimensions += (replace(builder.levels((column_role,)), suffix=" values") for column_role in base.whole_dates)
     opening = _choose_opening_dimension(dimensions)
     dimensions.sort(key=lambda dimension: (dimension is not opening, _ORDER.index(dimension.role)))
     cube = builder.cube
     for dimension in [*dimensions, *borrowed]:  # `guess_main_date` decides whether a joined date comes first
         if dimension.document:
-            name = choose_heading(dimension.caption, cube.dimensions)
-            cube.dimensions[name] = dimension.document
+            name = choose_heading(cut_heading(dimension.caption) + dimension.suffix, cube.dimensions)
+            cube.dimensions[name] = _keep_whole(dimension.caption, dimension.suffix) | dimension.document
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
     builder.add_measures()
     for column_role in base.having(Use.OMITTED):
@@ -234,6 +231,7 @@ class _Dimension:
     members: int  # the number of members of the first level that has several
     is_deep: bool = False  # whether its first level can be opened
     is_text: bool = True
+    suffix: str = ""  # of its name and its caption
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,7 +340,12 @@ class _Builder:
                 "format": "%Y-%m",
             }
             months = {"levels": {self._name(f"{column.name}_months"): level}}
-            document = {"hierarchies": {f"{_write_caption(column)} by month": months, _write_caption(column): document}}
+            shown = _write_caption(column)
+            hierarchies = {
+                f"{cut_heading(shown)} by month": _keep_whole(shown, " by month") | months,
+                cut_heading(shown): _keep_whole(shown) | document,
+            }
+            document = {"hierarchies": hierarchies}
             members = span.months
         return _Dimension(
             _write_caption(column), document, {(): f"a date, by {parts[-1]}"}, Use.DATE, members, is_deep=len(parts) > 1
@@ -456,6 +459,11 @@ class _Builder:
 
 def _write_caption(column: ColumnProfile) -> str:
     return caption(column.label)
+
+
+def _keep_whole(text: str, suffix: str = "") -> dict[str, Any]:
+    """Return the caption of a dimension or a hierarchy, if its name has only the beginning of it."""
+    return {} if cut_heading(text) == text else {"caption": text + suffix}
 
 
 def _is_average(column: ColumnProfile) -> bool:

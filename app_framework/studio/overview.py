@@ -36,11 +36,12 @@ def choose_fields(manager: Manager, fields: Fields) -> dict[str, list[str]]:
     """Return the measures and levels that an overview begins with. The order of the model decides."""
     cube = manager.cube(fields["name"])
     levels, define = ([_DAY], {_DAY: {"expression": fields["dates"][0]["day"]}}) if fields["dates"] else ([], {})
-    numbers = (
-        measure["name"]
+    numbers = [
+        measure
         for measure in fields["measures"]
         if measure["visible"] and _NUMBER.fullmatch(measure["type"]) and measure["kind"] not in RELATIVE_KINDS
-    )
+    ]
+    names = (measure["name"] for measure in [number for number in numbers if not _counts_ids(number)] or numbers)
 
     def has_trend(measure: str) -> bool:
         try:
@@ -48,8 +49,13 @@ def choose_fields(manager: Manager, fields: Fields) -> dict[str, list[str]]:
         except ServiceUnavailableError:  # the page reports it with its query
             return True
 
-    measures = islice(filter(has_trend, islice(numbers, MEASURES_TRIED)), MEASURES_SHOWN)
+    measures = islice(filter(has_trend, islice(names, MEASURES_TRIED)), MEASURES_SHOWN)
     return {"measures": [*measures], "levels": _choose_levels(fields["dimensions"])}
+
+
+def _counts_ids(measure: Fields) -> bool:
+    """Return whether a measure is the distinct count that inference gives to each id. Nobody has chosen that one."""
+    return bool(measure["kind"] == "count_distinct" and measure["name"].startswith("distinct_"))
 
 
 def _choose_levels(dimensions: Sequence[Fields]) -> list[str]:

@@ -56,7 +56,7 @@ class Correction(RequestBody):
     """New settings of a field. The others stay."""
 
     path: list[str] = Field(max_length=3)
-    caption: str | None = Field(None, max_length=200)
+    caption: str | None = Field(None, max_length=1_000)
     visible: bool | None = None
     aggregation: Literal["sum", "avg", "closing"] | None = None
     level: str | None = Field(None, min_length=1, max_length=1_000)

@@ -51,8 +51,10 @@ def test_a_cube_begins_with_an_overview_from_one_request(page: Page, url: str) -
     page.goto(f"{url}/studio")
     page.get_by_role("link", name="sales", exact=True).click()
     expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
-    change = amount(in_month(2025, 12)) / amount(in_month(2025, 11)) - 1
-    expect(tile(page, "amount")).to_contain_text(f"{change:+.1%} Dec 2025 vs. Nov 2025")
+    december = amount(in_month(2025, 12))
+    november = amount(in_month(2025, 11))
+    change = f"{december / november - 1:+.1%} Dec 2025 vs. Nov 2025 {december:,} vs. {november:,}"
+    expect(tile(page, "amount")).to_contain_text(change)
     expect(tile(page, "customers").get_by_test_id("number")).to_have_text("40")
     expect(page.get_by_role("img", name="from January 2024 to January 2026")).to_have_count(4)
     trend = tile(page, "amount").locator(".trend > div").evaluate(TIPS, 25)
@@ -90,8 +92,16 @@ def test_a_click_filters_everything_else_and_the_pivot_table_has_the_same_number
 
 
 def test_a_period_is_not_compared_with_days_before_the_data(page: Page, url: str) -> None:
-    open_overview(page, url, period={"range": {"from": "2025-01-01", "to": "2025-01-31"}, "compare": "year"})
+    open_overview(page, url, period={"range": {"from": "2025-01-01", "to": "2025-01-15"}, "compare": "year"})
     expect(tile(page, "amount")).to_contain_text("Not compared. Data begins on Jan 10, 2024")
+
+
+def test_a_first_month_that_begins_late_is_compared_with_a_note(page: Page, url: str) -> None:
+    open_overview(page, url, period={"range": {"from": "2024-02-01", "to": "2024-02-29"}, "compare": "previous"})
+    january = amount(in_month(2024, 1))
+    change = f"{amount(in_month(2024, 2)) / january - 1:+.1%} vs. {january:,}"
+    note = "The earlier period is incomplete. Data begins on Jan 10, 2024"
+    expect(tile(page, "amount")).to_contain_text(f"{change} {note}")
 
 
 @pytest.mark.parametrize(("compare", "month", "earlier"), [("previous", 1, 12), ("year", 3, 3)])

@@ -75,7 +75,7 @@ def test_constant_sales_change_only_with_the_lengths_of_months(js: Evaluate, cub
             if change is None:
                 assert before is None or old_first == FIRST, (case, name)
                 assert first.year < 2025 or first.day > 28 or case[0] == "last 3 years", (case, name)
-            elif change:
+            elif change and old_first != FIRST:
                 assert grain != "week", (case, name)
                 assert first != last, (case, name)
                 assert first.day == old_first.day, (case, name)
@@ -118,7 +118,8 @@ def test_an_incomplete_month_is_marked_and_meets_the_same_days(js: Evaluate, cub
     assert table["marked"] == ["2023", "2023/2", "2025", "2025/6"]
     assert table["notes"][0] == f"Incomplete: February 2023 (from {FIRST}); June 2025 (until {LAST})."
     assert table["rows"]["2025/6"] == [1_000, 1_000, 0, 0]
-    assert table["rows"]["2023/3"] == [3_100, 1_900, None, None]
+    assert table["rows"]["2023/3"][:3] == [3_100, 1_900, 1_200]
+    assert f"Data begins on {FIRST}, so the first change is since an incomplete period." in table["notes"]
     assert compare(js, cube, "", "this month")["rows"] == {"": [1_000, 1_000, 0, 0]}
 
 

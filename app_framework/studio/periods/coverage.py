@@ -17,6 +17,8 @@ PERIODS_MAX = {"day": 92, "week": 26, "month": 72, "quarter": 60, "year": math.i
 """The most periods in a trend, for each grain that it may have by default."""
 FILLED_MIN = 0.7
 """The share of a trend's periods that have rows. Working days are five of seven."""
+MISSING_DAYS_MAX = 15
+"""The most days that the data may lack at the beginning of a period that another one is compared with."""
 
 
 class DayRange(NamedTuple):
@@ -87,6 +89,11 @@ class Coverage:
     def describe(self) -> dict[str, object]:
         """Return the coverage as JSON."""
         return {**self.rows.describe(), "complete": self.complete.describe(), "grain": self.grain}
+
+
+def is_mostly_covered(covered_days: int, days: int) -> bool:
+    """Return whether the data has enough days of its first period to compare with it, such as a month from the 4th."""
+    return days - covered_days <= min(MISSING_DAYS_MAX, days / 2)
 
 
 def _choose_grain(days: Sequence[date]) -> str:

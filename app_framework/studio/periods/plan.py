@@ -7,6 +7,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 from pydantic import Field
@@ -17,7 +18,7 @@ from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.fiscal_periods import LENGTHS
 from app_framework.olap.query import LEVELS_MAX
 from app_framework.studio.field_traits import find_traits
-from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
+from app_framework.studio.periods.coverage import DAY, Coverage, DayRange, is_mostly_covered
 from app_framework.studio.periods.levels import UNIT_DAYS, GregorianLevel, TimeLevel
 from app_framework.studio.periods.reader import CalendarReader, refuse
 from app_framework.studio.periods.shifts import (
@@ -244,8 +245,9 @@ class _PeriodPlanner:
         days = self.kept or (self.coverage.days if self.coverage else ())
         partners = {own_day: shift.find_partner(own_day) for own_day in days if inside.first <= own_day <= inside.last}
         day_levels = [level.name for level in (*self.shown, *self.filtered) if level.length == 1]
+        tolerated = self._list_tolerated(shift, inside, covered.first) if self.coverage else set()
         early = (
-            own_day for own_day, partner in partners.items() if (partner or shift.move_end(own_day)) < covered.first
+            own_day for own_day in partners if _is_early(shift, own_day, covered.first) and own_day not in tolerated
         )
         # Without days, the present month cannot be compared with the same part of another.
         is_open = self.coverage and self.reader.date.unit != "day" and inside.last > self.coverage.complete.last
@@ -258,10 +260,27 @@ class _PeriodPlanner:
             "movedDay": f"CAST({shift.write_later(day)} AS DATE)" if isinstance(shift, UnitShift) else None,
             "hasData": bool(inside.length),
             "uncovered": self._list_members(early),
+            "beginsLate": bool(tolerated),
             "running": self._list_members(running),
             "unpaired": self._list_members(lone) if day_levels else [],
             "dayLevels": day_levels,
         }
+
+    def _list_tolerated(self, shift: Shift, inside: DayRange, first: date) -> set[date]:
+        """Return the days whose partners are before the data, in the one member whose other days mostly have theirs."""
+        levels = [*self.shown, *self.filtered]
+        early = [*takewhile(lambda day: _is_early(shift, day, first), inside.list_days())]
+        if not early or len(early) == inside.length or not (levels or self.days):
+            return set()
+        later = DayRange(early[-1] + DAY, inside.last)
+
+        def is_in_member(day: date) -> bool:
+            return all(level.find_member(day) == level.find_member(later.first) for level in levels)
+
+        missing = {*takewhile(is_in_member, reversed(early))}
+        paired = [*takewhile(is_in_member, islice(later.list_days(), len(missing)))]
+        is_shown = self.kept is None or any(is_in_member(day) for day in self.kept)
+        return missing if is_shown and is_mostly_covered(len(paired), len(paired) + len(missing)) else set()
 
     def _move(self, shift: Shift, days: DayRange, end: date, fiscal: DayRange | None) -> DayRange:
         """Return the earlier days. If the data ends on 9 June, that month is compared with nine days of May."""
@@ -275,3 +294,8 @@ class _PeriodPlanner:
     def _list_members(self, days: Iterable[date]) -> list[dict[str, object]]:
         paths = dict.fromkeys(tuple((level.name, level.find_member(day)) for level in self.shown) for day in days)
         return [*map(dict, paths)]
+
+
+def _is_early(shift: Shift, day: date, first: date) -> bool:
+    """Return whether the partner of a day is before the first day of the data."""
+    return (shift.find_partner(day) or shift.move_end(day)) < first

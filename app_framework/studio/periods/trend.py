@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from app_framework._internal.text.relative_period import span_of
 from app_framework.studio.field_traits import UNITS
-from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
+from app_framework.studio.periods.coverage import DAY, Coverage, DayRange, is_mostly_covered
 from app_framework.studio.periods.levels import GregorianLevel
 from app_framework.studio.periods.shifts import choose_for_levels, move_range
 
@@ -44,6 +44,11 @@ def describe_trend(
     if compare and not days and (now := next(filter(points.get, points), None)):
         before = move_range(choose_for_levels(compare, [level]), now)
         before = DayRange(*span_of(before.first, level.unit))
-        latest = [ordered.index(now), ordered.index(before)] if points.get(before) else None
+        if (
+            coverage
+            and before in points
+            and is_mostly_covered(before.intersect(coverage.covered).length, before.length)
+        ):
+            latest = [ordered.index(now), ordered.index(before)]
     described = [{**point.describe(), "isComplete": points[point]} for point in ordered]
     return {"grain": level.unit, "points": described, "latest": latest}

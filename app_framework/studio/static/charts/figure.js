@@ -1,5 +1,6 @@
 // Turns series into a figure of plotly.js. client/charts.py follows the same rules for notebooks.
 import { writerOf } from "../pivot/model/format.js";
+import { shortenAll } from "../pivot/model/labels.js";
 import { GAIN, LOSS, NEUTRAL, colorAt, withAlpha } from "./colors.js";
 import { escapeText } from "./library.js";
 import { timeAxis, toAxisDate } from "./time_axis.js";
@@ -26,7 +27,6 @@ const baseLayout = (width, height) => ({
   hoverlabel: { bgcolor: "#17212e", bordercolor: "#66768a", font: { color: "#fff", size: 12 }, align: "left" },
 });
 
-const shorten = (text, letters) => (text.length > letters ? `${[...text].slice(0, letters - 1).join("")}\u2026` : text);
 const isEarlier = ({ field, base }) => field !== base;
 const largest = ({ values }) => values.reduce((most, value) => Math.max(most, Math.abs(value)), 0);
 const unitOf = ({ format }) => (format ?? "").replace(/[#0.,]+/, "#").replace(/^#$/, "");
@@ -42,8 +42,7 @@ const valueAxis = (field, values = []) => {
 // would also lose a label such as `constructor`, which it finds in every object.
 const labelsOf = (names, letters) => {
   const seen = new Map();
-  return names.map((name) => {
-    const text = shorten(name, letters);
+  return shortenAll(names, letters).map((text) => {
     seen.set(text, (seen.get(text) ?? (text in {} ? 0 : -1)) + 1);
     return escapeText(text) + "\u200b".repeat(seen.get(text));
   });
@@ -152,13 +151,14 @@ const drawPanels = (kind, chart, width, least) => {
   const gap = isHorizontal ? 0.06 : (kind === "histogram" ? 2 * GAP_PX : GAP_PX + 6) / (height - 60);
   const size = (1 - gap * (panels.length - 1)) / panels.length;
 
+  const captions = panels.map((panel) => [...new Set(panel.map(({ base }) => base.caption))].join(", "));
   const data = panels.flatMap((panel, at) => {
     const id = at ? at + 1 : "";
     const start = (isHorizontal ? at : panels.length - 1 - at) * (size + gap);
     const domain = [start, Math.min(1, start + size)];
-    const caption = [...new Set(panel.map(({ base }) => base.caption))].join(", ");
+    const caption = captions[at];
     const letters = Math.max(4, Math.floor((isHorizontal ? size * (width - Math.max(...labels.map(({ length }) => length)) * LETTER_PX) : width - 60) / (1.15 * LETTER_PX)));
-    if (hasTitles) layout.annotations.push({ text: escapeText(shorten(caption, letters)), xref: "paper", yref: "paper", x: isHorizontal ? start : 0, y: isHorizontal ? 1 : domain[1], xanchor: "left", yanchor: "bottom", yshift: 4, showarrow: false, font: { weight: 600 } });
+    if (hasTitles) layout.annotations.push({ text: escapeText(shortenAll(captions, letters)[at]), xref: "paper", yref: "paper", x: isHorizontal ? start : 0, y: isHorizontal ? 1 : domain[1], xanchor: "left", yanchor: "bottom", yshift: 4, showarrow: false, font: { weight: 600 } });
     const all = panel.flatMap(({ values }) => values);
     const nticks = isHorizontal ? Math.max(2, Math.floor((size * width) / 110)) : Math.max(4, Math.floor((size * height) / 45));
     if (kind === "histogram") {

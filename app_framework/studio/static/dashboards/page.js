@@ -1,8 +1,9 @@
 // The list of dashboards, and one dashboard: cards of one or several cubes, with a period and filters that they share.
 import { isHistoric, readCube } from "../overview/cubes.js";
 import { FilterBar } from "../overview/filter_bar.js";
-import { copyText, el, one, openForm, openMenu } from "../pivot/dom.js";
+import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
+import { makeSplitter } from "../pivot/model/labels.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { OpenView } from "../pivot/views/open_view.js";
@@ -80,7 +81,9 @@ const showCards = () => {
     return at < 0 ? [key, createCard(described)] : before.splice(at, 1)[0];
   });
   for (const [, card] of before) card.close();
+  const split = makeSplitter(cards.map(([, { link }]) => link.title));
   cards.forEach(([, card], at) => {
+    card.link.replaceChildren(drawLabel(split(card.link.title)));
     if (one("cards").children[at] !== card.element) one("cards").insertBefore(card.element, one("cards").children[at] ?? null);
     card.show(state.cards[at], state);
   });

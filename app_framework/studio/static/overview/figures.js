@@ -27,7 +27,7 @@ const split = ({ rows, grouping }, hasTrend) => {
 };
 
 // Returns {queries, read} for the values of a layout in a period. `read` takes the answers, and returns {figures, days, earlierDays, notes}.
-// A figure is {field, total, grain, periods, values, earlierValues, change}, and its change is {now, before, name, earlierName} or {reason}.
+// A figure is {field, total, grain, periods, values, earlierValues, change}, and its change is {now, before, name, earlierName, note} or {reason}.
 export const planFigures = (model, wanted, period, plan) => {
   const cube = cubeFor(model, wanted);
   const { days, data, earlier, earlierTotal, trend: { grain, points = [], latest } = {} } = plan ?? {};
@@ -52,10 +52,10 @@ export const planFigures = (model, wanted, period, plan) => {
       const empty = (field.additive && !field.like && !field.formula) || /count/.test(field.kind) ? 0 : null;
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
       const [total, values] = [now.total[at] ?? empty, valuesOf(now)];
-      let change = before ? { reason, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}` } : null;
+      let change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}` } : null;
       if (latest) {
         const [own, earlierName] = latest.map((place) => short(periods[place]) ?? periods[place].name);
-        change = { now: values[latest[0]], before: values[latest[1]], name: own, earlierName };
+        change = { now: values[latest[0]], before: values[latest[1]], name: own, earlierName, note: !periods[latest[1]].isComplete && `Incomplete. ${begins}` };
       }
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change };
     });

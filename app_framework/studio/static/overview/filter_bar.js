@@ -1,5 +1,6 @@
 // The filters that all parts of an overview or a dashboard share.
-import { el, openMenu } from "../pivot/dom.js";
+import { drawLabel, el, openMenu } from "../pivot/dom.js";
+import { splitterOfCaptions } from "../pivot/model/fields.js";
 import { describeFilter } from "../pivot/model/filter.js";
 import { EMPTY, withFilter } from "../pivot/model/layout.js";
 
@@ -25,7 +26,10 @@ export class FilterBar {
     this.add.before(...Object.entries(where).map(([level, filter]) => {
       const cube = cubes.find(({ fields }) => fields.has(level));
       const field = cube?.fields.get(level) ?? { caption: level, type: "" };
-      const name = el("button", { type: "button", class: "name", onclick: () => cube && this.#edit(cube, level) }, `${field.caption}: ${describeFilter(filter, field)}`);
+      const pieces = splitterOfCaptions(cube?.fields ?? new Map())(field.caption);
+      const members = `: ${describeFilter(filter, field)}`;
+      pieces.at(-1).text += members;
+      const name = el("button", { type: "button", class: "name", title: field.caption + members, onclick: () => cube && this.#edit(cube, level) }, drawLabel(pieces));
       return el("li", { class: "chip" }, name, el("button", { type: "button", class: "close", "aria-label": `Remove the filter by ${field.caption}`, onclick: () => this.set(level, undefined) }, "\u00d7"));
     }));
   }

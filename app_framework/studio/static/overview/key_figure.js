@@ -7,7 +7,7 @@ const TENTHS = { minimumFractionDigits: 1, maximumFractionDigits: 1, signDisplay
 const [PERCENT, POINTS] = [{ ...TENTHS, style: "percent" }, TENTHS].map((options) => new Intl.NumberFormat(undefined, options));
 
 // A percentage changes by points. From -100 to 50 is +150%, and from 0 only the difference can be told.
-const describeChange = ({ now, before, name, earlierName, reason }, field) => {
+const describeChange = ({ now, before, name, earlierName, reason, note }, field) => {
   if (reason) return [el("span", {}, reason)];
   const write = writerOf(field);
   if (now === null || before === null) return [el("span", {}, `No data for ${now === null ? name ?? "this period" : earlierName}`)];
@@ -15,7 +15,9 @@ const describeChange = ({ now, before, name, earlierName, reason }, field) => {
   const sign = Math.sign(difference);
   const text = field.format?.includes("%") ? `${POINTS.format(difference * 100)} pp` : Number(before) ? PERCENT.format(difference / Math.abs(before)) : `${sign > 0 ? "+" : ""}${write(difference)}`;
   const chip = el("strong", { class: ["down", "flat", "up"][sign + 1] }, sign ? text : "No change");
-  return [chip, " ", el("span", { title: name ? `${write(now)} vs. ${write(before)}` : `In ${earlierName}` }, name ? `${name} vs. ${earlierName}` : `vs. ${write(before)}`)];
+  // The number above covers all time if the change is that of its last period, so the change needs its own two values.
+  const compared = name ? [el("span", {}, `${name} vs. ${earlierName}`), " ", el("span", { class: "compared" }, `${write(now)} vs. ${write(before)}`)] : [el("span", { title: `In ${earlierName}` }, `vs. ${write(before)}`)];
+  return [chip, " ", ...compared, ...(note ? [" ", el("span", { class: "caveat" }, note)] : [])];
 };
 
 export class KeyFigure {

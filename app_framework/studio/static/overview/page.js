@@ -1,7 +1,7 @@
 // The overview of a cube: key figures with their trends, and the top members of its main levels. One request has all its numbers.
-import { copyText, el, one, openForm, openMenu } from "../pivot/dom.js";
+import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { entryOf } from "../pivot/model/entries.js";
-import { fieldsOf } from "../pivot/model/fields.js";
+import { fieldsOf, splitterOfCaptions } from "../pivot/model/fields.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, fromHash, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
@@ -126,7 +126,7 @@ const arrange = (place, parts, names, create) => {
 };
 const createFigure = (name) => {
   const { caption, description } = cube.fields.get(name);
-  const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, caption)];
+  const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, drawLabel(splitterOfCaptions(cube.fields)(caption)))];
   return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), figure.element) };
 };
 const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(entryOf(state.where, level), member)));

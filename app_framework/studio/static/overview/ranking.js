@@ -1,8 +1,10 @@
 // The top members of a level as bars. A click on one filters the rest of the page, so the list itself ignores its level's filter.
-import { el } from "../pivot/dom.js";
+import { drawLabel, el } from "../pivot/dom.js";
 import { entryOf } from "../pivot/model/entries.js";
+import { splitterOfCaptions } from "../pivot/model/fields.js";
 import { membersOf } from "../pivot/model/filter.js";
 import { writerOf, writerOfColumn } from "../pivot/model/format.js";
+import { makeSplitter } from "../pivot/model/labels.js";
 import { sharedBy } from "../pivot/query/scope.js";
 
 const TOP = 7;
@@ -17,7 +19,7 @@ export class Ranking {
   // `filter(member)` gets the member that the reader has clicked.
   constructor(cube, level, filter) {
     Object.assign(this, { cube, filter, field: cube.fields.get(level) });
-    this.link = el("a", { title: "Open in the pivot table" }, this.field.caption);
+    this.link = el("a", { title: `Open ${this.field.caption} in the pivot table` }, drawLabel(splitterOfCaptions(cube.fields)(this.field.caption)));
     this.list = el("ul", { class: "bars" });
     this.note = el("p", { class: "small" });
     this.more = el("a", { class: "small", hidden: true, "aria-label": `Show all of ${this.field.caption}` }, "Show all");
@@ -55,10 +57,11 @@ export class Ranking {
     // With losses among the members, shares would not add up to the whole.
     const hasShares = measure.additive && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
     const [name, write] = [writerOf(this.field), writerOfColumn(measure, () => values)];
+    const split = makeSplitter(shown.map(([member]) => name(member)));
     this.list.replaceChildren(...shown.map(([member, value], at) => {
       const bar = el("span", { class: values[at] < 0 ? "bar loss" : "bar" });
       Object.assign(bar.style, { left: `${(100 * (Math.min(0, values[at]) - least)) / (most - least || 1)}%`, width: `${(100 * Math.abs(values[at])) / (most - least || 1)}%` });
-      const label = el("span", { class: member === null ? "member missing" : "member" }, bar, el("span", {}, name(member) || "(empty)"));
+      const label = el("span", { class: member === null ? "member missing" : "member" }, bar, el("span", {}, drawLabel(split(name(member) || "(empty)"))));
       const share = hasShares && el("span", { class: "share" }, values[at] > 0 && values[at] < whole * 0.005 ? `<${SHARE.format(0.01)}` : SHARE.format(values[at] / whole));
       const attributes = { type: "button", value: JSON.stringify(member), title: name(member), "aria-pressed": chosen.includes(member), onclick: () => this.filter(member) };
       return el("li", {}, el("button", attributes, label, " ", el("span", { class: "value" }, write(value) || "\u2013"), " ", share));

@@ -28,7 +28,7 @@ export class Controls {
       say: tell,
       versions: () => page.shown.answers[0].versions,
       showRows: async (cell) => (await import("./drill/rows.js")).showRows(cell),
-      prove: async (cell) => (await import("./table/export_menu.js")).saveProof(cell, tell),
+      prove: async (cell) => (await import("./table/export_menu.js")).saveProof(cell, page),
       explain: async (...question) => (await import("./drill/change.js")).explainChange(...question),
     });
     this.panel = new FieldPanel(cube, one("fields"), one("shelves"), {
@@ -36,7 +36,7 @@ export class Controls {
       filter: (name) => this.#filter(name),
       measure: (name) => this.#editMeasure(name),
       ranges: async (name) => (await loadOwn()).openRanges(cube, page.layout, name, page.renew),
-      deleteField: (name) => loadOwn().then(({ deleteOwn }) => deleteOwn(cube, page.layout, name)).then(page.renew, (error) => tell(error.message)),
+      deleteField: (name) => loadOwn().then(({ deleteOwn }) => deleteOwn(cube, page.layout, name)).then(page.renew, (error) => page.showError(error.message)),
       model: async (name) => (await import("./own/model_dialog.js")).editModel(cube, { get layout() { return page.layout; }, show: page.renew, write: toHash }, name),
     });
     this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)), { hasFold: false });

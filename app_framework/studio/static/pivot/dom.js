@@ -15,6 +15,21 @@ export const el = (tag, attributes = {}, ...children) => {
   return made;
 };
 
+// Returns the content of a label with the pieces of `makeSplitter`. It has the whole text, and its style shortens the first pieces first.
+export const drawLabel = (pieces) => {
+  if (pieces.length < 2) return pieces[0].text;
+  const spans = pieces.map(({ text }) => el("span", {}, text));
+  let reserved = 0;
+  pieces.slice(0, -1).forEach(({ text, least }, at) => {
+    const isShort = text.length <= least + 5;
+    Object.assign(spans[at].style, isShort ? { flex: "none" } : { minWidth: `${least + 3}ch`, flexShrink: at ? 1 : 10_000 });
+    reserved += isShort ? text.length : least + 3;
+  });
+  // Shrinking by a fraction of a pixel would already cost the last piece two letters.
+  Object.assign(spans.at(-1).style, { flex: "none", maxWidth: `calc(100% - ${reserved}ch + 1px)` });
+  return el("span", { class: "pieces" }, spans);
+};
+
 // Makes the items of a place one stop of the Tab key. The arrow keys go from item to item.
 export const rove = (place, selector) => {
   const all = () => [...place.querySelectorAll(selector)];

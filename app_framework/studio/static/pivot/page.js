@@ -167,7 +167,13 @@ const write = (place, text, actions) => {
   place.hidden = !text;
 };
 const say = (text, actions = []) => write(notice, text, actions); // about the answer
-const tell = (text, buttons = []) => write(told, text, buttons.map(([name, act]) => action(name, act))); // what a click has done
+// Says what a click has done, or why it has failed.
+const tell = (text, buttons = [], { isError = false } = {}) => {
+  told.classList.toggle("good", !isError);
+  told.setAttribute("role", isError ? "alert" : "status");
+  write(told, text, buttons.map(([name, act]) => action(name, act)));
+};
+const showError = (text) => tell(text, [], { isError: true });
 
 // A refused query has no numbers, unless they are there already. What helps is a click away.
 const refuse = (error) => {
@@ -247,7 +253,7 @@ const opened = open();
 
 const { Controls, loadColumns } = await import("./controls.js");
 await Promise.all([opened, loadColumns(cube)]);
-controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, fromPerspective, besideModel, get layout() { return layout; }, get shown() { return shown; } });
+controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, showError, fromPerspective, besideModel, get layout() { return layout; }, get shown() { return shown; } });
 controls.update(layout);
 if (shown) controls.follow(shown.layout);
 if (!running && layout.values.length) root.dataset.ready = "";

@@ -6,6 +6,7 @@ import { treesOf } from "../tree/field.js";
 import { Fields } from "./derived.js";
 import { isNumeric } from "./format.js";
 import { isLinear, namesIn } from "./formula.js";
+import { makeSplitter } from "./labels.js";
 import { expressionOfRanges, typeOfRanges } from "./ranges.js";
 
 const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
@@ -24,7 +25,10 @@ const levelsOf = (dimensions) => {
 };
 
 // Returns the name under which readers know a date: that of its level, or of the dimension that has its parts.
-export const captionOfDate = ({ name }, fields) => (fields.get(name).span && !/^(day|date|month)$/i.test(fields.get(name).short) ? fields.get(name).caption : fields.get(name).dimension);
+export const captionOfDate = ({ name }, fields) => {
+  const { span, part, short, caption, dimension } = fields.get(name);
+  return (span || part === "year") && !/^(day|date|month|year)$/i.test(short) ? caption : dimension;
+};
 
 const grainFields = (dates, fields) => dates.flatMap((date) => grainsOf(date).map((grain) => {
   const caption = dates.length > 1 ? `${captionOfDate(date, fields)} by ${grain}` : capitalized(grain);
@@ -63,6 +67,9 @@ export const fieldsOf = (cube, define = {}) => {
   findSums(fields);
   return fields;
 };
+
+// Returns the function that splits a caption where it differs from those of the other fields.
+export const splitterOfCaptions = (fields) => makeSplitter([...fields.values()].filter(({ visible }) => visible).map(({ caption }) => caption));
 
 // Whether a field has numbers that can be grouped into ranges.
 export const hasRanges = (field) => (field.role === "measure" ? Boolean(field.has_rows) : isNumeric(field.type) && !field.measured && !field.definition && !field.part);

@@ -40,7 +40,7 @@ export const editMeasure = (cube, layout, before, done) => {
   const known = entryOf(layout.define, before) ?? {};
   const measures = [...cube.fields.values()].filter(({ role, visible, name }) => role === "measure" && visible && name !== before);
   const example = measures.slice(0, 2).map(({ name }) => inFormula(name)).reverse().join(" / ");
-  const name = el("input", { type: "text", id: "measure-name", value: before, maxlength: 80, autocomplete: "off", placeholder: "Margin" });
+  const name = el("input", { type: "text", id: "measure-name", value: before, maxlength: 1000, autocomplete: "off", placeholder: "Margin" });
   const formula = el("input", { type: "text", id: "measure-formula", class: "formula", value: known.formula, maxlength: 2000, autocomplete: "off", autocapitalize: "off", spellcheck: "false", placeholder: example });
   const formats = Object.entries({ ...(known.format ? { [known.format]: known.format } : {}), ...FORMATS });
   const format = el("select", { id: "measure-format" }, formats.map(([pattern, text]) => new Option(text, pattern, false, pattern === (known.format ?? ""))));
@@ -69,7 +69,7 @@ export const editMeasure = (cube, layout, before, done) => {
   let suggested = ""; // a name that the reader has not typed follows the formula
   const product = before === undefined && makeProduct(cube, (text, caption) => {
     formula.value = text;
-    if (name.value === suggested) name.value = suggested = caption.slice(0, 80);
+    if (name.value === suggested) name.value = suggested = caption;
     if (!format.value) format.value = "#,##0";
     formula.dispatchEvent(new Event("input", { bubbles: true }));
   });

@@ -45,7 +45,7 @@ const makeAggregation = (cube, field, caption) => {
 // Only changes are sent, so that those from another window stay.
 const makeLine = (cube, field) => {
   const visible = el("input", { type: "checkbox", checked: field.visible, title: "Clear the box to hide this field", "aria-label": `Show ${field.caption}` });
-  const caption = el("input", { type: "text", value: field.caption, required: true, maxlength: 200, autocomplete: "off", "aria-label": `Name of ${field.caption}` });
+  const caption = el("input", { type: "text", value: field.caption, required: true, maxlength: 1000, autocomplete: "off", "aria-label": `Name of ${field.caption}` });
   const aggregation = field.aggregation ? makeAggregation(cube, field, caption) : null;
   const before = caption.value;
   const read = () => ({ ...(caption.value === before ? {} : { caption: caption.value }), ...(visible.checked === field.visible ? {} : { visible: visible.checked }), ...aggregation?.read() });

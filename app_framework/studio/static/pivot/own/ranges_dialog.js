@@ -32,7 +32,7 @@ export const editRanges = async (cube, layout, name, done) => {
   const field = cube.fields.get(known?.ranges ?? name);
   const before = known && name;
   const text = (id, value, more = {}) => el("input", { type: "text", id, value, autocomplete: "off", ...more });
-  const caption = text("ranges-name", before ?? `${field.short.replace(/[.~"]/g, "").replace(/^Average (.)/, (_, first) => first.toUpperCase())} ranges`, { maxlength: 80 });
+  const caption = text("ranges-name", before ?? `${field.short.replace(/[.~"]/g, "").replace(/^Average (.)/, (_, first) => first.toUpperCase())} ranges`, { maxlength: 1000 });
   const width = text("ranges-width", known?.width && editable(known.width, {}), { inputmode: "decimal" });
   const bounds = text("ranges-bounds", known?.bounds?.map((each) => editable(each, {})).join(`${SEPARATOR} `), { placeholder: ["0", "10", "50", "100"].join(`${SEPARATOR} `) });
   const labelled = (label, input, hidden = false) => el("div", { class: "labelled", hidden }, el("label", { for: input.id }, label), input);

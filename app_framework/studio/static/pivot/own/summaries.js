@@ -18,7 +18,7 @@ import { put, remove } from "../model/layout.js";
 
 const SUMMARIES = { sum: "Sum", avg: "Average", min: "Minimum", max: "Maximum", count_distinct: "Distinct count" };
 const NUMBERS = ["integer", "decimal", "float", "boolean"];
-const CAPTION_MAX = 40;
+const CAPTION_MAX = 900; // a query takes names of 1,000 letters
 
 /** @returns {Column[]} */
 const listColumns = (cube) => (cube.open_columns ?? []).filter(({ family }) => family !== "array" && family !== "other");
@@ -58,7 +58,7 @@ export const listSummaries = ({ family, has_own_order: hasOwnOrder }) => {
 
 /** @param {Column} column */
 const chooseName = (column, kind, fields) => {
-  const caption = [...nameColumn(column, fields).replace(/[.,~"\s]+/g, " ")].slice(0, CAPTION_MAX).join("").trim();
+  const caption = nameColumn(column, fields).replace(/[.,~"\s]+/g, " ").slice(-CAPTION_MAX).trim();
   // Exports and dashboards lack the warning of the page, so the name carries it.
   const wanted = `${SUMMARIES[kind]} of ${caption}${isChangedByRepetition(kind) && column.path.length > 1 && !column.per.length ? " (repeated per row)" : ""}`;
   const taken = new Set([...fields.keys()].map((each) => each.toLowerCase()));

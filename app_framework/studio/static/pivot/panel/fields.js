@@ -1,10 +1,10 @@
 // The fields of a cube as a tree, and the places where a reader puts them: by click, by dragging and by keyboard.
 import { entryOf } from "../model/entries.js";
 import { derivationsOf } from "./derivations.js";
-import { el, openMenu, rove } from "../dom.js";
+import { drawLabel, el, openMenu, rove } from "../dom.js";
 import { isNumeric } from "../model/format.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
-import { hasRanges } from "../model/fields.js";
+import { hasRanges, splitterOfCaptions } from "../model/fields.js";
 import { PLACES, STYLES, move, put, remove, withFilter } from "../model/layout.js";
 import { addSummary, findColumn, listSummaries, listValueLevels, nameColumn } from "../own/summaries.js";
 import { filteredBy, isPlaced, putField, removeField } from "../tree/field.js";
@@ -190,7 +190,9 @@ export class FieldPanel {
     const isFilter = place === "filters";
     const takeAway = () => this.act.change(isFilter ? withFilter(this.layout, name, undefined, field.role === "measure" ? "having" : "where") : remove(this.layout, name));
     const text = isFilter ? `${field.caption}: ${describeFilter(entryOf(this.layout.where, name) ?? this.layout.having[name], field)}` : field.caption;
-    const button = el("button", { type: "button", class: "name", "aria-haspopup": isFilter ? "dialog" : "menu", title: isFilter ? text : null, onclick: ({ currentTarget }) => (isFilter ? this.act.filter(name) : this.#change(currentTarget, place, name, at, count)) }, text);
+    const pieces = splitterOfCaptions(this.cube.fields)(field.caption);
+    pieces.at(-1).text += text.slice(field.caption.length);
+    const button = el("button", { type: "button", class: "name", "aria-haspopup": isFilter ? "dialog" : "menu", title: text, onclick: ({ currentTarget }) => (isFilter ? this.act.filter(name) : this.#change(currentTarget, place, name, at, count)) }, drawLabel(pieces));
     const close = el("button", { type: "button", class: "close", "aria-label": `Remove ${field.caption} from ${place}`, onclick: takeAway }, "\u00d7");
     const chip = el("li", { class: `chip in-${place}`, "data-chip": `${place}/${name}`, draggable: isFilter ? null : "true" }, button, close);
     chip.addEventListener("dragstart", (event) => drag(event, name));

@@ -8,6 +8,7 @@
 //   earlier       the `days` to compare with, and how many `weeks` earlier they are if the grain has decided that. `moved` and
 //                 `movedDay` are the expressions that give their rows the later members. The partners of `uncovered` members
 //                 begin before the data, and `unpaired` members of the `dayLevels` have none. `hasData`: the range meets the data.
+//                 `beginsLate`: one partner is compared although the data begins a few days into it.
 //                 `running` members are not over, in a cube without days at which their partners could end
 //   trend         {grain, points, latest} for key figures, whose totals are compared as `earlierTotal` says
 //   partners      the times with which a reader is likely to compare some members
@@ -114,6 +115,7 @@ export class PeriodMarks {
       hasToday && "Today is not over.",
       isShortened && "The earlier period ends at the same point.",
       earlier?.running.length && "The latest period is not over, so its change is left out.",
+      earlier?.beginsLate && `Data begins on ${data.from}, so the first change is since an incomplete period.`,
       days && earlier?.uncovered.length && `Data begins on ${data.from}, so changes since earlier days are left out.`,
     ].filter(Boolean);
   }

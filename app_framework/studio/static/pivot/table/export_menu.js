@@ -3,19 +3,19 @@ import { copyText, one, openMenu } from "../dom.js";
 import { CHARTS } from "../model/layout.js";
 import { XLSX, addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf } from "./export.js";
 
-export const saveProof = async (cell, tell) => {
+export const saveProof = async (cell, { tell, showError }) => {
   tell("Collecting the rows behind this number\u2026");
   try {
     save(await proofOf(cell), `${cell.cube.caption} proof.zip`);
     tell("Downloaded the rows behind this number, with a SQL query that recomputes it in DuckDB.");
   } catch (error) {
-    tell(error.message);
+    showError(`Nothing was downloaded. ${error.message}`);
   }
 };
 
 // `page` is that of `Controls`. Its table may get new data while the menu is open.
 export const openExports = (button, page) => {
-  const { cube, table, layout, tell } = page;
+  const { cube, table, layout, tell, showError } = page;
   const lacking = page.shown.grid.earlier ? " It has no numbers of the earlier period; the table exports have them." : "";
   const saveCells = async (type, ending) => {
     save(await fileOf(cube, layout, type), `${cube.name}.${ending}`);
@@ -40,5 +40,5 @@ export const openExports = (button, page) => {
     null,
     ["Print\u2026", () => print()],
   ];
-  openMenu(button, "Export", choices.map((each) => each && [each[0], () => Promise.resolve().then(each[1]).catch((error) => tell(error.message))]));
+  openMenu(button, "Export", choices.map((each) => each && [each[0], () => Promise.resolve().then(each[1]).catch((error) => showError(`Nothing was exported. ${error.message}`))]));
 };

@@ -2,9 +2,10 @@
 // the browser has nothing else to do, so that it can be searched and selected. A larger one only has its visible part.
 import { baseOf, comparisonOf } from "../model/derived.js";
 import { captionOfLevels, nameInOutline, namesOf } from "../tree/outline.js";
-import { el } from "../dom.js";
+import { drawLabel, el } from "../dom.js";
 import { putOnClipboard } from "./clipboard.js";
 import { isNumeric, writerOf, writerOfColumn } from "../model/format.js";
+import { makeSplitter } from "../model/labels.js";
 import { stylersOf } from "./styles.js";
 import { isVector, makeVectorDrawer } from "./vector.js";
 
@@ -67,6 +68,7 @@ export class Table {
     this.drawVector = layout.values.map((name) => (isVector(fields.get(name)) ? makeVectorDrawer(fields.get(name)) : null));
     this.numeric = layout.values.map((name) => isNumeric(fields.get(name).type));
     this.name = [layout.rows, layout.columns].map((names) => names.map((name) => writerOf(fields.get(name))));
+    this.splitName = null; // until a long name is drawn
     this.stylers = stylersOf(this);
     this.changes = layout.values.map((name) => fields.get(name).isChange);
     const cells = this.rows.length * Math.max(1, this.columns.length);
@@ -276,12 +278,18 @@ export class Table {
       head.append(el("span", { class: "toggle", "aria-hidden": "true" }, isOpen ? "\u25be" : "\u25b8"));
     }
     const name = this.rowName(row);
-    head.append(row.depth && row.member === null ? el("span", { class: "missing" }, name) : name === "" ? el("span", { class: "missing" }, "(empty)") : name);
+    head.append(row.depth && row.member === null ? el("span", { class: "missing" }, name) : name === "" ? el("span", { class: "missing" }, "(empty)") : this.#label(name));
     if (this.grid.marks?.isMarked("rows", row)) head.classList.add("incomplete");
     if (name.length > LONG_NAME) head.title = name;
     this.#reach(head, at, -1);
     line.append(head);
     return this.#values(line, row, at, isBlank);
+  }
+
+  #label(name) {
+    if (name.length <= LONG_NAME) return name;
+    this.splitName ??= makeSplitter(this.rows.map(({ row }) => this.rowName(row)));
+    return drawLabel(this.splitName(name));
   }
 
   #values(line, row, at, isBlank) {
