@@ -212,6 +212,8 @@ export class Table {
       for (let level = 0; level < levels.length && isFirst; level += 1) this.#headOfMember(lines[level], at, level, hasMeasures);
       if (hasMeasures) {
         const head = el("th", { scope: "col", class: member.depth < levels.length ? "total" : null }, this.#measureName(values[measure]));
+        const { length } = head.textContent;
+        if (length > 2 * LONG_NAME) head.style.minWidth = `${Math.min(60, length / 3)}ch`; // or its lines would hide the rows
         lines.at(-1).append(this.#sortable(head, at));
       }
     }
