@@ -371,11 +371,11 @@ class ClusterAutoConfiguration:
         return ClusterInfo(node)
 
     @bean
-    def cluster_health(self, node: ClusterNode) -> ClusterHealth:
+    def cluster_health(self, node: ClusterNode, backend: ClusterBackend) -> ClusterHealth:
         """Health of the cluster as this node sees it."""
         from app_framework.cluster.health import ClusterHealth
 
-        return ClusterHealth(node)
+        return ClusterHealth(node, backend)
 
     @bean
     def cluster_meters(self, node: ClusterNode, metrics: Metrics) -> ClusterMeters:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from app_framework.boot import Health, HealthIndicator
+from app_framework.cluster.backends.interface import ClusterBackend
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.state.links import describe_links
 from app_framework.cluster.state.view import STOPPED_VOTER
@@ -16,8 +17,9 @@ class ClusterHealth(HealthIndicator):
     says what to do.
     """
 
-    def __init__(self, node: ClusterNode) -> None:
+    def __init__(self, node: ClusterNode, backend: ClusterBackend | None = None) -> None:
         self._node = node
+        self._backend = backend
 
     def health(self) -> Health:
         """Return the present health."""
@@ -40,6 +42,8 @@ class ClusterHealth(HealthIndicator):
             details["links"] = links
         if clocks := view._clocks.describe():
             details["clocks"] = clocks
+        if self._backend is not None and (errors := self._backend._list_server_errors()):
+            details["serverErrors"] = errors
         reason = self._node.ready_reason()
         if reason is None:
             warning = view.trouble if STOPPED_VOTER in view.trouble else self._node.conflicts() or links or clocks

@@ -332,8 +332,11 @@ class NatsAutoConfiguration:
                 f"The messenger could not connect to the node's own nats-server: {reason}.",
                 "See nats.log in the server's folder below app.data-dir, or allow more time: nats.connect-timeout.",
             )
+        description = f"The messenger could not connect to NATS (nats, {environment.origin('nats')}): {reason}."
+        if "maximum" in reason.lower():
+            return FailureAnalysis(description, "Raise this limit in the configuration of the servers or the account.")
         return FailureAnalysis(
-            f"The messenger could not connect to NATS (nats, {environment.origin('nats')}): {reason}.",
+            description,
             "Check that the servers of nats.servers run and may be reached from here, that nats.user and "
             "nats.password (or nats.token, nats.credentials, nats.nkey) are those of the servers, and that "
             "nats.ssl.trust-certificate has their authority.",

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
 from app_framework.messaging.errors import DisconnectedError, NatsServerError
+from app_framework.messaging.server_errors import read_server_error
 
 if TYPE_CHECKING:
     from app_framework.security.tls import TlsFiles
@@ -43,6 +44,7 @@ class NatsConnection:
     tls: TlsFiles | None = field(default=None, repr=False)
     credentials: Path | None = None
     nkey: Path | None = None
+    _is_own: bool = field(default=False, repr=False, compare=False, kw_only=True)  # whether this node runs the server
 
     @property
     def token(self) -> str:
@@ -87,7 +89,6 @@ NO_TLS = "the server does not offer TLS"
 
 _TLS_FIRST = "if the server wants TLS first (handshake_first), begin its address with tls://"
 _NO_SERVER = "the program there is not a nats-server; correct nats.servers"
-_QUOTED = " '\r\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,14 +127,13 @@ async def server_info(url: str, timeout_s: float = 5.0, *, login: NatsConnection
                 line = await reader.readline()
             if not line:
                 raise NatsServerError(url, f"{_NO_SERVER}{hint}")
+            _check_refusal(url, line)
             info, wants_tls = _parse_info(url, line)
             if login is not None and not (
                 wants_tls or login.tls or login.credentials or login.nkey
             ):  # nats-py tests those
                 writer.write(_build_hello(login))
-                refusal = await reader.readline()
-                if refusal.startswith(b"-ERR"):
-                    raise DisconnectedError("nats", f"{url} refuses the user: {refusal[4:].decode().strip(_QUOTED)}")
+                _check_refusal(url, await reader.readline())
             return info
     except TimeoutError:
         raise NatsServerError(url, f"no server answers there within {timeout_s:g} s{hint}") from None
@@ -190,6 +190,12 @@ async def _connected(url: str) -> AsyncIterator[tuple[asyncio.StreamReader, asyn
     finally:
         writer.transport.abort()  # an orderly end of TLS would wait for the server
         await asyncio.sleep(0)  # the socket closes in the next turn of the loop
+
+
+def _check_refusal(url: str, line: bytes) -> None:
+    if text := read_server_error(line):
+        refused = "user" if "auth" in text.lower() else "connection"
+        raise DisconnectedError("nats", f"{url} refuses the {refused}: {text}")
 
 
 def _parse_info(url: str, line: bytes) -> tuple[ServerInfo, bool]:

@@ -6,6 +6,7 @@ from app_framework.boot import Health, HealthIndicator
 from app_framework.messaging.connection import NatsSource
 from app_framework.messaging.denials import describe_denials
 from app_framework.messaging.messengers import Messengers
+from app_framework.messaging.server_errors import list_server_errors
 
 
 class MessagingHealth(HealthIndicator):
@@ -15,12 +16,16 @@ class MessagingHealth(HealthIndicator):
         self._messengers = messengers
 
     async def health(self) -> Health:
-        """Return the names of the messengers, and which are connected."""
+        """Return the names of the messengers, which are connected, and the recent errors from their servers."""
         connected = {messenger.protocol: messenger.connected for messenger in self._messengers}
         lost = sorted(name for name, is_connected in connected.items() if not is_connected)
         details: dict[str, object] = {"default": self._messengers.default.protocol, "connected": connected}
+        errors = [error for messenger in self._messengers for error in list_server_errors(messenger.bus)]
+        if errors:
+            details["serverErrors"] = errors
         if lost:
-            return Health.down(f"not connected: {', '.join(lost)}", **details)
+            reported = f"; the server reported: {errors[-1]}" if errors else ""
+            return Health.down(f"not connected: {', '.join(lost)}{reported}", **details)
         problems = [problem for messenger in self._messengers if (problem := describe_denials(messenger.bus))]
         return Health.down("; ".join(problems), **details) if problems else Health.up(**details)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
@@ -22,6 +23,7 @@ from app_framework.messaging.bus import NO_HEADERS, Handler, Message
 from app_framework.messaging.connection import NO_TLS, NatsConnection
 from app_framework.messaging.denials import Denial, Denials
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
+from app_framework.messaging.server_errors import ServerErrors
 from app_framework.messaging.subject import check_header_name
 
 if TYPE_CHECKING:
@@ -58,6 +60,9 @@ class NatsBus(BaseBus["NatsSubscription"]):
         self._flushes: dict[asyncio.Task[None], NatsClient] = {}
         self._last_error = ""
         self._denials = Denials()
+        self._server_errors = ServerErrors()
+        self._revive_delays = backoff(RECONNECT_WAIT_S, REVIVE_WAIT_S_MAX)
+        self._revived_s = 0.0
         self._retrying: asyncio.Task[None] | None = None
 
     @classmethod
@@ -131,7 +136,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         try:
             await client.publish(subject, data, reply, dict(headers) if headers else None)
         except self.connection_errors as error:
-            raise DisconnectedError(self.name, str(error) or type(error).__name__) from error
+            raise DisconnectedError(self.name, client.fatal_error or str(error) or type(error).__name__) from error
         if task is not None and task.cancelling() > cancelled_before:
             raise asyncio.CancelledError  # nats-py suppresses it while waiting for its buffer
 
@@ -150,7 +155,8 @@ class NatsBus(BaseBus["NatsSubscription"]):
                 await subscription.attach(attached)
             except self.connection_errors as error:
                 if attached is self._client:
-                    raise DisconnectedError(self.name, str(error) or type(error).__name__) from error
+                    reason = attached.fatal_error or str(error) or type(error).__name__
+                    raise DisconnectedError(self.name, reason) from error
         self._subscriptions.add(subscription)
         return subscription
 
@@ -169,7 +175,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         if not done:
             raise DeadlineExceededError("flush", timeout_s)
         if task.cancelled() or task.exception() is not None or not self.connected:
-            raise DisconnectedError(self.name, "it was lost while it waited for the server")
+            raise DisconnectedError(self.name, client.fatal_error or "it was lost while it waited for the server")
 
     async def move(self, connection: NatsConnection, *, timeout_s: float = CONNECT_TIMEOUT_S) -> None:
         """Move to other servers or credentials. Subscriptions are kept, but messages on their way are lost.
@@ -222,14 +228,16 @@ class NatsBus(BaseBus["NatsSubscription"]):
         """Return a connected client. nats-py would try without a limit, so this stops at the timeout or a refusal."""
         from app_framework.messaging.nats_client import NatsClient
 
-        client = NatsClient(connection)
+        client = NatsClient(connection, self._record_server_error)
         refused: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
         async def on_error(error: Exception) -> None:
             if denial := Denial.parse(str(error)):
                 self._record_denial(denial, str(error))
                 return
-            self._last_error = describe_certificate_error(error) or str(error) or type(error).__name__
+            self._last_error = (
+                client.fatal_error or describe_certificate_error(error) or str(error) or type(error).__name__
+            )
             if any(sign in self._last_error.lower() for sign in REFUSALS) and not refused.done():
                 refused.set_result(self._last_error)
             if self._client is client:
@@ -265,10 +273,12 @@ class NatsBus(BaseBus["NatsSubscription"]):
             for task in [task for task, flushed in self._flushes.items() if flushed is client]:
                 task.cancel()
             if self._client is client and not self._closed:
+                self._last_error = client.fatal_error or self._last_error
                 self._emit("disconnected", self._last_error)
 
         async def on_reconnected() -> None:
             if self._client is client:
+                self._last_error = ""
                 self._emit("reconnected")
 
         async def on_lame_duck() -> None:
@@ -308,9 +318,11 @@ class NatsBus(BaseBus["NatsSubscription"]):
     async def _revive(self) -> None:
         """Create a new client after the server closed the connection for good. nats-py does not reconnect then."""
         ended = self._client
-        delays = backoff(RECONNECT_WAIT_S, REVIVE_WAIT_S_MAX)
+        # An exceeded limit also ends the new connection at once, so the delays begin anew only after one has lasted.
+        if time.monotonic() - self._revived_s > REVIVE_WAIT_S_MAX:
+            self._revive_delays = backoff(RECONNECT_WAIT_S, REVIVE_WAIT_S_MAX)
         while not self._closed and self._client is ended:
-            await asyncio.sleep(next(delays))
+            await asyncio.sleep(next(self._revive_delays))
             try:
                 client = await self._connect(self._connection, CONNECT_TIMEOUT_S)
             except DisconnectedError as error:
@@ -320,6 +332,8 @@ class NatsBus(BaseBus["NatsSubscription"]):
                 await _close(client)
                 return
             self._client = client
+            self._revived_s = time.monotonic()
+            self._last_error = ""
             await self._resubscribe(client)
             self._emit("reconnected")
 
@@ -328,6 +342,13 @@ class NatsBus(BaseBus["NatsSubscription"]):
             for subscription in tuple(self._subscriptions):
                 if subscription in self._subscriptions:  # it may have ended in the meantime
                     await subscription.attach(client)
+
+    def _record_server_error(self, text: str) -> None:
+        if self._connection._is_own and text == "Authorization Violation":
+            return  # a node that joins a cluster gives its server other credentials, and then moves its connections
+        # The messenger logs denials, with their remedy.
+        if self._server_errors.add(text) and Denial.parse(text) is None:
+            logger.warning("the NATS server reports an error to connection %s: %s", self.name, text)
 
     def _record_denial(self, denial: Denial, error: str) -> None:
         is_repeated = denial in self._denials.subscriptions

@@ -8,22 +8,31 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Callable
 from typing import Any, cast
 
 from nats.aio.client import Client, Srv
 from nats.aio.subscription import Subscription
 from nats.aio.transport import TcpTransport
 from nats.errors import Error
-from nats.protocol.parser import ERR_RE, PERMISSIONS_ERR
+from nats.protocol.parser import PERMISSIONS_ERR
 
 from app_framework.messaging.connection import NO_TLS, NatsConnection, create_context, expects_tls, read_early_greeting
+from app_framework.messaging.server_errors import read_server_error
 
 
 class NatsClient(Client):
-    """A client with at most one connection at a time, and none after `end`."""
+    """A client with at most one connection at a time, and none after `end`.
 
-    def __init__(self, connection: NatsConnection) -> None:
+    Args:
+        connection: the addresses and credentials.
+        on_server_error: called with the text of every `-ERR`. nats-py would report only a few of them.
+    """
+
+    def __init__(self, connection: NatsConnection, on_server_error: Callable[[str], None]) -> None:
         super().__init__()
+        self.fatal_error = ""  # the error with which the server has ended the latest connection
+        self._on_server_error = on_server_error
         self._connection = connection
         self._ended = False
         self._slow_server: Srv | None = None  # it was taken for a server that wants TLS first, and is none
@@ -77,6 +86,7 @@ class NatsClient(Client):
             if subscription._closed:
                 self._remove_sub(subscription._id)
         self._hang_up()
+        self.fatal_error = ""
         if not self._ended:
             if isinstance(self._transport, TcpTransport):
                 self._transport = None  # nats-py would close it again, and wait for an end that asyncio may not report
@@ -90,7 +100,7 @@ class NatsClient(Client):
         if not isinstance(self._transport, TcpTransport):
             await super()._process_connect_init()
             return
-        self._transport = transport = _Transport(self._transport)
+        self._transport = transport = _Transport(self._transport, self._note_error)
         may_be_tls_first = self._current_server is not self._slow_server and expects_tls(self._connection)
         if self._current_server is self._slow_server:
             self._slow_server = None
@@ -116,11 +126,18 @@ class NatsClient(Client):
         await super()._process_info(info, initial_connection)
 
     async def _process_err(self, err_msg: str) -> None:
-        """Report a denied subject as the server spells it. nats-py lowers it, but subjects are case-sensitive."""
-        if PERMISSIONS_ERR in err_msg and (line := ERR_RE.match(self._ps.buf)):
-            await self._error_cb(Error(f"nats: {line[1][1:-1].decode(errors='replace')}"))
+        """Report an error as the server spells it. nats-py lowers it, but subjects are case-sensitive."""
+        text = read_server_error(self._ps.buf) or err_msg
+        self._note_error(text)
+        if PERMISSIONS_ERR in err_msg:
+            await self._error_cb(Error(f"nats: {text}"))
         else:
             await super()._process_err(err_msg)
+
+    def _note_error(self, text: str) -> None:
+        if PERMISSIONS_ERR not in text.lower():
+            self.fatal_error = f"nats: {text}"
+        self._on_server_error(text)
 
     async def _process_pong(self) -> None:
         """Accept the response to a flush that was cancelled. nats-py would stop reading the connection."""
@@ -136,10 +153,11 @@ class NatsClient(Client):
 
 
 class _Transport(TcpTransport):
-    """A connection that can look at the first line of a server before nats-py reads it."""
+    """A connection that can look at the lines of the handshake before nats-py reads them."""
 
-    def __init__(self, connected: TcpTransport) -> None:
+    def __init__(self, connected: TcpTransport, on_error: Callable[[str], None]) -> None:
         vars(self).update(vars(connected))
+        self._on_error = on_error
         self.has_failed = False
         self._greeting: bytes | None = None
 
@@ -153,7 +171,10 @@ class _Transport(TcpTransport):
         """Return the next line."""
         assert self._io_reader is not None, "it is connected"
         greeting, self._greeting = self._greeting, None
-        return await self._io_reader.readline() if greeting is None else greeting
+        line = await self._io_reader.readline() if greeting is None else greeting
+        if text := read_server_error(line):
+            self._on_error(text)
+        return line
 
     async def wait_closed(self) -> None:
         """Wait for the end of the connection. After a failed handshake, asyncio would never report it."""

@@ -199,12 +199,12 @@ class NatsServer:
     def connection(self) -> NatsConnection:
         """Return address and credentials for sending and receiving messages."""
         user = self.settings.credentials.app
-        return NatsConnection((self.client_url,), user.name, user.password)
+        return NatsConnection((self.client_url,), user.name, user.password, _is_own=True)
 
     def system_connection(self) -> NatsConnection:
         """Return address and credentials for administering servers."""
         user = self.settings.credentials.system
-        return NatsConnection((self.client_url,), user.name, user.password)
+        return NatsConnection((self.client_url,), user.name, user.password, _is_own=True)
 
     def _spawned(self, lock: Sequence[int]) -> ChildProcess:
         command = [str(self.binary), "-c", str(self._folder.configuration)]

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from app_framework.cluster.store.interface import ConsensusStore
+from app_framework.messaging.server_errors import list_server_errors
 
 if TYPE_CHECKING:
     from app_framework.cluster.identity import NodeIdentity, OwnServer, StoreKind
@@ -54,6 +55,10 @@ class ClusterBackend(ABC):
         """The connection of the membership service."""
         assert self._messenger is not None, "the cluster backend was not entered"
         return self._messenger
+
+    def _list_server_errors(self) -> list[str]:
+        """Return the errors that NATS servers have recently sent to this connection."""
+        return [] if self._messenger is None else list_server_errors(self._messenger.bus)
 
     @abstractmethod
     async def enter(self, identity: NodeIdentity, routes: Sequence[str]) -> NodeIdentity:
