@@ -61,7 +61,7 @@ class _EngineZone(ZoneInfo):
     """A zone for which Python has other rules than DuckDB."""
 
     @override
-    def __reduce__(self) -> tuple[object, ...]:  # type: ignore[override]  # ZoneInfo cannot copy a zone from a file
+    def __reduce__(self) -> tuple[object, ...]:  # ZoneInfo cannot copy a zone from a file
         return load_zone, (self.key,)
 
 
