@@ -115,9 +115,10 @@ def test_two_renamed_feeds_of_one_table_do_not_mix_their_files(shop: Shop, names
 
 def test_a_name_that_passes_to_a_feed_of_another_table_takes_no_receipts_along(shop: Shop) -> None:
     shop.put("a/1.csv", 1)
+    shop.put("a/2.csv", 2)
     shop.run({"files": "a sales"})
     shop.put("b/1.csv", 1)
-    assert shop.run({"sold": "a sales", "files": "b returns"}) == [1, 1]
+    assert shop.run({"sold": "a sales", "files": "b returns"}) == [1, 1, 2]
 
 
 def test_a_renamed_feed_does_not_overwrite_later_values_of_a_table_with_a_key(shop: Shop) -> None:

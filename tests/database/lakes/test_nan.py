@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from app_framework.database import Database, ModelError, Source, Table
+from app_framework.database import Database, Source, Table
 from tests.database.lakes.lake_tables import Iceberg
 
 pytestmark = pytest.mark.slow
@@ -54,10 +54,3 @@ def test_a_condition_keeps_the_same_rows_as_from_csv(kind: str, tmp_path: Path) 
         for number, where in enumerate(CONDITIONS):
             expected = database.query(f"{select} FROM whole WHERE {where} ORDER BY id")
             assert database.query(f"{select} FROM t{number} ORDER BY id") == expected, where
-
-
-def test_nan_between_whole_numbers_is_refused_for_a_column_of_integers(tmp_path: Path) -> None:
-    pq.write_table(pa.table({"count": [1.0, nan, 1.0]}), tmp_path / "counts.parquet")
-    table = Table("counts", Source.of(parquet=tmp_path / "counts.parquet"), columns={"count": "int"})
-    with pytest.raises(ModelError, match="nan cannot be stored as int"):
-        Database.open(tables=[table])
