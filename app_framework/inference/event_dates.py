@@ -96,7 +96,7 @@ def weigh_evidence(
         weight += 1
     if _list_nouns(table) & _list_nouns(base) - _list_shared_words(joins):  # `order_lines` belong to `orders`
         weight += 1
-    if any(_has_names(column) for column in table.profile.columns.values() if column.name not in referred.keys):
+    if any(has_names(column) for column in table.profile.columns.values() if column.name not in referred.keys):
         weight -= 3
     spans = [find_years(role) for role in list_dates(table)]
     if any(last - first > SPAN_YEARS_MAX or find_this_year() - last > AGE_YEARS_MAX for first, last in spans):
@@ -125,7 +125,7 @@ def _list_shared_words(joins: Sequence[Reference]) -> set[str]:
     return set.intersection(*words) if len(tables) > 2 else set()
 
 
-def _has_names(column: ColumnProfile) -> bool:
+def has_names(column: ColumnProfile) -> bool:
     """Return whether a column names the rows of its table. People and products have names, and events have numbers."""
     is_name = any(word.endswith("name") for word in column.words) or 0.8 <= column.spaces <= 3
     return column.kind == "text" and is_name and column.distinct > 0.8 * column.rows

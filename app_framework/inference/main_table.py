@@ -9,14 +9,18 @@ from graphlib import TopologicalSorter
 
 from app_framework.database.model.quoting import names, quote
 from app_framework.inference.column_words import PRICES, has_word
-from app_framework.inference.event_dates import is_named_as_own, list_dates
+from app_framework.inference.event_dates import has_names, is_named_as_own, list_dates
 from app_framework.inference.model import TableRoles
 from app_framework.inference.profile import Reader
-from app_framework.inference.references import FoundReference, reach_tables
+from app_framework.inference.references import FEW_SHARE, FoundReference, reach_tables
 from app_framework.inference.roles import IN_DOUBT, Use
 
 REPEATS_MIN = 1.5
 """The rows of a table for each row that they refer to, from which they look it up rather than add to it."""
+CATALOG_SHARE_MIN = 0.25
+"""The rows with amounts of their own that a table needs for each row of a catalog without names."""
+AMOUNT_MIN = 1_000
+"""The median from which any number may be an amount."""
 
 
 def choose_main_table(reader: Reader, tables: Sequence[TableRoles], references: Sequence[FoundReference]) -> str:
@@ -39,7 +43,7 @@ def choose_main_table(reader: Reader, tables: Sequence[TableRoles], references: 
 
 def _leads_to_amounts(table: TableRoles, tables: Sequence[TableRoles], references: Sequence[FoundReference]) -> bool:
     reached = reach_tables(references, table.profile.name)
-    return any(_has_sums(other) or _has_prices(other) for other in tables if other.profile.name in reached)
+    return any(_has_amounts(other) for other in tables if other.profile.name in reached)
 
 
 def _count_hidden_rows(
@@ -47,25 +51,29 @@ def _count_hidden_rows(
 ) -> int:
     """Return the rows with amounts that a main table would hide in another table; 0 unless they are most of them."""
     rows = table.profile.rows
-    has_sums = _has_sums(table)
-    if not has_sums and not _has_prices(table):
+    if not _has_amounts(table):
         return 0
     reached = reach_tables(references, main.profile.name)
     if table.profile.name not in reached:
-        own = reach_tables(references, table.profile.name)
-        if main.profile.name in own:
-            return rows if has_sums or rows > main.profile.rows else 0
-        # A short table that has nothing to do with the others, such as a budget, is not what the user came for.
-        return rows if has_sums and (rows > main.profile.rows or reached & own) else 0
+        # A short table beside a long one, such as a budget, is not what the user came for. It gets a warning.
+        is_related = bool(reached & reach_tables(references, table.profile.name))
+        is_large = rows > main.profile.rows or (
+            is_related and _has_sums(table) and rows >= FEW_SHARE * main.profile.rows
+        )
+        return rows if is_large or main.profile.name in reach_tables(references, table.profile.name) else 0
     found = count_reached_rows(reader, references, main.profile.name, table.profile.name)
-    if 2 * found >= rows:
-        return 0
-    # Sales hide nothing of a catalog by leaving most products unsold.
-    is_repeated = main.profile.rows >= REPEATS_MIN * found
-    is_catalog = not _has_own_date(table) and (is_repeated or (bool(list_dates(main)) and not list_dates(table)))
-    if is_catalog and (not has_sums or _has_sums(main) or _has_prices(main)):
-        return 0
-    return rows - found
+    return 0 if 2 * found >= rows or _is_catalog(main, table, found) else rows - found
+
+
+def _is_catalog(main: TableRoles, table: TableRoles, found: int) -> bool:
+    """Return whether a main table only looks up rows of a table. Sales hide nothing by leaving most products unsold."""
+    if any(is_named_as_own(table, role) for role in list_dates(table)):
+        return False
+    is_named = any(map(has_names, table.profile.columns.values()))
+    if _has_amounts(main):
+        is_surer = _has_sums(main) and not _has_sums(table)
+        return is_named or is_surer or main.profile.rows >= CATALOG_SHARE_MIN * table.profile.rows
+    return not _has_sums(table) and (is_named or main.profile.rows >= REPEATS_MIN * found)
 
 
 def count_reached_rows(reader: Reader, references: Sequence[FoundReference], start: str, goal: str) -> int:
@@ -93,13 +101,11 @@ def _has_sums(table: TableRoles) -> bool:
     return bool(table.having(Use.SUM))
 
 
-def _has_prices(table: TableRoles) -> bool:
-    """Return whether a table has numbers that may be amounts, although nothing proves that they can be summed."""
-    return any(
-        has_word(role.column.words, PRICES) or (role.reason == IN_DOUBT and role.column.digits <= 2)
+def _has_amounts(table: TableRoles) -> bool:
+    """Return whether a table has sums, or averaged numbers that may be amounts, such as salaries."""
+    return _has_sums(table) or any(
+        has_word(role.column.words, PRICES)
+        or role.column.quantiles[1] >= AMOUNT_MIN
+        or (role.reason == IN_DOUBT and role.column.digits <= 2)
         for role in table.having(Use.MEAN)
     )
-
-
-def _has_own_date(table: TableRoles) -> bool:
-    return any(is_named_as_own(table, role) for role in list_dates(table))

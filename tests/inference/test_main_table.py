@@ -51,6 +51,22 @@ PRODUCTS = {"product_id": refer(500, 500), "cost": list_amounts(500)}
         ),
         ({"lines": {"order_id": refer(400, 190)}, "orders": ORDERS | {"amount": list_amounts(200)}}, "lines"),
         ({"sales": {"product_id": refer(150, 40), "amount": list_amounts(150)}, "products": PRODUCTS}, "sales"),
+        (
+            {
+                "returns": {"order_id": refer(30, 15), "day": list_days(30), "refund": list_amounts(30)},
+                "orders": {"order_id": refer(200, 200), "placed": list_days(200), "amount": list_amounts(200)},
+            },
+            "orders",
+        ),
+        (
+            {
+                "salaries": {"shop_id": refer(200, 8), "salary": [30_000 + 7 * row for row in range(200)]},
+                "repairs": {"shop_id": refer(40, 8), "cost": list_amounts(40)},
+                "shops": SHOPS,
+            },
+            "salaries",
+        ),
+        ({"orders": ORDERS, "shops": SHOPS, "plan": {"shop_id": refer(16, 8), "budget": list_amounts(16)}}, "orders"),
         ({"orders": ORDERS, "shops": SHOPS, "plan": {"goal": [*"xyz"], "budget": list_amounts(3)}}, "orders"),
     ],
 )
