@@ -2,27 +2,25 @@
 
 from __future__ import annotations
 
-import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from math import isinf
 from pathlib import Path
 from typing import Any
 
 from app_framework._internal.system.terminal import join_command
 from app_framework._internal.text import yaml_text
-from app_framework.boot import FailureAnalysis, configuration, failure_analyzer
+from app_framework.boot import FailureAnalysis, bean, configuration, failure_analyzer
 from app_framework.cli.file_settings import options_in, with_options
 from app_framework.cli.output import description_list
 from app_framework.database.errors import ModelError
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
-from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.schema import Table
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.corrections import list_hierarchies
 from app_framework.inference.data_files import OpenedTables
+from app_framework.inference.opened.opened_files import ModelWarning
 from app_framework.inference.profile import TableProfile
 from app_framework.inference.references import reach_tables
 from app_framework.inference.roles import IN_DOUBT
@@ -51,11 +49,21 @@ def write_configuration(
 
 
 def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.") -> type:
-    """Return a configuration that explains files that cannot be read, for users who have none of their own."""
+    """Return a configuration that explains files that cannot be read, for users who have none of their own.
+
+    The doubts about rows and columns get options as their advice, and go to the summary instead of the log.
+    """
+    opened.files.is_logged = False
+    opened.files.write_advice = lambda text, table: with_options(text, _find_settings_scope(opened, table))
 
     @configuration
     class OpenedFiles:
         """Explains files that cannot be read."""
+
+        @bean
+        def opened_tables(self) -> OpenedTables:
+            """The tables of the files that the user has named."""
+            return opened
 
         @failure_analyzer
         def explain(self, error: ModelError) -> FailureAnalysis:
@@ -76,26 +84,6 @@ def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.
     return OpenedFiles
 
 
-@contextmanager
-def collected_warnings(opened: OpenedTables) -> Iterator[list[str]]:
-    """Yield a list that receives the doubts about rows and columns instead of the log, with options as their advice."""
-    warnings = [*opened.remarks]
-
-    def take(record: logging.LogRecord) -> bool:
-        table = getattr(record, WARNED_TABLE, None)
-        if table is not None:
-            text = record.getMessage().removeprefix(f"table {table}: " * (len(opened.tables) == 1))
-            warnings.append(with_options(text, _find_settings_scope(opened, table)))
-        return table is None
-
-    logger = logging.getLogger("app_framework.database.table_loader")
-    logger.addFilter(take)
-    try:
-        yield warnings
-    finally:
-        logger.removeFilter(take)
-
-
 def _find_settings_scope(opened: OpenedTables, table: str) -> str:
     """Return the file to which settings for a table have to be restricted, so that they change no other table."""
     return opened.first_files.get(table, "") if len(opened.tables) > 1 else ""
@@ -103,13 +91,13 @@ def _find_settings_scope(opened: OpenedTables, table: str) -> str:
 
 def summary(
     application: InferredApplication,
-    warnings: Iterable[str] = (),
+    warnings: Sequence[ModelWarning] = (),
     *,
     for_python: bool = False,
     converted: Mapping[str, str] | None = None,
 ) -> str:
     """Return a line for each decision worth knowing. For Python, fields have the names that queries use."""
-    tables = sorted(application.tables, key=lambda table: table.name != application.cube.name)
+    tables = sorted(application.tables, key=lambda table: table.name != application.cube.definition.base)
     lines = [_size(table, application.profiles[table.name]) for table in tables]
     decisions = [(head, _format_list(items)) for head, items in _list_decisions(application, for_python=for_python)]
     # Guesses and losses are listed in full.
@@ -122,25 +110,21 @@ def summary(
     }.items():
         if columns:
             decisions.append((head, ", ".join(f"{' '.join(name.split())} ({text})" for name, text in columns.items())))
+    decisions += [("rows", warning.text) for warning in warnings if warning.kind == "skipped"]
     lines.append(description_list(decisions))
+    # The terminal has advice of its own for tables and values, with options instead of buttons.
+    others = [
+        warning.text
+        for warning in warnings
+        if not warning.is_minor and warning.kind not in ("skipped", "outside", "values")
+    ]
     unused = _describe_unused_tables(application, for_python=for_python)
     infinite = _describe_infinite(application, for_python=for_python)
-    if messages := [*unused, *infinite, *application._warnings, *_drop_settled(application, warnings)]:
+    if messages := [*unused, *infinite, *application._warnings, *dict.fromkeys(others)]:
         # Not wrapped, so that options can be copied.
         lines += ["", *(f"warning: {text}" for text in messages[:WARNINGS_MAX])]
         lines += [f"and {len(messages) - WARNINGS_MAX:,} more warnings"] * (len(messages) > WARNINGS_MAX)
     return "\n".join(lines)
-
-
-def _drop_settled(application: InferredApplication, warnings: Iterable[str]) -> list[str]:
-    """Return each warning once, without those about columns that were read a second time with another type."""
-    settled = tuple(
-        f"table {table.name}: " * (len(application.tables) > 1) + f"column {name!r} is text"
-        for table in application.tables
-        for name, column in application.profiles[table.name].columns.items()
-        if name in table.columns or column.type.family != "text"
-    )
-    return [text for text in dict.fromkeys(warnings) if not text.startswith(settled)]
 
 
 def _format_list(items: list[str]) -> str:
@@ -149,7 +133,8 @@ def _format_list(items: list[str]) -> str:
 
 def _describe_unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
     """Yield a warning for each table that the cube does not reach, with the reason."""
-    reached = reach_tables(application.references, application.cube.name)
+    main_table = application.cube.definition.base
+    reached = reach_tables(application.references, main_table)
     otherwise = "read them with a `lookup`" if for_python else "open their files separately"
 
     def suggest(join: str) -> str:
@@ -176,7 +161,7 @@ def _describe_unused_tables(application: InferredApplication, *, for_python: boo
             yield f"{opening}, because {reason}. To see them, {otherwise}"
         else:
             keys = (name for name, column in table.columns.items() if column.is_unique and name.isidentifier())
-            example = f"{application.cube.name if len(reached) == 1 else 'TABLE'}.COLUMN -> {table.name}."
+            example = f"{main_table if len(reached) == 1 else 'TABLE'}.COLUMN -> {table.name}."
             hint = suggest(example + next(keys, "KEY"))
             yield f"{opening}, because no name or text in another table points to them. {hint}"
 
@@ -205,8 +190,13 @@ def _size(table: Table, profile: TableProfile) -> str:
 
 def _list_decisions(application: InferredApplication, *, for_python: bool) -> Iterator[tuple[str, list[str]]]:
     cube = application.cube
+    main_table = cube.definition.base
     shown = {name: body for name, body in cube.measures.items() if body.get("visible", True) or "sum" in body}
-    measures = {name: name if for_python else body["caption"] for name, body in shown.items()}
+    measures = {
+        name: name if for_python else body.get("caption", name)
+        for name, body in shown.items()
+        if for_python or body.get("visible", True)
+    }
     if for_python:
         hierarchies = (hierarchy for dimension in cube.definition.dimensions for hierarchy in dimension.hierarchies)
         levels = [" > ".join(level.name for level in hierarchy.levels if level.visible) for hierarchy in hierarchies]
@@ -219,16 +209,16 @@ def _list_decisions(application: InferredApplication, *, for_python: bool) -> It
         ]
     if any(levels):
         yield "levels", [*filter(None, levels)]
-    columns = application.profiles[cube.name].columns if for_python else {}
+    columns = application.profiles[main_table].columns if for_python else {}
     own = {name: f" (or {column!r})" for column in columns for name in cube._aliases.get(column, ())}
     yield "measures", [text + own.get(name, "") for name, text in measures.items()]
-    if unclear := [measures[path[1]] for path, why in cube.reasons.items() if why == IN_DOUBT]:
+    if unclear := [measures[path[1]] for path, why in cube.reasons.items() if why == IN_DOUBT and path[1] in measures]:
         yield "in doubt", [f"{_format_list(unclear)}: not summed, because nothing shows that the values are amounts"]
-    base = next(table for table in application.tables if table.name == cube.name)
+    base = next(table for table in application.tables if table.name == main_table)
     is_checked = base.source is not None and format_of_files(base.source.format) != "parquet"  # as texts
     if odd := [
         f"{' '.join(column.name.split())} is text because of {column.odd_text[:40]!r}, most other values are numbers"
-        for column in application.profiles[cube.name].columns.values()
+        for column in application.profiles[main_table].columns.values()
         if column.odd_text and not is_checked
     ]:
         yield "check", odd

@@ -7,7 +7,7 @@ import contextvars
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -61,6 +61,7 @@ from app_framework.database.files.formats import LAKES
 from app_framework.database.health import DatabaseHealth, add_metrics
 from app_framework.database.loading.setting_checks import check_files, check_settings, check_source
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.parts import TablePlacer
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
 from app_framework.database.model.table_queries import MigrationDue, TableQueries
@@ -215,6 +216,7 @@ class DatabaseAutoConfiguration:
         reference_beans: list[Reference],
         restore: PendingRestore | None = None,
         placer: TablePlacer | None = None,
+        selection: FileSelection | None = None,
     ) -> AsyncIterator[Database]:
         """The database. It is loaded in a thread, so the event loop is not blocked."""
         import app_framework.database.engine.duckdb  # noqa: F401 - in the thread it would compete with the imports of this one
@@ -224,11 +226,13 @@ class DatabaseAutoConfiguration:
         for name in (table.name for table in table_beans if table.name in properties.tables):
             _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
         tables = await _add_query_columns(list_tables(properties, table_beans), queries)
+        tables = selection.select(tables) if selection else tables
         tables = placer.place(tables) if placer else tables
         with uncounted_time():
             path = await restore.restore_database(properties.path) if restore else properties.path
         opener = _Opener(properties, environment.bind(AppProperties), clock, context.node_name, reference_beans)
-        database = await opener.open(tables, path)
+        with selection.watch_load() if selection else nullcontext():
+            database = await opener.open(tables, path)
         database.when_lost(lambda reason: availability.liveness.fail(reason, owner="database"))
         try:
             yield database
@@ -244,6 +248,7 @@ class DatabaseAutoConfiguration:
         table_beans: list[Table],
         reference_beans: list[Reference],
         placer: TablePlacer | None = None,
+        selection: FileSelection | None = None,
     ) -> Rehearsal:
         """The check of the model before a migration. Otherwise the database would only be opened after it."""
         from app_framework.database.loading.rehearsal import Rehearsal
@@ -251,7 +256,8 @@ class DatabaseAutoConfiguration:
         if problems := _find_source_problems(properties):
             raise ModelError(problems)
         opener = _Opener(properties, context.environment.bind(AppProperties), clock, context.node_name, reference_beans)
-        tables = list_tables(properties, table_beans)
+        declared = list_tables(properties, table_beans)
+        tables = selection.select(declared) if selection else declared
         open_database = partial(opener.open, path=properties.path)
         rehearsal = Rehearsal(placer.place(tables) if placer else tables, opener.references, open_database)
         context.events.listen(MigrationDue, lambda _: rehearsal.run())

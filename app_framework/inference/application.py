@@ -13,6 +13,7 @@ from app_framework.inference.declarations import Declarations, find_percentages,
 from app_framework.inference.main_date import guess_main_date
 from app_framework.inference.main_table import choose_main_table
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, infer_cube
+from app_framework.inference.opened.conversions import Conversion
 from app_framework.inference.profile import Reader, TableProfile, profile_table
 from app_framework.inference.references import (
     PATH_LENGTH_MAX,
@@ -53,6 +54,8 @@ class TableStudy:
     tables: Sequence[Table]
     roles: Sequence[TableRoles]
     declarations: Mapping[str, Declarations]
+    conversions: Mapping[tuple[str, str], Conversion] = field(default_factory=dict)  # by table and column
+    guessed: TableStudy | None = None  # the study without these corrections of types
 
 
 async def infer_application(

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.text.progress import progress
@@ -14,8 +15,11 @@ from app_framework.database.database import Database
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
+from app_framework.inference.data_files import OpenedTables
 from app_framework.inference.declarations import Declarations
 from app_framework.inference.exponents import DUMPED_NULL, choose_number_types, has_dumped_nulls
+from app_framework.inference.opened.opened_files import OpenedFiles
+from app_framework.inference.opened.saved_files import find_saved_files
 from app_framework.inference.profile import Reader
 from app_framework.olap.model.definition import CubeDefinition
 
@@ -39,6 +43,11 @@ class FrameDeclarations:
 class InferenceConfiguration:
     """Infers a cube from the loaded tables."""
 
+    @bean
+    def opened_files(self, properties: DatabaseProperties, opened: OpenedTables | None) -> OpenedFiles:
+        """The files of the tables, which collect the doubts about them."""
+        return opened.files if opened else find_saved_files(properties.declared(), (), {})
+
     @bean(background=True)
     async def loaded_files(
         self,
@@ -47,9 +56,10 @@ class InferenceConfiguration:
         environment: Environment,
         availability: Availability,
         context: ApplicationContext,
+        files: OpenedFiles,
     ) -> AsyncIterator[LoadedFiles]:
         """The files. If columns need a type, they are loaded again with it, as a saved application will load them."""
-        load = asynccontextmanager(DatabaseAutoConfiguration().database)
+        load = partial(asynccontextmanager(DatabaseAutoConfiguration().database), selection=files)
         async with load(properties, clock, environment, availability, context, [], [], []) as database:
             typed = await database.submit_job(
                 lambda reader: _add_types(reader, database, properties), INFERENCE_S_MAX
@@ -67,13 +77,16 @@ class InferenceConfiguration:
 
     @bean
     async def inferred_application(
-        self, loaded_files: LoadedFiles, frames: FrameDeclarations | None
+        self, loaded_files: LoadedFiles, frames: FrameDeclarations | None, opened: OpenedTables | None
     ) -> InferredApplication:
         """The tables and the cube."""
         with progress("Finding levels and measures"):
-            return await infer_with_declarations(
+            inferred = await infer_with_declarations(
                 loaded_files.database, loaded_files.tables, frames.by_table if frames else {}
             )
+        if opened is None or opened.cube in ("", inferred.cube.name):
+            return inferred
+        return replace(inferred, cube=replace(inferred.cube, name=opened.cube, _base=inferred.cube.name))
 
     @bean
     def inferred_cube(self, inferred_application: InferredApplication) -> CubeDefinition:

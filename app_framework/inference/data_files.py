@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import glob
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
-from itertools import islice
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from os.path import commonprefix
 from pathlib import Path, PurePath
 
@@ -26,13 +26,17 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
 from app_framework.database.parsing.csv_layout import column_name
 from app_framework.inference.file_choices import FileChoice, choice_for, settings_for
-from app_framework.inference.file_groups import DataFile, columns_of, group_files, has_other_columns, remarks_on
+from app_framework.inference.file_groups import DataFile, columns_of, group_files, has_other_columns, locate_file
 from app_framework.inference.file_heads import read_head, read_sheet_heads
+from app_framework.inference.opened.known_tables import KnownTable, match_tables
+from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
 
 NAME_CHARS_MAX = 60
 TABLES_MAX = 50
 """The most tables that are opened at once."""
-REMARKS_MAX = 10
+FILE = "application.yml"
+VIEWS_FILE = "views.json"
+"""The files of a saved application."""
 
 _READABLE = f"Give files such as {', '.join(FORMATS[name].suffixes[0] for name in SOURCES.values())}"
 _SPECIAL = re.compile(r"[*?[]")
@@ -44,7 +48,14 @@ class OpenedTables:
 
     tables: list[Table]
     first_files: dict[str, str]  # a name by which a user can refer to the files of each table
-    remarks: list[str]  # the reasons why the tables may have too many or too few rows
+    files: OpenedFiles = field(default_factory=OpenedFiles)
+    titles: dict[str, str] = field(default_factory=dict)  # the names that known tables would get today
+    cube: str = ""  # the name that the cube had when the files were last opened
+
+    @property
+    def remarks(self) -> list[str]:
+        """The reasons why the tables may have too many or too few rows."""
+        return [warning.text for warning in self.files.warnings if warning.kind != "skipped"]
 
 
 def tables_of_files(names: Sequence[str], settings: FileSettings = RECOGNISED) -> list[Table]:
@@ -60,16 +71,21 @@ def tables_of_files(names: Sequence[str], settings: FileSettings = RECOGNISED) -
     return open_tables(names, [FileChoice(settings=settings)]).tables
 
 
-def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTables:
-    """Return the tables of files with settings for some of them, as `tables_of_files` does."""
+def open_tables(
+    names: Sequence[str], choices: Sequence[FileChoice], earlier: Sequence[KnownTable] = ()
+) -> OpenedTables:
+    """Return the tables of files with settings for some of them, as `tables_of_files` does.
+
+    Tables that were opened `earlier` keep their names.
+    """
     lakes = {place: kind for name in names for place, kind in _find_lakes(name)}
     names = [name for name in names if name not in lakes]
-    paths = {file if is_remote(file) else Path(file).resolve(): file for name in names for file in _files(name)}
+    found = {name: [*_files(name)] for name in names}
+    paths = {file if is_remote(file) else Path(file).resolve(): file for own in found.values() for file in own}
     formats = {file: _format(file) for file in paths.values()}
+    needs_heads = len(formats) > 1 or bool(earlier) or any(own != [name] for name, own in found.items())
     files = [
-        data_file
-        for file, written in formats.items()
-        for data_file in _describe(file, written, choices, len(formats) > 1)
+        data_file for file, written in formats.items() for data_file in _describe(file, written, choices, needs_heads)
     ]
     known = [*formats, *lakes, *(file.label for file in files)]
     if unused := next((candidate for candidate in choices if not any(map(candidate.concerns, known))), None):
@@ -77,12 +93,18 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
     groups = group_files(files)
     if (count := len(groups) + len(lakes)) > TABLES_MAX:
         raise FileRefusedError(f"these are {count} tables, at most {TABLES_MAX} can be opened together")
-    opened = OpenedTables([], {}, [*islice(remarks_on(groups), REMARKS_MAX), *_report_closed_folders(names)])
+    opened = OpenedTables([], {})
+    matches = match_tables(groups, earlier)
+    by_table = {}
     short = [Path(file).name for file in formats]
-    for group in groups:
-        name = _make_unique(
-            _name_sheets(group[0].sheets) or _name_table([file.name for file in group]), opened.first_files
-        )
+    for position, group in enumerate(groups):
+        title = _name_sheets(group[0].sheets) or _name_table([file.name for file in group])
+        if position in matches:
+            name = matches[position].name
+            opened.titles[name] = title
+        else:
+            name = _make_unique(title, [*opened.first_files, *(table.name for table in matches.values())])
+        by_table[name] = group
         opened.tables.append(_table(name, group, choices, [other for other in groups if other is not group]))
         first = group[0]
         opened.first_files[name] = Path(first.label).name if short.count(Path(first.name).name) == 1 else first.label
@@ -96,10 +118,54 @@ def open_tables(names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTa
             Table(name, Source(kind, (_escape_path(place),), settings=settings), columns=choice.columns)
         )
         opened.first_files[name] = place
+    opened.files.tables = {table.name: table for table in opened.tables}
+    opened.files.groups = by_table
+    opened.files.locations = [_write_location(name) for name in names if not is_remote(name)]
+    opened.files.patterns = {name: own for name, group in by_table.items() if (own := _write_patterns(group, found))}
+    opened.files.check_files()
+    opened.files.warnings += (ModelWarning("files", text) for text in _report_closed_folders(names))
     return opened
 
 
-def _describe(file: str, written: FileFormat, choices: Sequence[FileChoice], is_one_of_several: bool) -> list[DataFile]:
+def source_of_group(source: Source, group: Sequence[DataFile]) -> Source:
+    """Return a source that reads exactly the files of a group, also if some of them lack columns."""
+    settings = source.settings
+    if has_other_columns(group) and "allow_missing_columns" in FORMATS[group[0].format].settings:
+        settings = settings.over(FileSettings(allow_missing_columns=True))
+    return replace(source, files=tuple(_escape_path(file.name) for file in group), settings=settings)
+
+
+def is_pattern(name: str) -> bool:
+    """Return whether a name in a source stands for any number of local files."""
+    return not is_remote(name) and glob.has_magic(re.sub(r"\[[*?[]\]", "", name))
+
+
+def list_folder(folder: Path) -> list[str]:
+    """Return the files that can be read in a folder and in its folders."""
+    return [file for place in (folder, *_list_folders(folder)) for file in _list_files(place)]
+
+
+def _write_location(name: str) -> str:
+    """Return a file, a folder or a pattern that the user has named as an absolute pattern."""
+    if is_remote(name) or Path(name).exists():
+        return _escape_path(locate_file(name) if not Path(name).is_dir() else str(Path(name).resolve()))
+    return str(Path(glob.escape(str(Path.cwd())), name))
+
+
+def _write_patterns(group: Sequence[DataFile], found: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return the files of a table as the user has named them; nothing if no later file can belong to it."""
+    paths = {file.path for file in group}
+    patterns = []
+    for name, files in found.items():
+        if any(locate_file(file) in paths for file in files):
+            location = _write_location(name)
+            if not is_remote(name) and Path(name).is_dir():
+                location = str(Path(location, "*" if Path(files[0]).parent == Path(name) else "*/*"))
+            patterns.append(location)
+    return [*dict.fromkeys(patterns)] if columns_of(group) and any(map(is_pattern, patterns)) else []
+
+
+def _describe(file: str, written: FileFormat, choices: Sequence[FileChoice], needs_head: bool) -> list[DataFile]:
     """Return a file, or each table of a workbook whose sheets have different columns."""
     settings = settings_for(written, choice_for([file], choices).settings)
     heads = read_sheet_heads(file, settings) if written == "xlsx" and not settings.sheet else {}
@@ -108,7 +174,7 @@ def _describe(file: str, written: FileFormat, choices: Sequence[FileChoice], is_
         alike.setdefault(head.columns if head else sheet, []).append(sheet)
     if len(alike) > 1:
         return [DataFile(file, written, heads[sheets[0]], tuple(sheets)) for sheets in alike.values()]
-    return [DataFile(file, written, read_head(file, written, settings) if is_one_of_several else None)]
+    return [DataFile(file, written, read_head(file, written, settings) if needs_head else None)]
 
 
 def _find_lakes(name: str) -> Iterator[tuple[str, LakeFormat]]:
@@ -135,11 +201,9 @@ def _table(
         settings = replace(settings, sheet=SHEET_SEPARATOR.join(group[0].sheets))
     if others and settings.encoding and all(not is_remote(file) and is_utf_8(Path(file)) for file in files):
         settings = replace(settings, encoding="")
-    if has_other_columns(group) and "allow_missing_columns" in FORMATS[written].settings:
-        settings = settings.over(FileSettings(allow_missing_columns=True))
     foreign = frozenset[str]().union(*map(columns_of, others)) - columns_of(group) if columns_of(group) else ()
     columns = {column: kind for column, kind in choice.columns.items() if column_name(column).casefold() not in foreign}
-    return Table(name, Source(written, tuple(map(_escape_path, files)), settings=settings), columns=columns)
+    return Table(name, source_of_group(Source(written, (), settings=settings), group), columns=columns)
 
 
 def table_name(file: str) -> str:
@@ -174,7 +238,9 @@ def _files(name: str) -> Iterator[str]:
 
 
 def _list_files(folder: Path) -> list[str]:
-    return sorted(str(entry) for entry in _entries(folder) if entry.is_file() and format_of(entry.name))
+    files = [entry for entry in _entries(folder) if entry.is_file() and format_of(entry.name)]
+    is_application = any(entry.name == FILE for entry in _entries(folder))
+    return sorted(str(file) for file in files if not (is_application and file.name == VIEWS_FILE))
 
 
 def _list_folders(folder: Path) -> list[Path]:

@@ -9,6 +9,7 @@ from pathlib import Path, PurePath
 
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
 from app_framework.database.files.formats import FORMATS, FileFormat
+from app_framework.database.files.source_file import is_remote
 from app_framework.inference.file_heads import FileHead
 
 SHARED_MIN = 0.8
@@ -33,6 +34,11 @@ class DataFile:
     sheets: tuple[str, ...] = ()  # those with this table, in a workbook with several tables
 
     @property
+    def path(self) -> str:
+        """Its absolute path, or its address."""
+        return locate_file(self.name)
+
+    @property
     def label(self) -> str:
         """Its name in settings, such as `shop.xlsx#sales` for a sheet."""
         return f"{self.name}#{self.sheets[0]}" if self.sheets else self.name
@@ -43,6 +49,11 @@ class DataFile:
         path = PurePath(self.name.partition("?")[0].casefold())
         path = path.with_suffix("") if path.suffix in COMPRESSED else path
         return self.format, _PERIOD.sub("", str(path.parent / path.stem)), self.sheets
+
+
+def locate_file(name: str) -> str:
+    """Return the address or the absolute path of a file. A link keeps its own name."""
+    return name if is_remote(name) else str(Path(name).parent.resolve() / Path(name).name)
 
 
 def group_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
@@ -80,7 +91,7 @@ def remarks_on(groups: Sequence[Sequence[DataFile]]) -> Iterator[str]:
             if file.head and file.head.first and (other := beginnings.setdefault(file.head.first, file)) is not file:
                 yield (
                     f"{_shown(other)} and {_shown(file)} begin with the same rows, which may be counted twice."
-                    " If one is a copy, name only the other files"
+                    " If one is a copy, remove it"
                 )
         columns = columns_of(group)
         lacking = next((file for file in group if file.head and file.head.columns != columns), None)

@@ -106,8 +106,8 @@ def sample(table: str, rows: int) -> str:
     return f"(FROM {quote(table)} WHERE hash(rowid) % {step} = 0)" if step > 1 else quote(table)
 
 
-def profile_table(reader: Reader, schema: TableSchema) -> TableProfile:
-    """Read all rows of a table once, and a sample of them for details."""
+def profile_table(reader: Reader, schema: TableSchema, *, detects_dates: bool = True) -> TableProfile:
+    """Read all rows of a table once, and a sample of them for details. Texts and numbers may turn out to be dates."""
     rows = int(str(reader.rows(f"SELECT count(*) FROM {quote(schema.name)}")[0][0]))
     labels = _strip_shared_prefix(list(schema.columns))
     columns = {
@@ -118,7 +118,8 @@ def profile_table(reader: Reader, schema: TableSchema) -> TableProfile:
     if rows and plain:
         for first in range(0, len(plain), COLUMNS_AT_ONCE):
             counted = _add_counts(reader, schema.name, plain[first : first + COLUMNS_AT_ONCE])
-            columns |= {column.name: column for column in _add_details(reader, schema.name, counted)}
+            for column in _add_details(reader, schema.name, counted):
+                columns[column.name] = _detect_date(reader, schema.name, column) if detects_dates else column
     return TableProfile(schema.name, rows, columns)
 
 
@@ -171,14 +172,14 @@ def _add_details(reader: Reader, table: str, columns: Sequence[ColumnProfile]) -
         if not results:
             yield column
         elif column.is_number:
-            yield _detect_number_date(reader, table, _number(column, results))
+            yield _number(column, results)
         elif column.kind == "date":
             grains: tuple[Grain, ...] = ("year", "month", "day")
             yield replace(column, grain=next((g for g, fits in zip(grains, results, strict=True) if fits), "hour"))
         else:
             length, spaces, numbers = (float(str(result)) for result in results[:3])
             odd = str(results[3]) if NUMBERS_MIN < numbers < 1 else ""
-            yield _detect_text_date(reader, table, replace(column, length=length, spaces=spaces, odd_text=odd))
+            yield replace(column, length=length, spaces=spaces, odd_text=odd)
 
 
 def _write_details(column: ColumnProfile) -> list[str]:
@@ -223,6 +224,14 @@ def _number(column: ColumnProfile, results: Sequence[object]) -> ColumnProfile:
         digits=int(str(digits)),
         is_clock=bool(is_clock),
     )
+
+
+def _detect_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:
+    if column.filled and column.is_number:
+        return _detect_number_date(reader, table, column)
+    if column.filled and column.kind == "text":
+        return _detect_text_date(reader, table, column)
+    return column
 
 
 def _detect_text_date(reader: Reader, table: str, column: ColumnProfile) -> ColumnProfile:

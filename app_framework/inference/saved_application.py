@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from app_framework._internal.text.yaml_text import Path as KeyPath, comment, configuration
 from app_framework.database.files.source_file import is_remote
+from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
+from app_framework.inference.data_files import FILE as FILE, VIEWS_FILE as VIEWS_FILE
+from app_framework.inference.opened.column_types import list_conversions, list_text_columns
+from app_framework.inference.opened.opened_files import OpenedFiles
+from app_framework.inference.opened.saved_files import SECTION
 
-FILE = "application.yml"
-VIEWS_FILE = "views.json"
 SCHEMA = "Data"
 
 
@@ -60,18 +65,24 @@ def folder_below(root: Path, name: str) -> Path:
 
 
 def save_application(
-    application: InferredApplication, folder: Path, *, overwrite: bool = False, views: Path | None = None
+    application: InferredApplication,
+    folder: Path,
+    *,
+    overwrite: bool = False,
+    views: Path | None = None,
+    files: OpenedFiles | None = None,
 ) -> Path:
     """Write the application into a folder, which is created if it does not exist, and return the file.
 
-    It gets a copy of the file `views` with saved views, if there is one.
+    It gets a copy of the file `views` with saved views, if there is one. With `files`, it reads the
+    folders and patterns in which they were found, and has warnings.
 
     Raises:
         ApplicationExistsError: the folder has an application, and `overwrite` is false.
     """
     file = folder / FILE
     folder.mkdir(parents=True, exist_ok=True)
-    text = application_text(application, folder)
+    text = application_text(application, folder, files)
     saved_views = views.read_bytes() if views is not None and views.exists() else None
     if saved_views is not None:
         if (folder / VIEWS_FILE).exists() and not overwrite:
@@ -87,34 +98,75 @@ def save_application(
     return file
 
 
-def application_text(application: InferredApplication, folder: Path) -> str:
+def application_text(application: InferredApplication, folder: Path, files: OpenedFiles | None = None) -> str:
     """Return the configuration, with the paths of the files relative to a folder."""
     cube = application.cube
-    tables = {table.name: declaration(table, folder) for table in application.tables}
+    patterns = _list_patterns(application, files)
+    tables = {}
+    for table in application.tables:
+        texts = dict.fromkeys(list_text_columns(application, table), "text")
+        tables[table.name] = declaration(
+            replace(table, columns={**table.columns, **texts}), folder, patterns.get(table.name, ())
+        )
     references = {str(link.reference): link.reason for link in application.references}
     document: dict[str, object] = {
         "app": {"name": cube.name},
         "database": {"tables": tables} | ({"references": list(references)} if references else {}),
+        **({SECTION: _declare_opened(application, files, folder)} if files else {}),
         "schemas": {SCHEMA: {"base": cube.definition.base, "cubes": {cube.name: cube.document}}},
     }
     place: KeyPath = ("schemas", SCHEMA, "cubes", cube.name)
     reasons = {(*place, *path): reason for path, reason in cube.reasons.items()}
     reasons |= {("database", "references", text): reason for text, reason in references.items()}
+    reasons[SECTION, "files"] = "a file in these places that no table reads is named in a warning"
+    reasons[SECTION, "columns"] = "these tables read the files of their patterns that fit these columns"
+    reasons[SECTION, "conversions"] = "as in the cube; a value for which one is null is named in a warning"
     left_out = [comment(f"Left out: {name} ({reason})") for name, reason in cube.omitted.items()]
     text = configuration(document, reasons)
     return "# Start it in this folder with: af run\n" + text + "".join(f"{line}\n" for line in left_out)
 
 
-def declaration(table: Table, folder: Path | None = None) -> dict[str, object]:
+def _list_patterns(application: InferredApplication, files: OpenedFiles | None) -> dict[str, Sequence[str]]:
+    """Return the patterns of the tables that may get more files. One that is saved with its rows gets none."""
+    if files is None:
+        return {}
+    sources = {table.name: table.source for table in application.tables}
+    patterns = {}
+    for name, own in files.patterns.items():
+        source = sources[name]
+        opened = files.tables[name].source
+        if source is not None and opened is not None and source.files == opened.files:
+            patterns[name] = own
+    return patterns
+
+
+def _declare_opened(application: InferredApplication, files: OpenedFiles, folder: Path) -> dict[str, object]:
+    section: dict[str, object] = {"files": [_make_relative(location, folder) for location in files.locations]}
+    if patterns := _list_patterns(application, files):
+        section["columns"] = {name: files.list_columns(name) for name in patterns}
+    conversions: dict[str, dict[str, str]] = {}
+    for (table, column), conversion in list_conversions(application).items():
+        if conversion.type != "text":  # every value is one
+            conversions.setdefault(table, {})[column] = conversion.write(quote(column))
+    return section | ({"conversions": conversions} if conversions else {})
+
+
+def declaration(table: Table, folder: Path | None = None, patterns: Sequence[str] = ()) -> dict[str, object]:
     """Return a table as a configuration declares it.
 
     Args:
         table: the table.
         folder: the folder of the configuration, to which paths are relative; None to leave them as they are.
+        patterns: the names to write instead of its files.
     """
     assert table.source is not None
-    files = [file if folder is None or is_remote(file) else _make_relative(file, folder) for file in table.source.files]
+    files = [
+        file if folder is None or is_remote(file) else _make_relative(file, folder)
+        for file in patterns or table.source.files
+    ]
     settings = {name.replace("_", "-"): value for name, value in table.source.settings.chosen().items()}
+    if patterns:
+        settings["reload"] = "if-changed"  # also if the application gets a database file
     columns = {"columns": dict(table.columns)} if table.columns else {}
     key = {"key": list(table.key)} if table.key else {}
     return {"source": {table.source.format: files[0] if len(files) == 1 else files, **settings}, **columns, **key}

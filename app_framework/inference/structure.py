@@ -11,6 +11,7 @@ from app_framework.errors import near_matches
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, build_application
 from app_framework.inference.corrections import CorrectionError
 from app_framework.inference.main_table import choose_main_table
+from app_framework.inference.opened.column_types import ConvertingReader
 from app_framework.inference.references import FoundReference, reach_tables
 
 
@@ -76,6 +77,9 @@ async def restructure(
         near = "".join(f" Did you mean {match!r}?" for match in near_matches(main_table, application.profiles)[:1])
         raise CorrectionError(f"There is no table {main_table!r}.{near}")
     built = await database.submit_job(
-        lambda reader: build_application(reader, database, study, references, main_table), INFERENCE_S_MAX
+        lambda reader: build_application(
+            ConvertingReader(reader, study.conversions, database), database, study, references, main_table
+        ),
+        INFERENCE_S_MAX,
     ).wait()
     return replace(built, cube=replace(built.cube, name=name, _base=main_table))

@@ -59,7 +59,7 @@ def prepare_tables(inputs: Inputs, folder: Path) -> InputTables:
     if inputs.settings and not files:
         raise UserError("`settings` describe files, but only data frames are opened. Remove them.")
     frames += inputs.frames.items()
-    found = InputTables(open_tables(files, read_settings(inputs.settings)) if files else OpenedTables([], {}, []))
+    found = InputTables(open_tables(files, read_settings(inputs.settings)) if files else OpenedTables([], {}))
     tables = found.opened.tables
     _check_names([*(table.name for table in tables), *(name for name, _ in frames)], inputs.keys)
     for name, frame in frames:

@@ -17,7 +17,7 @@ from starlette.middleware import Middleware
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework.boot import Application, ApplicationContext, bean, configuration
-from app_framework.cli.opened_files import collected_warnings, explaining_configuration, summary, write_configuration
+from app_framework.cli.opened_files import explaining_configuration, summary, write_configuration
 from app_framework.client import connect
 from app_framework.client.background_loop import run_in
 from app_framework.database import Database
@@ -55,15 +55,16 @@ class NotebookNode:
             context = Application("application", _list_sources(tables, self.pages)).context(config=config, environ={})
             self._thread = _NodeThread(context)
             stack.callback(self._thread.close)
-            with collected_warnings(tables.opened) as warnings:
-                self._thread.start()
+            self._thread.start()
             self.model = context[OpenedModel]
             self.manager = context[Manager]
             self.manager.listen(self.pages.count_change)
             self.url = context.addresses["http"]
             self.client = stack.enter_context(connect(self.url, failover=False))
             self.model.application.cube.omitted.update(tables.omitted)
-            text = summary(self.model.application, warnings, for_python=True, converted=tables.converted)
+            text = summary(
+                self.model.application, tables.opened.files.warnings, for_python=True, converted=tables.converted
+            )
             self.summary = _write_as_arguments(text)
             self._stack = stack.pop_all()
 
@@ -157,7 +158,7 @@ def _list_sources(tables: InputTables, pages: NotebookPages) -> Sequence[type]:
         @bean
         def opened_model(self, inferred: InferredApplication, database: Database) -> OpenedModel:
             """The model that Python and the Studio both change."""
-            return ModelWithRows(inferred, database, tables.frames.keys())
+            return ModelWithRows(inferred, database, tables.frames.keys(), tables.opened.files)
 
         @bean
         def notebook_routes(self) -> Routes:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from app_framework.inference.definitions import Definitions
+from app_framework.inference.opened.model_warnings import find_repeated_path
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import Path
@@ -14,15 +15,9 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
     """Yield a warning for each aggregation in some definitions whose columns all lie behind one reference."""
     for name, part in split_formulas(definitions).items():
         measure = model.measures.get(name)
-        if (
-            not isinstance(measure, AggregateMeasure)
-            or not measure.aggregation.changed_by_repetition
-            or not measure.joins
-        ):
+        if not isinstance(measure, AggregateMeasure):
             continue
-        path = min(measure.joins, key=len)
-        while any(join[: len(path)] != path for join in measure.joins):
-            path = path[:-1]
+        path = find_repeated_path(measure)
         reference = model.joins.joins[path].reference
         if reference is not None and _is_repeated(model, path):
             inner_name = f"{part.owner}_each"

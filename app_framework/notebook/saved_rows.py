@@ -16,6 +16,7 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
 from app_framework.inference.application import InferredApplication
+from app_framework.inference.opened.opened_files import OpenedFiles
 from app_framework.inference.saved_application import FILE, VIEWS_FILE, ApplicationExistsError
 from app_framework.notebook.inputs import declare_parquet
 from app_framework.studio.opened_model import OpenedModel
@@ -28,8 +29,10 @@ SAVE_S_MAX = 3600.0
 class ModelWithRows(OpenedModel):
     """A model that is saved with the current rows of its data frames, and of files whose tables were written to."""
 
-    def __init__(self, inferred: InferredApplication, database: Database, frames: Collection[str]) -> None:
-        super().__init__(inferred)
+    def __init__(
+        self, inferred: InferredApplication, database: Database, frames: Collection[str], files: OpenedFiles
+    ) -> None:
+        super().__init__(inferred, files)
         self._database = database
         self._frames = frames
         self._loaded = database.version

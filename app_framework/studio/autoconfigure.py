@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -9,22 +10,30 @@ from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import (
     AddressBound,
     ApplicationContext,
+    ConditionContext,
+    Outcome,
     auto_configuration,
     bean,
     on_component,
+    on_condition,
     on_missing_component,
     on_module,
 )
 from app_framework.documents.properties import DocumentsProperties
 from app_framework.olap.http.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, cube_url, overview_url
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.studio.properties import StudioProperties
+from app_framework.studio.properties import OpenedProperties, StudioProperties
 from app_framework.web.app import Later, Routes
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
+    from app_framework.database.database import Database
+    from app_framework.database.properties import DatabaseProperties
     from app_framework.documents.databases import DocumentDatabases
+    from app_framework.inference.opened.opened_files import OpenedFiles
+    from app_framework.olap import Manager
+    from app_framework.studio.cube_warnings import CubeWarnings, WarningLog
     from app_framework.studio.views import SharedViews
 
 lazy_exports(
@@ -32,6 +41,11 @@ lazy_exports(
     {
         "fastapi": ["APIRouter"],
         "app_framework.documents.databases": ["DocumentDatabases"],
+        "app_framework.database.database": ["Database"],
+        "app_framework.database.properties": ["DatabaseProperties"],
+        "app_framework.inference.opened.opened_files": ["OpenedFiles"],
+        "app_framework.olap": ["Manager"],
+        "app_framework.studio.cube_warnings": ["CubeWarnings", "WarningLog"],
         "app_framework.studio.views": ["SharedViews"],
     },
 )
@@ -56,6 +70,7 @@ DATA_USE = {
         "GET /studio/cubes/{cube}/overview",
         "POST /studio/cubes/{cube}/period",
         "POST /studio/cubes/{cube}/queries",
+        "GET /studio/cubes/{cube}/warnings",
         "GET /studio/dashboards",
         "GET /studio/views",
     ],
@@ -63,10 +78,17 @@ DATA_USE = {
 }
 
 
+def has_opened_files(context: ConditionContext) -> Outcome:
+    """Match in an application that `af open` has saved."""
+    if context.environment.contains("opened"):
+        return Outcome(True, "found opened", context.environment.origin("opened"))
+    return Outcome(False, "found no section opened")
+
+
 @auto_configuration(
     on_module("fastapi"),
     on_component(MANAGER),
-    properties=[StudioProperties],
+    properties=[StudioProperties, OpenedProperties],
     includes=[
         "app_framework.mcp.autoconfigure:McpAutoConfiguration",
         "app_framework.olap.autoconfigure:OlapAutoConfiguration",
@@ -103,6 +125,30 @@ class StudioAutoConfiguration:
             data_use=DATA_USE,
             assets=Path(__file__).parent / "static",
         )
+
+    @bean(on_condition(has_opened_files))
+    async def saved_files(self, opened: OpenedProperties, database: DatabaseProperties) -> OpenedFiles:
+        """Today's files of each table."""
+        from app_framework.inference.opened.saved_files import find_saved_files
+        from app_framework.studio.cube_warnings import log_file_warnings
+
+        files = await asyncio.to_thread(find_saved_files, database.declared(), opened.files, opened.columns)
+        log_file_warnings(files)
+        return files
+
+    @bean(on_condition(has_opened_files))
+    def saved_warnings(self, opened: OpenedProperties, database: Database, files: OpenedFiles) -> CubeWarnings:
+        """The warnings that the pages of the cubes show."""
+        from app_framework.studio.cube_warnings import CubeWarnings
+
+        return CubeWarnings(database, files, opened.conversions)
+
+    @bean(on_condition(has_opened_files))
+    def warning_log(self, warnings: CubeWarnings, manager: Manager) -> WarningLog:
+        """Writes the same warnings to the log."""
+        from app_framework.studio.cube_warnings import WarningLog
+
+        return WarningLog(warnings, manager)
 
     @bean(on_component(DOCUMENTS), on_component(CLUSTER))
     def shared_views(self, context: ApplicationContext, documents: DocumentsProperties) -> SharedViews:

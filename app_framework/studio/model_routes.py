@@ -12,6 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext
+from app_framework.database.database import Database
 from app_framework.olap import Manager
 from app_framework.olap.http.section import CUBES_PAGE
 from app_framework.studio.open_columns import list_open_columns
@@ -22,11 +23,13 @@ from app_framework.web.content.request_body import JsonBody
 from app_framework.web.pages import json_page
 
 if TYPE_CHECKING:
+    from app_framework.studio.cube_warnings import CubeWarnings
     from app_framework.studio.opened_model import OpenedModel
 
 INFERRED: Any = "app_framework.inference.application:InferredApplication"
 """Named, so that the first page does not wait until the modules of components that it lacks are imported."""
 OPENED: Any = "app_framework.studio.opened_model:OpenedModel"
+FILES: Any = "app_framework.inference.opened.opened_files:OpenedFiles"
 
 
 class OpenedModels:
@@ -35,6 +38,7 @@ class OpenedModels:
     def __init__(self, context: ApplicationContext) -> None:
         self._context = context
         self._models: dict[str, OpenedModel] = {}
+        self._warnings: CubeWarnings | None = None
 
     def find(self, cube: str) -> OpenedModel:
         """Return the model of a cube.
@@ -50,8 +54,35 @@ class OpenedModels:
                 raise HTTPException(404, f"Cube {cube!r} is not that of opened files.")
             from app_framework.studio.opened_model import OpenedModel
 
-            self._models[cube] = next(iter(self._context.all(OpenedModel)), None) or OpenedModel(application)
+            given = self._context.all(OpenedModel)
+            self._models[cube] = given[0] if given else OpenedModel(application, self._context.all(FILES)[0])
         return self._models[cube]
+
+    def find_if_opened(self, cube: str) -> OpenedModel | None:
+        """Return the model of a cube; None if the cube is a declared one."""
+        is_inferred = any(inferred.cube.name == cube for inferred in self._context.all(INFERRED))
+        return self.find(cube) if is_inferred else None
+
+    @property
+    def has_warnings(self) -> bool:
+        """Whether the node has opened files, or is an application that was saved from some."""
+        return bool(self._context.all(FILES))
+
+    def find_warnings(self) -> CubeWarnings:
+        """Return the warnings of the cubes. The node must have some."""
+        from app_framework.studio.cube_warnings import CubeWarnings
+
+        if self._warnings is None:
+            given = self._context.all(CubeWarnings)
+            self._warnings = (
+                given[0] if given else CubeWarnings(self._context[Database], self._context.all(FILES)[0], {})
+            )
+        return self._warnings
+
+    async def store(self) -> None:
+        """Make the models last as long as the views that were just saved."""
+        for model in self._context.all(OPENED):
+            await model.store()
 
     def describe_own(self, cube: str) -> dict[str, dict[str, object]]:
         """Return the fields that the user has added to the model of a cube."""
@@ -68,7 +99,20 @@ def add_model_routes(
     async def list_columns(cube: str, request: Request, manager: Autowired[Manager]) -> Response:
         """Return the columns that the page suggests in formulas."""
         access_of(request).check("POST", f"/cubes/{cube}/query")
-        return json_page({"columns": list_open_columns(manager, cube)})
+        columns = list_open_columns(manager, cube)
+        model = models.find_if_opened(cube) if access_of(request).may_inspect(cube) else None
+        conversions = model.describe_conversions() if model else []
+        return json_page({"columns": columns, **({"conversions": conversions} if conversions else {})})
+
+    @router.get(CUBES_PAGE + "/{cube}/warnings")
+    async def list_warnings(cube: str, request: Request, manager: Autowired[Manager]) -> Response:
+        """Return the doubts about the numbers of opened files, and the files that were read."""
+        access = access_of(request)
+        access.check("POST", f"/cubes/{cube}/query")
+        manager.cube(cube)  # refuses a cube that does not exist for this user
+        if not models.has_warnings:
+            return json_page({"warnings": [], "files": []})
+        return json_page(await models.find_warnings().describe(manager, cube, models.find_if_opened(cube), access))
 
     @router.get(CUBES_PAGE + "/{cube}/application")
     async def show_model(cube: str) -> Response:

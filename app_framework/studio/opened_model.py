@@ -10,8 +10,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import ModelError
+from app_framework.inference.application import INFERENCE_S_MAX
+from app_framework.inference.column_words import caption
 from app_framework.inference.corrections import CorrectionError, FieldSettings, correct_cube, list_fields
 from app_framework.inference.main_date import NO_DATE, choose_main_date
+from app_framework.inference.opened.column_types import (
+    ColumnKey,
+    convert_fields,
+    correct_types,
+    describe_type,
+    list_conversions,
+)
 from app_framework.inference.own_fields import OwnDefinition, PageFormula, add_own_fields, describe_field, list_owners
 from app_framework.inference.references import RejectedReference
 from app_framework.inference.saved_application import save_application
@@ -22,10 +31,13 @@ from app_framework.studio.field_traits import find_traits
 from app_framework.studio.saving import FIELDS_MAX, Correction, Corrections, OwnField
 
 if TYPE_CHECKING:
+    from app_framework.database.database import Database
     from app_framework.database.model.schema import Reference
     from app_framework.inference.application import InferredApplication
     from app_framework.inference.definitions import Definitions
     from app_framework.inference.model import InferredCube
+    from app_framework.inference.opened.conversions import ColumnType
+    from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
 
 FieldPath = tuple[str, ...]
 
@@ -40,6 +52,8 @@ class _Model:
     removed: tuple[Reference, ...] = ()
     own: Mapping[str, OwnDefinition] = field(default_factory=dict)
     settings: Mapping[FieldPath, Mapping[str, Any]] = field(default_factory=dict)  # only those that were changed
+    types: Mapping[ColumnKey, ColumnType] = field(default_factory=dict)
+    titles: Mapping[str, str] = field(default_factory=dict)  # of tables whose names are those of their first files
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +72,9 @@ class OpenedModel:
         application: the inferred application with all changes.
     """
 
-    def __init__(self, inferred: InferredApplication) -> None:
+    def __init__(self, inferred: InferredApplication, files: OpenedFiles) -> None:
         self.application = inferred
+        self._files = files
         self._model = _Model(inferred)
         self._built = _Built(inferred.cube, list_fields(inferred.cube), {})
         self._changing = asyncio.Lock()
@@ -82,7 +97,7 @@ class OpenedModel:
         return {
             "main_table": definition.base,
             "tables": [
-                {"name": name, "rows": profile.rows, "columns": [*profile.columns]}
+                {"name": name, "rows": profile.rows, "columns": [*profile.columns], "types": self._describe_types(name)}
                 for name, profile in application.profiles.items()
             ],
             "joins": [{"join": str(link.reference), "reason": link.reason} for link in application.references],
@@ -108,6 +123,27 @@ class OpenedModel:
         names = self._built.own
         return {name: {"field": names[name], "body": describe_field(definition)} for name, definition in own.items()}
 
+    def describe_conversions(self) -> list[dict[str, object]]:
+        """Return the columns with corrected types, each with the expression that converts it in a query."""
+        conversions = list_conversions(self.application)
+        main_table = self.application.cube.definition.base
+        return [
+            {
+                "table": table,
+                "column": column,
+                "is_main": table == main_table,
+                "parts": conversion.write("\0").split("\0"),
+            }
+            for (table, column), conversion in conversions.items()
+        ]
+
+    def list_warnings(self) -> list[ModelWarning]:
+        """Return the warnings about corrections that the model lacks, or may lose."""
+        return []
+
+    async def store(self) -> None:
+        """Make the model last as long as the saved views that refer to it. Those of a notebook end with the node."""
+
     async def correct(self, corrections: Corrections, manager: Manager) -> None:
         """Apply all corrections to the running cube, or none of them.
 
@@ -115,12 +151,12 @@ class OpenedModel:
             CorrectionError: one is impossible, or would break a field that the user has added.
         """
         async with self._changing:
-            running = manager.cube(self.application.cube.name)
-            assert isinstance(running, Cube), "opened files are in the database of this node"
+            running = self._find_cube(manager)
             model = self._correct_fields(self._model, corrections, manager)
             try:
+                model = await _correct_types(model, corrections, running.database)
                 model = await _correct_structure(model, corrections, running)
-                built = _build(model)
+                built = build_model(model, running.database)
                 await asyncio.to_thread(self._check_linked_fields, built.cube, corrections.define, running)
                 await self._adopt(model, built, manager)
             except ModelError as error:
@@ -142,7 +178,7 @@ class OpenedModel:
         async with self._changing:
             model = _apply_own_fields(self._model, given)
             try:
-                await self._adopt(model, _build(model), manager)
+                await self._adopt(model, build_model(model, self._find_cube(manager).database), manager)
             except ModelError as error:
                 lines = (f"{owner}: " * bool(owner) + text for owner, text in _find_owners(error, model))
                 raise CorrectionError("\n".join([*lines, "Nothing was changed."])) from None
@@ -165,11 +201,29 @@ class OpenedModel:
 
     def save(self, application: InferredApplication, folder: Path, *, overwrite: bool, views: Path | None) -> Path:
         """Save this application, or one with further fields, as `save_application` does."""
-        return save_application(application, folder, overwrite=overwrite, views=views)
+        return save_application(application, folder, overwrite=overwrite, views=views, files=self._files)
 
     def describe_unsaved(self) -> str:
         """Return a warning about work that a saved application lacks, or an empty text."""
         return ""
+
+    def _find_cube(self, manager: Manager) -> Cube:
+        running = manager.cube(self.application.cube.name)
+        assert isinstance(running, Cube), "opened files are in the database of this node"
+        return running
+
+    def _identify(self, path: FieldPath) -> FieldPath:
+        return _identify(self._model, path)
+
+    def _describe_types(self, table: str) -> list[dict[str, object]]:
+        """Return the inferred type of each column of a table, and the chosen one if there is one."""
+        study = self.application._study
+        assert study is not None
+        guessed = next(roles for roles in (study.guessed or study).roles if roles.profile.name == table)
+        return [
+            {"column": name, "inferred": describe_type(role), "chosen": self._model.types.get((table, name))}
+            for name, role in guessed.roles.items()
+        ]
 
     async def _adopt(self, model: _Model, built: _Built, manager: Manager) -> None:
         await manager.replace(built.cube.definition)
@@ -216,9 +270,26 @@ class OpenedModel:
                     )
 
 
+async def _correct_types(model: _Model, corrections: Corrections, database: Database) -> _Model:
+    """Return a model whose columns have other types. `_correct_structure` then infers its fields again."""
+    if not corrections.types:
+        return model
+    given = {(correction.table, correction.column): correction.type for correction in corrections.types}
+    for table, column in given.keys() - model.types.keys():
+        if given[table, column] is None and column not in getattr(database.tables.get(table), "columns", ()):
+            raise CorrectionError(f"There is no column {table}.{column}.")
+    types = {key: kind for key, kind in {**model.types, **given}.items() if kind is not None}
+    before = model.inferred._study
+    assert before is not None
+    study = await database.submit_job(
+        lambda reader: correct_types(reader, database, before, types), INFERENCE_S_MAX
+    ).wait()
+    return replace(model, inferred=replace(model.inferred, _study=study), types=types)
+
+
 async def _correct_structure(model: _Model, corrections: Corrections, running: Cube) -> _Model:
     """Return a model with another main table or other joins, which the database has from now on."""
-    if corrections.main_table is None and not corrections.join and not corrections.unjoin:
+    if corrections.main_table is None and not (corrections.join or corrections.unjoin or corrections.types):
         return model
     before = model.inferred
     main_table = corrections.main_table or model.main_table
@@ -232,7 +303,8 @@ async def _correct_structure(model: _Model, corrections: Corrections, running: C
     return replace(model, inferred=inferred, main_table=main_table, main_date=main_date, removed=removed)
 
 
-def _build(model: _Model) -> _Built:
+def build_model(model: _Model, database: Database) -> _Built:
+    """Return the cube of a model."""
     cube, own = add_own_fields(model.inferred.cube, model.own)
     if model.main_date:
         cube = choose_main_date(cube, model.main_date)
@@ -240,7 +312,9 @@ def _build(model: _Model) -> _Built:
         path: replace(field_settings, **model.settings.get(_identify(model, path), {}))
         for path, field_settings in list_fields(cube).items()
     }
-    return _Built(correct_cube(cube, fields), fields, own)
+    if title := model.titles.get(cube._base or cube.name):
+        cube = replace(cube, caption=caption(title))
+    return _Built(convert_fields(correct_cube(cube, fields), model.inferred, database), fields, own)
 
 
 def _identify(model: _Model, path: FieldPath) -> FieldPath:

@@ -67,8 +67,8 @@ LAYOUTS_MAX = 1_000
 def cubes_router(context: ApplicationContext, properties: StudioProperties) -> APIRouter:
     """Return the routes of the pages and their JSON forms."""
     router = APIRouter(include_in_schema=False)
-    add_file_routes(router, properties.views_file)
     models = OpenedModels(context)
+    add_file_routes(router, properties.views_file, models.store)
     add_model_routes(router, context, models, properties.views_file)
     first = RecentValues[object, dict[str, object]](LAYOUTS_MAX)  # by the fingerprint of the model
 
@@ -121,6 +121,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             cube=document,
             cubes=[_build_link(manager, name) for name in widest_first(manager, access_of(request))],
             document=dumps(document).decode(),
+            has_warnings=models.has_warnings,
         )
 
     @router.get(CUBES_PAGE + "/{cube}/overview")
@@ -144,6 +145,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
             cubes=[_build_link(manager, name) for name in widest_first(manager, access)],
             document=dumps(document).decode(),
             modules=list_modules(STATIC, "overview/page.js"),
+            has_warnings=models.has_warnings,
         )
 
     @router.get(DASHBOARDS_PAGE)

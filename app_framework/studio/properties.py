@@ -1,10 +1,10 @@
-"""Settings of the Studio's pivot, in the section ``studio``."""
+"""Settings of the Studio's pivot, in the section ``studio``, and of the files of a saved application."""
 
 from __future__ import annotations
 
 from typing import Annotated
 
-from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Field
+from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import Deprecated
 
 _SHARED = "open pages are followers of queries like all others"
@@ -34,4 +34,21 @@ class StudioProperties(ConfigProperties, prefix="studio"):
     )
     workers: Annotated[int | None, Deprecated(since="0.1", reason=_GONE)] = Field(
         default=None, ge=1, le=256, description="Threads that lay pivots out."
+    )
+
+
+class OpenedProperties(ConfigProperties, prefix="opened"):
+    """The files of an application that `af open` has saved. With this section, the pages of its cubes show warnings."""
+
+    files: tuple[ConfigGlob, ...] = Field(
+        default=(), description="Folders and patterns. A file in them that no table reads is named in a warning."
+    )
+    columns: dict[str, tuple[str, ...]] = Field(
+        default_factory=dict,
+        description="Columns of the files, by table. Such a table reads only the files of its patterns that fit them.",
+    )
+    conversions: dict[str, dict[str, str]] = Field(
+        default_factory=dict,
+        description="Expressions with which cubes convert columns, by table and column. A value for which one is null "
+        "is named in a warning.",
     )

@@ -70,6 +70,14 @@ class Correction(RequestBody):
         return caption and " ".join(caption.split())
 
 
+class TypeCorrection(RequestBody):
+    """Another type for a column."""
+
+    table: Text
+    column: Text
+    type: Literal["number", "text", "date", "year", "unix_time"] | None  # null returns to the inferred one
+
+
 class Corrections(RequestBody):
     """Changes of a model. Everything else stays."""
 
@@ -79,6 +87,8 @@ class Corrections(RequestBody):
     unjoin: list[Text] = Field([], max_length=JOINS_MAX)
     own: dict[Text, OwnField | None] = Field({}, max_length=FIELDS_MAX)  # null deletes a field
     fields: list[Correction] = Field([], max_length=FIELDS_MAX)
+    types: list[TypeCorrection] = Field([], max_length=FIELDS_MAX)
+    discard_skipped: bool = False  # whether to delete the stored corrections that no longer fit the data
     define: dict[str, OwnField] = Field({}, max_length=FIELDS_MAX)  # the fields of a link, which have to keep working
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from fastapi import APIRouter
@@ -84,7 +85,7 @@ class ViewsFile:
                 ) from None
 
 
-def add_file_routes(router: APIRouter, path: Path | None) -> None:
+def add_file_routes(router: APIRouter, path: Path | None, on_change: Callable[[], Awaitable[None]]) -> None:
     """Add the routes that read and change the views in a file."""
     known = None if path is None else ViewsFile(path)
 
@@ -103,4 +104,5 @@ def add_file_routes(router: APIRouter, path: Path | None) -> None:
     async def change_view(change: JsonBody[ViewChange], request: Request) -> Response:
         """Save or delete a view in the file."""
         await asyncio.to_thread(open_file(request, "PUT").change, change)
+        await on_change()
         return json_page({"name": change.name})

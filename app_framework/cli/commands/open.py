@@ -20,6 +20,7 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, split_setting
 
 if TYPE_CHECKING:
     from app_framework.boot import Application, ApplicationContext
+    from app_framework.cli.opened_state import OpenedState
     from app_framework.database.model.schema import Table
     from app_framework.inference.data_files import OpenedTables
 
@@ -40,6 +41,7 @@ EXAMPLE = "Examples: af open sales.csv    af open data/    af open orders.parque
 )
 @click.option("--save", metavar="DIR", type=_FOLDER, help="Save an application in DIR, to start with `af run`.")
 @click.option("--overwrite", is_flag=True, help="Replace the application in DIR.")
+@click.option("--fresh", is_flag=True, help="Start afresh, without the corrections and views of the last time.")
 @click.option("--no-browser", is_flag=True, help="Do not open the browser.")
 @click.option(
     "--port",
@@ -55,6 +57,7 @@ def command(
     references: tuple[str, ...],
     save: Path | None,
     overwrite: bool,
+    fresh: bool,
     no_browser: bool,
     port: int | None,
     ready_file: Path | None,
@@ -63,54 +66,49 @@ def command(
     """Open data files as a pivot table in the browser.
 
     FILE is a file such as CSV, JSON, Parquet or Excel, a folder, a pattern or an address. Levels, hierarchies and
-    measures are inferred from the data. Nothing is written next to the files unless you use --save.
+    measures are inferred from the data. Nothing is written next to the files unless you use --save. Your
+    corrections and saved views return when you open the same files again.
     """
-    from app_framework.cli.opened_files import collected_warnings, write_configuration
+    from app_framework.cli.opened_files import write_configuration
+    from app_framework.cli.opened_state import OpenedState
     from app_framework.database.files.errors import FileRefusedError
-    from app_framework.inference.data_files import open_tables
 
     files, options = split_settings(words)
     if not files:
         raise click.UsageError("A file is missing.", click.get_current_context())
+    state = OpenedState(files, is_fresh=fresh)
     try:
         with progress("Comparing the columns of the files"):
-            opened = open_tables(files, read_settings(settings))
+            opened = state.open_tables(files, read_settings(settings))
     except FileRefusedError as refused:
         raise CommandError(str(refused), "Specify an existing file, folder or pattern.") from None
     if save is not None and (save / "application.yml").exists() and not overwrite:
         raise CommandError(f"{save} already has an application.", "Choose another folder, or add --overwrite.")
     tables = opened.tables
     sizes = _read_sizes(tables)
-    with TemporaryDirectory(prefix="af-open-") as folder, collected_warnings(opened) as warnings:
+    with TemporaryDirectory(prefix="af-open-") as folder:
         config = write_configuration(
-            tables, Path(folder), _choose_port() if port is None else port, _find_views(files), references
+            tables, Path(folder), _choose_port() if port is None else port, state.views, references
         )
         run_in_foreground(
             Selection(settings=options, config=config, debug=debug),
             ready_file,
-            make=lambda: _application(opened),
+            make=lambda: _application(opened, state),
             before_start=lambda context: _announce_when_ready(
-                context, sizes, warnings, save=save, overwrite=overwrite, opens_browser=not no_browser
+                context, sizes, state, save=save, overwrite=overwrite, opens_browser=not no_browser
             ),
         )
 
 
-def _application(opened: OpenedTables) -> Application:
+def _application(opened: OpenedTables, state: OpenedState) -> Application:
     from app_framework.boot import Application
     from app_framework.cli.opened_files import explaining_configuration
+    from app_framework.cli.opened_state import restoring_configuration
     from app_framework.inference.autoconfigure import InferenceConfiguration
 
-    return Application("application", [InferenceConfiguration, explaining_configuration(opened)])
-
-
-def _find_views(files: Iterable[str]) -> Path:
-    """Return the file with the saved views of some files, which the next `af open` of the same ones finds again."""
-    from hashlib import sha256
-
-    from app_framework._internal.files.disk import find_state_folder
-
-    names = sorted({name if "://" in name else os.path.realpath(name) for name in files})
-    return find_state_folder() / "views" / f"{sha256(repr(names).encode()).hexdigest()[:32]}.json"
+    return Application(
+        "application", [InferenceConfiguration, explaining_configuration(opened), restoring_configuration(state)]
+    )
 
 
 def _choose_port() -> int:
@@ -128,7 +126,7 @@ def _choose_port() -> int:
 def _announce_when_ready(
     context: ApplicationContext,
     sizes: Mapping[str, tuple[int, int]],
-    warnings: Iterable[str],
+    state: OpenedState,
     *,
     save: Path | None,
     overwrite: bool,
@@ -136,16 +134,20 @@ def _announce_when_ready(
 ) -> None:
     from app_framework.boot import Ready
     from app_framework.cli.opened_files import summary
-    from app_framework.inference.application import InferredApplication
-    from app_framework.inference.saved_application import save_application
+    from app_framework.cli.opened_state import describe_earlier_work
+    from app_framework.olap import Manager
     from app_framework.olap.http.section import overview_url
-    from app_framework.studio.properties import StudioProperties
+    from app_framework.studio.cube_warnings import CubeWarnings
+    from app_framework.studio.stored_model import StoredModel
 
-    def announce(_: Ready) -> None:
-        application = context[InferredApplication]
-        lines = [summary(application, warnings)]
+    async def announce(_: Ready) -> None:
+        model = context[StoredModel]
+        application = model.application
+        lines = [summary(application, await context[CubeWarnings].find(context[Manager], application.cube.name, model))]
+        if earlier := describe_earlier_work(state, model):
+            lines += ["", earlier]
         if save is not None:
-            file = save_application(application, save, overwrite=overwrite, views=context[StudioProperties].views_file)
+            file = model.save(application, save, overwrite=overwrite, views=state.views)
             lines += ["", f"Saved as {file}. Start it with: cd {join_command([str(save)])} && af run"]
         if changed := [file for file, size in _read_sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]

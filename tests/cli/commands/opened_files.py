@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
+import httpx
 import pytest
 
 from app_framework.boot import Application, ApplicationContext
@@ -16,8 +17,12 @@ from tests.cli.conftest import Af
 
 @pytest.fixture
 def opened(af: Af, installed: Callable[..., Path], monkeypatch: pytest.MonkeyPatch) -> Callable[..., str]:
-    """`af open` in this process. Its node stops when it is ready, and what it has printed is returned."""
+    """`af open` in this process. Its node stops when it is ready, and what it has printed is returned.
+
+    `visit` is called before it stops, with a client of the node.
+    """
     installed("server")
+    visits: list[Callable[[httpx.Client], object]] = []
 
     def run(
         selection: Selection,
@@ -31,13 +36,16 @@ def opened(af: Af, installed: Callable[..., Path], monkeypatch: pytest.MonkeyPat
             context.prepare()
             before_start(context)
             async with context:
-                pass
+                for visit in visits:
+                    with httpx.Client(base_url=context.addresses["http"], timeout=60) as client:
+                        await asyncio.to_thread(visit, client)
 
         asyncio.run(start_and_stop())
 
     monkeypatch.setattr(open_command, "run_in_foreground", run)
 
-    def told(*words: str) -> str:
+    def told(*words: str, visit: Callable[[httpx.Client], object] | None = None) -> str:
+        visits[:] = [visit] if visit else []
         done = af("open", *words, "--no-browser", "--port", "0", catch_exceptions=False)
         assert done.exit_code == 0, done.output
         return done.stdout

@@ -12,6 +12,7 @@ const fold = (text) => text.trim().toLowerCase().replaceAll("_", " ");
 export const loadColumns = async (cube) => {
   const answer = await request(`/studio/cubes/${encodeURIComponent(cube.name)}/columns`).then((each) => each.json()).catch(() => ({}));
   cube.open_columns = answer.columns;
+  cube.conversions = answer.conversions;
 };
 
 // Returns the columns of a cube as {name, text, fields}. Without them, formulas need the exact names.

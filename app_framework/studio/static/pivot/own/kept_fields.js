@@ -23,7 +23,11 @@ const readAnswer = async (answer) => {
 export const readModel = async (cube) => readAnswer(await request(`${pageOf(cube)}/application`));
 
 // Changes the model of opened data, and returns it.
-export const changeModel = async (cube, changes) => readAnswer(await request(`${pageOf(cube)}/application`, { method: "PATCH", headers: { "Content-Type": "application/json" }, body: JSON.stringify(changes) }));
+export const changeModel = async (cube, changes) => {
+  const model = await readAnswer(await request(`${pageOf(cube)}/application`, { method: "PATCH", headers: { "Content-Type": "application/json" }, body: JSON.stringify(changes) }));
+  dispatchEvent(new Event("modelchange")); // its warnings may differ now
+  return model;
+};
 
 // Returns the cube of a page with the present model.
 export const rereadCube = async (cube) => {

@@ -11,6 +11,7 @@ import { readColumns, translate } from "./columns.js";
 import { completionOf, inFormula } from "./completion.js";
 import { makeProduct } from "./product.js";
 import { describeRepeatedSums } from "./summaries.js";
+import { convertColumns } from "./types.js";
 
 const PATIENCE_MS = 300;
 const FORMATS = { "": "General", "#,##0": "Whole number", "#,##0.00": "Number with two decimals", "0.0%": "Percent" };
@@ -20,7 +21,8 @@ const UNNAMED = "new measure";
 const askForTotal = async (model, wanted, own, signal) => {
   // A query cannot replace a measure of the model.
   const isKept = Object.hasOwn(model.own, own);
-  const [name, layout] = isKept ? [UNNAMED, { ...wanted, define: { ...wanted.define, [UNNAMED]: wanted.define[own] } }] : [own, wanted];
+  const name = isKept ? UNNAMED : own;
+  const layout = { ...wanted, define: { ...wanted.define, [name]: { ...wanted.define[own], formula: convertColumns(wanted.define[own].formula, model) } } };
   const cube = cubeFor(model, layout);
   const query = { measures: [name], ...sharedBy({ ...layout, rows: [], columns: [], values: [name], having: {} }, cube) };
   try {

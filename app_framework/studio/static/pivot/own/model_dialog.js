@@ -1,4 +1,5 @@
 // The dialog that corrects the model of opened files: its structure, the reader's own fields, names and aggregations.
+import { drawWarnings, readWarnings } from "../../warnings/list.js";
 import { el, openForm } from "../dom.js";
 import { loadStyles } from "../style_sheets.js";
 import { baseOf } from "../model/derived.js";
@@ -7,6 +8,7 @@ import { listDates } from "../period/period.js";
 import { remove } from "../model/layout.js";
 import { changeModel, deleteOwn, listLinked, openMeasure, openRanges, readModel, rereadCube } from "./kept_fields.js";
 import { listJoins, makeMainChoices, makeSelect } from "./structure.js";
+import { makeTypeChoices } from "./types.js";
 
 const JOINS_OPEN_MAX = 3; // more would push the fields out of sight
 const AGGREGATIONS = { sum: "Sum", avg: "Average", closing: "Closing balance" };
@@ -62,6 +64,8 @@ class ModelDialog {
   /** @type {ReturnType<typeof makeLine>[]} */
   #lines = [];
   #readMain = () => ({});
+  #readTypes = () => ({});
+  #warnings = el("div");
   #content = el("div", { class: "model" });
   #status = el("p", { class: "model-status", role: "status" }, "Changes apply to all pages while this cube is open. Save as application keeps them.");
 
@@ -70,6 +74,7 @@ class ModelDialog {
     this.cube = cube;
     this.page = page;
     this.model = model;
+    if (model.is_stored) this.#status.textContent = "Changes apply to all pages, and return when you open these files again.";
     const named = model.fields.filter(({ names }) => names.includes(cube.fields.get(name)?.levels?.[0] ?? name));
     if (named.length) this.#drawFields(named);
     else this.#draw();
@@ -87,7 +92,9 @@ class ModelDialog {
     const main = makeMainChoices(cube, model);
     const own = Object.entries(model.own).map(([name, { field, body }]) => ({ name, field, body }));
     const findOwn = ({ path }) => own.find(({ field }) => field === path.at(-1));
+    const types = makeTypeChoices(model);
     this.#readMain = main.read;
+    this.#readTypes = types.read;
     this.#lines = model.fields.map((field) => makeLine(cube, findOwn(field)?.body ? { ...field, aggregation: null } : field));
     const listLines = (key) => this.#lines.filter(({ field }) => field.path[0] === key && !findOwn(field)).map(({ element }) => element);
     const kept = this.#lines.filter(({ field }) => findOwn(field)).map(({ field, element }) => this.#addActions(element, findOwn(field)));
@@ -96,8 +103,14 @@ class ModelDialog {
     const makeList = (heading, items) => (items.length ? [el("h3", {}, heading), el("ul", { "aria-label": heading }, items)] : []);
     const open = this.#isStale || model.joins.length <= JOINS_OPEN_MAX;
     const joins = taken.length > 0 && el("details", { open }, el("summary", {}, `Joins (${model.joins.length})`), el("ul", { "aria-label": "Joins" }, taken));
-    const lists = [makeList("Rejected joins", refused), joins, makeList("My fields", [...kept, ...linked]), makeList("Measures", listLines("measures")), makeList("Dimensions", listLines("dimensions"))];
+    const lists = [this.#warnings, makeList("Rejected joins", refused), joins, types.element, makeList("My fields", [...kept, ...linked]), makeList("Measures", listLines("measures")), makeList("Dimensions", listLines("dimensions"))];
     this.#content.replaceChildren(main.element, el("div", { class: "model-fields" }, ...lists));
+    this.#showWarnings();
+  }
+
+  async #showWarnings() {
+    const discard = this.model.skipped > 0 && el("button", { type: "button", onclick: () => this.#attempt(() => this.#restructure({ discardSkipped: true }, "The skipped corrections are discarded.")) }, "Discard skipped corrections");
+    this.#warnings.replaceChildren(drawWarnings(await readWarnings(this.cube.name), discard));
   }
 
   #addActions(line, own, remark = "") {
@@ -123,7 +136,7 @@ class ModelDialog {
 
   #readChanges() {
     const fields = this.#lines.filter(({ read }) => Object.keys(read()).length).map(({ field, read }) => ({ path: field.path, ...read() }));
-    return { ...this.#readMain(), ...(fields.length ? { fields } : {}) };
+    return { ...this.#readMain(), ...this.#readTypes(), ...(fields.length ? { fields } : {}) };
   }
 
   // Sends what was typed and chosen, together with further changes.
@@ -134,7 +147,7 @@ class ModelDialog {
     this.model = await changeModel(cube, { ...changes, define: listLinked(cube, page.layout) });
     this.#isStale = true;
     const hidden = this.#lines.filter(({ read }) => read().visible === false).flatMap(({ field }) => field.names);
-    if (this.model.main_table !== model.main_table) history.pushState(null, "", location.pathname + location.search);
+    if (this.model.main_table !== model.main_table || changes.types) history.pushState(null, "", location.pathname + location.search);
     else if (hidden.length) history.replaceState(history.state, "", page.write(removeFields(page.layout, hidden)));
   }
 

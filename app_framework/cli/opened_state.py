@@ -1,0 +1,178 @@
+"""The saved views and the corrections that `af open` stores for some files, and finds again."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+from app_framework._internal.files.disk import find_state_folder, replace_file
+from app_framework._internal.system.files import rename_over
+from app_framework.boot import bean, configuration
+from app_framework.database import Database
+from app_framework.database.files.source_file import is_remote
+from app_framework.inference.application import InferredApplication
+from app_framework.inference.data_files import OpenedTables, open_tables, table_name
+from app_framework.inference.file_choices import FileChoice
+from app_framework.inference.file_groups import DataFile, columns_of
+from app_framework.inference.opened.known_tables import KnownTable
+from app_framework.inference.opened.model_file import EntryKey, ModelFile, ModelFileError
+from app_framework.olap import Manager
+from app_framework.studio.cube_warnings import CubeWarnings
+from app_framework.studio.stored_model import StoredModel
+
+SERIES_MAX = 24
+"""The most files that may be new among those that a shell has expanded a pattern to."""
+
+
+class OpenedState:
+    """The work that was done the last time that some files were open.
+
+    Args:
+        names: the files, folders, patterns and addresses that the user has named.
+        is_fresh: whether that work is to be ignored.
+
+    Attributes:
+        views: the file with the saved views.
+        model: the file with the corrections.
+        entries: the entries of that file.
+        failure: the reason why it cannot be read, if there is one.
+        moved: the new paths of the files that were moved aside for a fresh start.
+    """
+
+    def __init__(self, names: Iterable[str], *, is_fresh: bool) -> None:
+        self._names = sorted({name if "://" in name else os.path.realpath(name) for name in names})
+        self.views, path = _locate_files(self._names)
+        self.model = ModelFile(path)
+        self.entries: dict[EntryKey, Any] = {}
+        self.failure = ""
+        self.moved: list[Path] = []
+        self._is_fresh = is_fresh
+        if not is_fresh:
+            self._inherit()
+            try:
+                self.entries = self.model.read()
+            except ModelFileError as error:
+                self.failure = str(error)
+
+    def open_tables(self, names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTables:
+        """Return the tables of the files, with the names that the views and the corrections know.
+
+        Raises:
+            FileRefusedError: there is no such file, or none that can be read.
+        """
+        opened = open_tables(names, choices, [*self._list_known_tables()])
+        cubes = Counter(cube for cube in self.list_view_cubes() if cube != "*")
+        if cubes and not self.entries:  # earlier releases have stored only views, for a cube named after its table
+            ((cube, _),) = cubes.most_common(1)
+            files = (file for group in opened.files.groups.values() for file in group)
+            first = next((file for file in files if table_name(file.name) == cube), None)
+            if first is not None and cube not in opened.files.tables:
+                opened = open_tables(names, choices, [KnownTable(cube, first.format, frozenset(), (), first.path)])
+            self.entries["cube",] = cube
+            if cube in opened.files.tables:
+                self.entries["guessed_main_table",] = cube
+        self._declare_texts(opened)
+        return replace(opened, cube=str(self.entries.get(("cube",), "")))
+
+    def list_view_cubes(self) -> list[str]:
+        """Return the cube of each saved view. The pages report a file that cannot be read."""
+        if not self._is_fresh:
+            with suppress(OSError, ValueError, TypeError, KeyError):
+                return [str(view["cube"]) for view in json.loads(self.views.read_bytes())]
+        return []
+
+    def move_aside(self) -> None:
+        """Rename the files of the earlier work, if it is to be ignored."""
+        if self._is_fresh:
+            for file in filter(Path.exists, (self.views, self.model.path)):
+                self.moved.append(file.with_name(f"{file.name}.previous"))
+                rename_over(file, self.moved[-1])
+
+    def _list_known_tables(self) -> Iterator[KnownTable]:
+        for key, value in self.entries.items():
+            if key[0] == "table":
+                with suppress(TypeError, KeyError, IndexError):  # then the table gets today's name
+                    yield KnownTable(
+                        key[1], value["format"], frozenset(value["columns"]), (*value["sheets"],), value["file"]
+                    )
+
+    def _declare_texts(self, opened: OpenedTables) -> None:
+        """Load the columns as text that were corrected to be, so that codes keep all their digits."""
+        for place, table in enumerate(opened.tables):
+            known = columns_of(opened.files.groups.get(table.name, ()))
+            texts = {
+                key[2]: "text"
+                for key, value in self.entries.items()
+                if key[:2] == ("type", table.name) and key[-1].casefold() in known
+                if isinstance(value, dict) and value.get("is_loaded_as_text")
+            }
+            opened.tables[place] = replace(table, columns=texts | dict(table.columns))
+
+    def _inherit(self) -> None:
+        """Copy the work for the same files without the last ones of a series.
+
+        A shell replaces `sales/*.csv` by the names of the files, so the same command has one more argument each month.
+        """
+        own = self.views, self.model.path
+        if any(map(Path.exists, own)) or len(self._names) < 2:
+            return
+        series = {name: DataFile(name, "csv", None).series for name in self._names if not is_remote(name)}
+        sizes = Counter(series.values())
+        parts = [name for name in series if sizes[series[name]] > 1 and Path(name).is_file()]
+        parts.sort(key=lambda name: (Path(name).stat().st_mtime_ns, name), reverse=True)
+        for count in range(1, min(len(parts), SERIES_MAX + 1)):
+            earlier = _locate_files([name for name in self._names if name not in parts[:count]])
+            if any(map(Path.exists, earlier)):
+                with suppress(OSError):  # storing the next correction reports it
+                    for source, target in zip(earlier, own, strict=True):
+                        if source.exists():
+                            replace_file(target, source.read_bytes())
+                return
+
+
+def restoring_configuration(state: OpenedState) -> type:
+    """Return the configuration that gives the node of `af open` the earlier work."""
+
+    @configuration
+    class EarlierWork:
+        """Restores the model before the first request."""
+
+        @bean
+        async def stored_model(
+            self, inferred: InferredApplication, database: Database, opened: OpenedTables, manager: Manager
+        ) -> StoredModel:
+            """The model with the corrections that still fit the data."""
+            state.move_aside()  # only now, so that a start that fails leaves the work in place
+            model = StoredModel(inferred, database, opened, state.model)
+            await model.restore(state.entries, manager, state.failure)
+            return model
+
+        @bean
+        def cube_warnings(self, database: Database, opened: OpenedTables) -> CubeWarnings:
+            """The warnings for the summary and for the pages."""
+            return CubeWarnings(database, opened.files, {})
+
+    return EarlierWork
+
+
+def describe_earlier_work(state: OpenedState, model: StoredModel) -> str:
+    """Return what was restored or moved aside; an empty text if there was nothing."""
+    if state.moved:
+        return f"Started afresh. The earlier work was moved to {' and '.join(map(str, state.moved))}"
+    counts = {"correction": model.restored, "saved view": len(state.list_view_cubes())}
+    parts = [f"{count:,} {noun}{'' if count == 1 else 's'}" for noun, count in counts.items() if count]
+    return f"Restored {' and '.join(parts)} from the last time. To start afresh, add --fresh" if parts else ""
+
+
+def _locate_files(names: list[str]) -> tuple[Path, Path]:
+    """Return the files with the views and with the corrections for some sorted names."""
+    key = sha256(repr(names).encode()).hexdigest()[:32]
+    folder = find_state_folder() / "views"
+    return folder / f"{key}.json", folder / f"{key}.model.json"

@@ -1,0 +1,21 @@
+"""The extension point for a component that decides which of the files of a source belong to its table."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
+
+from app_framework.database.model.schema import Table
+
+
+class FileSelection(ABC):
+    """Narrows the sources of tables before they are loaded, for folders with the files of several tables."""
+
+    @abstractmethod
+    def select(self, tables: Sequence[Table]) -> Sequence[Table]:
+        """Return the tables, each with the files that belong to it."""
+
+    @abstractmethod
+    def watch_load(self) -> AbstractContextManager[None]:
+        """Return the context in which the selected files are loaded."""

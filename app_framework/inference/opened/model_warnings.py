@@ -1,0 +1,285 @@
+"""The doubts about the numbers of a cube over opened files. They come from the data, and end with their cause."""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from math import isinf
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ExpressionError, ModelError, ModelProblem
+from app_framework.database.expressions.parser import UnresolvedNameError
+from app_framework.database.files.formats import FORMATS, format_of_files
+from app_framework.database.model.quoting import quote
+from app_framework.inference.model import TableRoles
+from app_framework.inference.opened.column_types import list_conversions, list_text_columns
+from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, join_names
+from app_framework.inference.profile import Reader, profile_table
+from app_framework.inference.roles import Use
+from app_framework.inference.total_rows import describe_totals
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, built_on
+from app_framework.olap.model.dimension import Join, JoinTree, Path
+
+if TYPE_CHECKING:
+    from app_framework.database.database import Database
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.inference.application import InferredApplication
+
+CHECK_S_MAX = 600.0
+"""The time in which the warnings of a cube must be found."""
+
+Converted = Mapping[str, Mapping[str, str]]
+"""The expressions that convert columns, by table and column."""
+
+
+@dataclass(frozen=True, slots=True)
+class _JoinCounts:
+    """The numbers of rows on both sides of a join."""
+
+    matched: int  # the rows of the main table that find a row
+    unmatched: int  # those that have a key which finds none
+    reached: int  # the rows of the joined table that are found
+
+
+class WarningFinder:
+    """Checks the data behind cubes.
+
+    Args:
+        database: the database with the tables.
+        files: the files of the tables.
+        converted: the conversions that the cubes of a saved application make.
+
+    Raises:
+        ModelError: one of the conversions is not an expression over its table.
+    """
+
+    def __init__(self, database: Database, files: OpenedFiles, converted: Converted) -> None:
+        self.files = files
+        self._database = database
+        self._converted = {
+            (table, column): self._read_conversion(table, column, text)
+            for table, columns in converted.items()
+            for column, text in columns.items()
+        }
+        self._roles: dict[str, TableRoles] = {}
+
+    async def find(
+        self, model: CubeModel, in_cubes: Collection[str], inferred: InferredApplication | None
+    ) -> list[ModelWarning]:
+        """Return the warnings of a cube.
+
+        Args:
+            model: the model of the cube.
+            in_cubes: the tables that some cube reaches.
+            inferred: the application, if the cube was inferred in this node.
+        """
+
+        def check(cursor: Cursor) -> list[ModelWarning]:
+            return self._database.read(cursor, lambda view: [*self._check(cursor, model, view.sources, inferred)])
+
+        own = {join.table.name for join in model.joins.joins.values()}
+        others = {*in_cubes} - own
+        of_files = [warning for warning in self.files.warnings if others.isdisjoint(warning.tables)]
+        outside = self._describe_outside(model.joins.base.name, in_cubes, inferred)
+        return [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
+
+    def _read_conversion(self, table: str, column: str, text: str) -> str:
+        path = ("opened", "conversions", table, column)
+        schema = self._database.tables.get(table)
+        if schema is None or column not in schema.columns:
+            raise ModelError(
+                [ModelProblem(path, "UNKNOWN_COLUMN", f"there is no column {table}.{column}.", of_key=True)]
+            )
+        try:
+            return self._database.expressions.read(text, JoinTree(schema, {}, ()).resolve).sql
+        except (ExpressionError, UnresolvedNameError) as error:
+            raise ModelError([ModelProblem(path, "INVALID_EXPRESSION", str(error))]) from None
+
+    def _describe_outside(
+        self, main: str, in_cubes: Collection[str], inferred: InferredApplication | None
+    ) -> Iterator[ModelWarning]:
+        files = self.files.list_files()
+        names = [*files]
+        if inferred is not None:  # a data frame with one row has parameters
+            names += [name for name, table in inferred.profiles.items() if name not in files and table.rows > 1]
+        for name in names:
+            if name in in_cubes:
+                continue
+            origin = f" ({join_names(files[name])})" if name in files else ""
+            text = f"the table {name}{origin} is not in the cube, because no join leads to it from {main}"
+            if inferred is not None:
+                text += ". Join it, or choose it as the main table, in Edit model"
+            yield ModelWarning("outside", text, (name, main))
+
+    def _check(
+        self, reader: Reader, model: CubeModel, sources: Mapping[str, str], inferred: InferredApplication | None
+    ) -> Iterator[ModelWarning]:
+        tree = model.joins.at(sources)
+        if inferred is not None and inferred._study is not None:
+            roles = {table.profile.name: table for table in inferred._study.roles}
+        else:
+            names = {join.table.name for join in tree.joins.values()} & self.files.tables.keys()
+            roles = {name: self._find_roles(reader, name) for name in names}
+        if tree.base.name not in roles:
+            return
+        joins = [join for join in tree.joins.values() if join.path and not join.flat and join.table.name in roles]
+        counts = {join.path: _count_matches(reader, tree, join) for join in joins}
+        yield from _describe_unreached(reader, tree, joins, counts, roles)
+        yield from _describe_unmatched(model, joins, counts)
+        yield from _describe_repeated_sums(model, counts)
+        own = dict.fromkeys([tree.base.name, *(join.table.name for join in joins)])
+        yield from self._describe_values(reader, [roles[name] for name in own], inferred)
+        converted = self._converted
+        if inferred is not None:
+            converted = {key: way.write(quote(key[1])) for key, way in list_conversions(inferred).items()}
+            yield from self._describe_late_texts(inferred)
+        for (table, column), sql in converted.items():
+            if table in own:
+                yield from _describe_misfits(reader, tree, table, column, sql)
+
+    def _find_roles(self, reader: Reader, table: str) -> TableRoles:
+        if table not in self._roles:
+            self._roles[table] = TableRoles.of(reader, profile_table(reader, self._database.tables[table]))
+        return self._roles[table]
+
+    def _describe_values(
+        self, reader: Reader, tables: Sequence[TableRoles], inferred: InferredApplication | None
+    ) -> Iterator[ModelWarning]:
+        """Yield the warnings about infinite numbers, and about totals in the main table that no load has checked."""
+        main = tables[0].profile
+        if inferred is not None:
+            totals: Sequence[str] = inferred._warnings
+        else:
+            source = self.files.tables[main.name].source
+            is_checked = source is None or "skip_totals" in FORMATS[format_of_files(source.format)].settings
+            totals = [] if is_checked else [*describe_totals(reader, main)]
+        yield from (ModelWarning("values", text, (main.name,)) for text in totals)
+        for profile in (table.profile for table in tables):
+            for name, column in profile.columns.items():
+                if any(map(isinf, column.range)):
+                    text = f"column {name!r} of {profile.name} has Infinity, so its sums and averages may be missing"
+                    yield ModelWarning("values", text, (profile.name,))
+
+    def _describe_late_texts(self, inferred: InferredApplication) -> Iterator[ModelWarning]:
+        for table in inferred.tables:
+            for name in list_text_columns(inferred, table):
+                if self._database.tables[table.name].columns[name].type.numeric:
+                    text = f"column {name!r} of {table.name} was loaded as numbers, so codes such as 1.10 and 1.1 are"
+                    yield ModelWarning("types", f"{text} equal until you open the files again", (table.name,))
+
+
+def _count_matches(reader: Reader, tree: JoinTree, join: Join) -> _JoinCounts:
+    assert join.reference is not None
+    parent = tree.joins[join.path[:-1]]
+    has_key = " AND ".join(f"{quote(parent.alias)}.{quote(name)} IS NOT NULL" for name in join.reference.source_columns)
+    keys = _write_keys(join)
+    counts = f"count({keys[0]}), count(*) FILTER ({has_key} AND {keys[0]} IS NULL)"
+    reached = f"count(DISTINCT row({', '.join(keys)})) FILTER ({keys[0]} IS NOT NULL)"
+    (row,) = reader.rows(f"SELECT {counts}, {reached} FROM {tree.from_clause(tree.needed([join.path]))}")
+    return _JoinCounts(*(int(str(count)) for count in row))
+
+
+def _write_keys(join: Join) -> list[str]:
+    assert join.reference is not None
+    return [f"{quote(join.alias)}.{quote(name)}" for name in join.reference.target_columns]
+
+
+def _describe_unreached(
+    reader: Reader,
+    tree: JoinTree,
+    joins: Sequence[Join],
+    counts: Mapping[Path, _JoinCounts],
+    roles: Mapping[str, TableRoles],
+) -> Iterator[ModelWarning]:
+    """Yield a warning for each joined table with rows that the cube never shows.
+
+    It is a minor one for a list of things of which most are used, such as products of which some were never sold.
+    """
+    main = tree.base.name
+    for name in dict.fromkeys(join.table.name for join in joins):
+        ways = [join for join in joins if join.table.name == name]
+        reached = counts[ways[0].path].reached
+        if len(ways) > 1:
+            keys = [f"WHERE {_write_keys(way)[0]} IS NOT NULL" for way in ways]
+            assert ways[0].reference is not None
+            columns = [*map(quote, ways[0].reference.target_columns)]
+            queries = (
+                f"SELECT {', '.join(f'{quote(way.alias)}.{column}' for column in columns)}"
+                f" FROM {tree.from_clause(tree.needed([way.path]))} {condition}"
+                for way, condition in zip(ways, keys, strict=True)
+            )
+            reached = int(str(reader.rows(f"SELECT count(*) FROM ({' UNION '.join(queries)})")[0][0]))
+        rows = int(str(reader.rows(f"SELECT count(*) FROM {tree.source(name)}")[0][0]))
+        if reached < rows:
+            amounts = [role.column.name for role in roles[name].having(Use.SUM)]
+            verb = "is" if rows - reached == 1 else "are"
+            text = f"{rows - reached:,} of the {rows:,} rows of {name} {verb} not in the cube, because no row of {main}"
+            text += f" refers to {'it' if rows - reached == 1 else 'them'}"
+            if amounts:
+                text += f". Totals of {join_names(amounts)} leave {'it' if rows - reached == 1 else 'them'} out"
+            yield ModelWarning("joins", text, (main, name), is_minor=not amounts and 2 * reached >= rows)
+
+
+def _describe_unmatched(
+    model: CubeModel, joins: Sequence[Join], counts: Mapping[Path, _JoinCounts]
+) -> Iterator[ModelWarning]:
+    """Yield a warning for each join that finds nothing for some rows, as after a new product was sold."""
+    main = model.joins.base.name
+    for join in joins:
+        if unmatched := counts[join.path].unmatched:
+            assert join.reference is not None
+            subject = f"1 row of {main} has" if unmatched == 1 else f"{unmatched:,} rows of {main} have"
+            text = f"{subject} a value of {', '.join(join.reference.source_columns)} that is not in {join.table.name}"
+            measures = [caption for caption, part in _list_aggregates(model) if join.path in part.joins]
+            if measures:
+                text += f", so {join_names(dict.fromkeys(measures))} may be too low"
+            yield ModelWarning("joins", text, _list_tables(model, join.path), is_minor=not measures)
+
+
+def _describe_repeated_sums(model: CubeModel, counts: Mapping[Path, _JoinCounts]) -> Iterator[ModelWarning]:
+    for caption, measure in _list_aggregates(model):
+        path = find_repeated_path(measure)
+        if path in counts and counts[path].matched > counts[path].reached:
+            table = model.joins.joins[path].table.name
+            text = (
+                f"{caption} counts a row of {table} once for each row of {model.joins.base.name} that refers to it."
+                " To count it once, use `per` with the level of its key"
+            )
+            yield ModelWarning("joins", text, _list_tables(model, path))
+
+
+def find_repeated_path(measure: AggregateMeasure) -> Path:
+    """Return the join behind which all columns of a measure lie, if repeated rows change it; otherwise nothing."""
+    if not measure.aggregation.changed_by_repetition or not measure.joins:
+        return ()
+    path = min(measure.joins, key=len)
+    while any(join[: len(path)] != path for join in measure.joins):
+        path = path[:-1]
+    return path
+
+
+def _list_aggregates(model: CubeModel) -> Iterator[tuple[str, AggregateMeasure]]:
+    """Yield the aggregations behind each visible measure, with the caption of that measure."""
+    for name in model.measure_names:
+        measure = model.measures[name]
+        if measure.visible:
+            parts = built_on([name], model.measures)
+            yield from ((measure.caption or name, part) for part in parts if isinstance(part, AggregateMeasure))
+
+
+def _list_tables(model: CubeModel, path: Path) -> tuple[str, ...]:
+    return tuple(model.joins.joins[path[:length]].table.name for length in range(len(path) + 1))
+
+
+def _describe_misfits(reader: Reader, tree: JoinTree, table: str, column: str, sql: str) -> Iterator[ModelWarning]:
+    text = f"trim(CAST({quote(column)} AS VARCHAR))"
+    rows = f"FROM {tree.source(table)} AS {quote(table)} WHERE {text} <> '' AND ({sql}) IS NULL"
+    ((count, example),) = reader.rows(f"SELECT count(*), left(min({text}), 40) {rows}")
+    if count == 1:
+        subject = f"the value {example!r} of {table}.{column} does not fit its corrected type, and counts"
+    else:
+        subject = f"{count:,} values of {table}.{column}, such as {example!r}, do not fit its corrected type, and count"
+    if count:
+        yield ModelWarning("types", f"{subject} as missing", (table,))

@@ -1,0 +1,161 @@
+"""The files behind the tables of opened data or of a saved application, with the doubts about them."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from itertools import islice
+from pathlib import Path
+from typing import Literal
+
+from typing_extensions import override
+
+from app_framework.database.files.formats import format_of_files
+from app_framework.database.files.source_file import is_remote, shown_address
+from app_framework.database.loading.table_loader import WARNED_TABLE
+from app_framework.database.model.file_selection import FileSelection
+from app_framework.database.model.schema import Table
+from app_framework.database.model.source import shown, unescape
+from app_framework.inference.file_groups import DataFile, columns_of, remarks_on
+from app_framework.inference.opened.skipped_rows import count_skipped_rows, list_skipping_settings
+
+REMARKS_MAX = 10
+"""The most remarks on the files of one table."""
+NAMED_MAX = 5
+"""The most files that one warning names."""
+
+WarningKind = Literal["files", "load", "skipped", "outside", "values", "joins", "types", "corrections"]
+
+
+@dataclass(frozen=True, slots=True)
+class ModelWarning:
+    """A reason why the numbers of a cube may be wrong."""
+
+    kind: WarningKind
+    text: str
+    tables: tuple[str, ...] = ()  # the tables that it reveals something about; empty if it may concern any
+    is_minor: bool = False  # whether it changes no total, so that pages list it only on request
+
+
+@dataclass(slots=True)
+class OpenedFiles(FileSelection):
+    """The files of each table, and the folders and patterns in which they were found."""
+
+    tables: Mapping[str, Table] = field(default_factory=dict)  # with sources that list single files
+    groups: Mapping[str, Sequence[DataFile]] = field(default_factory=dict)  # by table; lake tables have none
+    locations: Sequence[str] = ()  # the folders, patterns and files that the user has named, as absolute patterns
+    patterns: Mapping[str, Sequence[str]] = field(default_factory=dict)  # the sources of the tables that may grow
+    warnings: list[ModelWarning] = field(default_factory=list)
+    is_logged: bool = True  # whether the doubts of a load also go to the log
+    # Rewrites the advice in a text about a table, for users who have options instead of a configuration.
+    write_advice: Callable[[str, str], str] = field(default=lambda text, _: text)
+
+    @override
+    def select(self, tables: Sequence[Table]) -> Sequence[Table]:
+        return [self._narrow(table) for table in tables]
+
+    @override
+    @contextmanager
+    def watch_load(self) -> Iterator[None]:
+        self.warnings = [warning for warning in self.warnings if warning.kind != "load"]  # of a load with other types
+        names = self._shorten_paths()
+
+        def collect(record: logging.LogRecord) -> bool:
+            table = getattr(record, WARNED_TABLE, None)
+            if table is None:
+                return True
+            text = record.getMessage()
+            if len(self.tables) == 1:
+                text = text.removeprefix(f"table {table}: ")
+            for file in self.groups.get(table, ()):
+                if not is_remote(file.name) and Path(file.name).name in text:
+                    text = text.replace(shown(Path(file.name).absolute()), names[file.path])
+            self.warnings.append(ModelWarning("load", self.write_advice(text, table), (table,)))
+            return self.is_logged
+
+        logger = logging.getLogger("app_framework.database.table_loader")
+        logger.addFilter(collect)
+        try:
+            yield
+        finally:
+            logger.removeFilter(collect)
+
+    def list_files(self) -> dict[str, list[str]]:
+        """Return the files of each table, without the folder that all of them are in."""
+        names = self._shorten_paths()
+        files = {}
+        for name, table in self.tables.items():
+            if name in self.groups:
+                files[name] = [names[file.path] for file in self.groups[name]]
+            elif table.source is not None:
+                places = table.source.files
+                files[name] = [shown_address(p) if is_remote(p) else Path(unescape(p)).name for p in places]
+        return files
+
+    def list_columns(self, table: str) -> list[str]:
+        """Return the columns by which further files of a table are recognised."""
+        return sorted(columns_of(self.groups[table]))
+
+    def check_files(self) -> None:
+        """Add the warnings about copies, missing columns and skipped rows."""
+        own = set()
+        for name, group in self.groups.items():
+            remarks = [*remarks_on([group])]
+            own.update(remarks)
+            self.warnings += (ModelWarning("files", text, (name,)) for text in remarks[:REMARKS_MAX])
+        shared = (text for text in remarks_on([*self.groups.values()]) if text not in own)
+        self.warnings += (ModelWarning("files", text) for text in islice(shared, REMARKS_MAX))
+        self.warnings += self._describe_skipped_rows()
+
+    def _narrow(self, table: Table) -> Table:
+        """Return a table with single files, unless its source lists them already."""
+        has_patterns = table.source is not None and table.source.files == tuple(self.patterns.get(table.name, ()))
+        return replace(table, source=self.tables[table.name].source) if has_patterns else table
+
+    def _describe_skipped_rows(self) -> Iterator[ModelWarning]:
+        names = self._shorten_paths()
+        for name, group in self.groups.items():
+            source = self.tables[name].source
+            assert source is not None
+            written = format_of_files(source.format)
+            settings = source.settings.over(self.tables[name].settings)
+            causes = ", ".join(list_skipping_settings(written, settings))
+            if not causes:
+                continue
+            if source.is_remote:
+                yield ModelWarning("skipped", f"rows of {name} may be skipped ({causes})", (name,))
+                continue
+            counts = {names[file.path]: count_skipped_rows(Path(file.name), written, settings) for file in group}
+            if total := sum(counts.values()):
+                files = join_names(file for file, count in counts.items() if count)
+                subject = f"1 row of {files} is" if total == 1 else f"{total:,} rows of {files} are"
+                yield ModelWarning("skipped", f"{subject} skipped ({causes})", (name,))
+
+    def _shorten_paths(self) -> dict[str, str]:
+        return shorten_paths(file.path for group in self.groups.values() for file in group)
+
+
+def shorten_paths(paths: Iterable[str]) -> dict[str, str]:
+    """Return a name for each file that reveals neither the folders above all of them nor a password."""
+    every = [*paths]
+    names = {path: shown_address(path) for path in every if is_remote(path)}
+    local = [Path(path) for path in every if not is_remote(path)]
+    try:
+        common = os.path.commonpath([path.parent for path in local])
+    except ValueError:  # there are none, or they are on several drives
+        return names | {str(path): path.name for path in local}
+    return names | {str(path): path.relative_to(common).as_posix() for path in local}
+
+
+def join_names(names: Iterable[str]) -> str:
+    """Return the first of some names, with the number of the others.
+
+    >>> join_names("ab"), join_names("abcdefg")
+    ('a, b', 'a, b, c, d, e and 2 more')
+    """
+    every = [*names]
+    others = f" and {len(every) - NAMED_MAX:,} more" if len(every) > NAMED_MAX else ""
+    return ", ".join(every[:NAMED_MAX]) + others

@@ -1,0 +1,160 @@
+"""Finds today's files for the tables of a saved application, by the rules with which `af open` groups files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.files.formats import FORMATS, LAKES, format_of, format_of_files
+from app_framework.database.files.settings import SHEET_SEPARATOR
+from app_framework.database.files.source_file import is_remote
+from app_framework.database.model.schema import Table
+from app_framework.database.model.source import MissingFileError, Source, unescape
+from app_framework.errors import near_matches
+from app_framework.inference.data_files import is_pattern, list_folder, source_of_group
+from app_framework.inference.file_groups import DataFile, group_files, locate_file
+from app_framework.inference.file_heads import read_head
+from app_framework.inference.opened.known_tables import KnownTable, match_tables, measure_similarity
+from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, join_names, shorten_paths
+
+SECTION = "opened"
+
+
+def find_saved_files(
+    tables: Sequence[Table], locations: Sequence[str], columns: Mapping[str, Sequence[str]]
+) -> OpenedFiles:
+    """Return the files of some tables.
+
+    Args:
+        tables: the declared tables.
+        locations: the folders and patterns whose files are all expected in some table.
+        columns: for the tables that take only the fitting files of their patterns, the columns of those files.
+
+    Raises:
+        ModelError: no file fits one of these tables.
+    """
+    sources = {table.name: table.source for table in tables if table.source is not None}
+    _check_names(columns, sources)
+    expected = {path for location in locations for path in _list_expected(location)}
+    folders = [Path(unescape(location)).resolve() for location in locations if _is_folder(location)]
+    finder = _FileFinder(sources, columns, expected, folders)
+    groups = {name: finder.list_named(name) for name, source in sources.items() if source.format not in LAKES}
+    read = {table.name: table for table in tables if table.name in sources}
+    for name, found in finder.match_patterns(groups).items():
+        groups[name] = sorted({*groups[name], *found}, key=lambda file: file.name)
+        if not groups[name]:
+            text = f"no file of table {name!r} has its columns: {', '.join(columns[name])}."
+            raise ModelError([ModelProblem((*read[name].path, "source", sources[name].format), "SOURCE_MISSING", text)])
+        read[name] = replace(read[name], source=source_of_group(sources[name], groups[name]))
+    patterns = {name: sources[name].files for name in columns}
+    files = OpenedFiles(read, {name: group for name, group in groups.items() if group}, locations, patterns)
+    used = {file.path for group in groups.values() for file in group}
+    if unused := sorted(expected - used):
+        names = shorten_paths(expected)
+        subject = "fits no table, so it is" if len(unused) == 1 else "fit no table, so they are"
+        hint = "The files of a table need its columns, its format, and a path that its source matches"
+        text = f"{join_names(names[path] for path in unused)} {subject} not read. {hint}"
+        files.warnings.append(ModelWarning("files", text))
+    files.check_files()
+    return files
+
+
+class _FileFinder:
+    """Reads the heads of the files that sources match."""
+
+    def __init__(
+        self,
+        sources: Mapping[str, Source],
+        columns: Mapping[str, Sequence[str]],
+        expected: set[str],
+        folders: Sequence[Path],
+    ) -> None:
+        self._sources = sources
+        self._known = {
+            name: KnownTable(name, sources[name].format, frozenset(map(str.casefold, own)), _list_sheets(sources[name]))
+            for name, own in columns.items()
+        }
+        self._expected = expected
+        self._folders = folders
+        self._read_head = cache(read_head)
+
+    def list_named(self, table: str) -> list[DataFile]:
+        """Return the files that a table reads whatever their columns are."""
+        names = [name for name in self._sources[table].files if table not in self._known or not is_pattern(name)]
+        if table in self._known:  # a missing file stays in the source, so that the load reports it
+            paths = [name if is_remote(name) else locate_file(unescape(name)) for name in names]
+        else:
+            paths = [path for name in names for path in _expand(name)]
+        needs_heads = len(paths) > 1 or table in self._known
+        return [self._describe(path, table, needs_head=needs_heads) for path in paths]
+
+    def match_patterns(self, named: Mapping[str, Sequence[DataFile]]) -> dict[str, Sequence[DataFile]]:
+        """Return the files of patterns that fit each table. Those that another table names are not among them."""
+        taken = {(file.path, file.sheets) for name in named.keys() - self._known.keys() for file in named[name]}
+        readings: dict[tuple[str, tuple[str, ...]], tuple[tuple[float, bool], DataFile]] = {}
+        for name, table in self._known.items():
+            # Tables have their own settings, and a file belongs to the table whose settings make sense of it.
+            has_own_header = not isinstance(self._sources[name].settings.header, tuple)
+            for file in (*named[name], *self._list_candidates(name)):
+                rating = measure_similarity(file.head.columns, table.columns) if file.head else -1.0, has_own_header
+                key = file.path, file.sheets
+                if key not in taken and (key not in readings or rating > readings[key][0]):
+                    readings[key] = rating, file
+        groups = group_files([file for _, file in readings.values()])
+        matches = {table.name: groups[place] for place, table in match_tables(groups, [*self._known.values()]).items()}
+        return {name: matches.get(name, ()) for name in self._known}
+
+    def _list_candidates(self, table: str) -> Iterator[DataFile]:
+        source = self._sources[table]
+        for pattern in filter(is_pattern, source.files):
+            for path in _expand(pattern):
+                is_in_folder = any(Path(path).is_relative_to(folder) for folder in self._folders)
+                is_data = path in self._expected or not is_in_folder
+                if is_data and _find_source_format(path) == source.format:
+                    yield self._describe(path, table, needs_head=True)
+
+    def _describe(self, path: str, table: str, *, needs_head: bool) -> DataFile:
+        source = self._sources[table]
+        written = format_of_files(source.format)
+        head = self._read_head(path, written, source.settings) if needs_head else None
+        return DataFile(path, written, head, _list_sheets(source))
+
+
+def _check_names(columns: Mapping[str, Sequence[str]], sources: Mapping[str, Source]) -> None:
+    for name in columns:
+        if name not in sources or sources[name].format in LAKES:
+            text = f"there is no table {name!r} that reads files."
+            problem = ModelProblem((SECTION, "columns", name), "UNKNOWN_TABLE", text, near_matches(name, sources), True)
+            raise ModelError([problem])
+
+
+def _list_sheets(source: Source) -> tuple[str, ...]:
+    return tuple(source.settings.sheet.split(SHEET_SEPARATOR)) if source.settings.sheet else ()
+
+
+def _find_source_format(path: str) -> str:
+    return FORMATS[format_of(path) or "csv"].source
+
+
+def _is_folder(location: str) -> bool:
+    return not is_remote(location) and not is_pattern(location) and Path(unescape(location)).is_dir()
+
+
+def _list_expected(location: str) -> list[str]:
+    """Return the local data files of a location, including those in the folders of a folder."""
+    if _is_folder(location):
+        return list_folder(Path(unescape(location)).resolve())
+    return _expand(location) if is_pattern(location) else []
+
+
+def _expand(name: str) -> list[str]:
+    """Return an address, or the paths of the files that exist for a name."""
+    if is_remote(name):
+        return [name]
+    with suppress(MissingFileError):
+        return [locate_file(str(path)) for path in Source("csv", (name,)).resolve()]
+    return []

@@ -1,0 +1,312 @@
+"""Opened data is still right next month: `af open` restores the work, and a saved application reads the new files."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import xlsxwriter
+
+from app_framework.testing import ContextRunner
+from tests.cli.commands.opened_files import opened as opened
+from tests.studio.shop import AUTO
+
+pytestmark = pytest.mark.slow
+
+Open = Callable[..., str]
+PRODUCTS = "product,category,price\nTea,hot,2\nCola,cold,3\n"
+REVENUE = {"Revenue": {"formula": "sum(quantity * products.price)"}}
+
+
+def write_month(file: Path, month: int, extra: str = "") -> None:
+    """Write 20 sales with a revenue of 520, and an amount of 21 times the month."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    lines = [f"day,product,quantity,amount{extra and ','}{extra}"]
+    days = range(1, 21)
+    lines += (
+        f"2024-{month:02}-{day:02},{('Tea', 'Cola')[day % 2]},{day},{month * (day % 3)}{extra and ',x'}" for day in days
+    )
+    file.write_text("\n".join(lines) + "\n")
+
+
+def find_cube(client: httpx.Client) -> str:
+    return str(client.get("/studio/cubes?format=json").json()["cubes"][0]["name"])
+
+
+def correct(client: httpx.Client, **changes: object) -> Any:
+    response = client.patch(f"/studio/cubes/{find_cube(client)}/application", json=changes)
+    assert response.is_success, response.text
+    return response.json()
+
+
+def query(client: httpx.Client, *measures: str, **others: object) -> Any:
+    response = client.post(f"/cubes/{find_cube(client)}/query", json={"measures": measures, **others})
+    assert response.is_success, response.text
+    return response.json()["rows"]
+
+
+def save_view(client: httpx.Client) -> None:
+    view = {"cube": find_cube(client), "name": "Monday", "layout": "#values=amount"}
+    client.post("/studio/views/file", json=view).raise_for_status()
+
+
+def list_warnings(client: httpx.Client) -> list[str]:
+    response = client.get(f"/studio/cubes/{find_cube(client)}/warnings").raise_for_status()
+    return [warning["text"] for warning in response.json()["warnings"] if not warning["is_minor"]]
+
+
+def read(opened: Open, *words: str, visit: Callable[[httpx.Client], object]) -> tuple[str, Any]:
+    """Return what `af open` prints, and what a visit of its node returns."""
+    results = []
+    printed = opened(*words, visit=lambda client: results.append(visit(client)))
+    return printed, results[0]
+
+
+@contextmanager
+def run_saved(folder: Path) -> Iterator[httpx.Client]:
+    with (
+        ContextRunner(AUTO).directory(folder).properties({"server.port": 0}).run() as context,
+        httpx.Client(base_url=context.addresses["http"], timeout=60) as client,
+    ):
+        yield client
+
+
+def test_corrections_and_new_files_meet_in_the_next_opening_and_in_the_saved_application(
+    folder: Path, opened: Open
+) -> None:
+    """The first file alone names its table, and the names of later files say nothing about theirs."""
+    write_month(folder / "data [1]" / "2024-01.csv", 1)
+    (folder / "data [1]" / "products.csv").write_text(PRODUCTS)
+
+    def work(client: httpx.Client) -> None:
+        correct(client, own=REVENUE, fields=[{"path": ["measures", "quantity"], "caption": "Pieces"}])
+        save_view(client)
+
+    assert "Restored" not in opened("data [1]", visit=work)
+    write_month(folder / "data [1]" / "2024-02.csv", 2)
+    printed, totals = read(opened, "data [1]", "--save", "shop", visit=lambda client: query(client, "Revenue"))
+    assert totals == [[1040]]
+    assert "Restored 2 corrections and 1 saved view" in printed
+    assert "Pieces" in printed
+    assert "/studio/cubes/2024_01/overview" in printed
+
+    write_month(folder / "data [1]" / "export.CSV", 3)
+    write_month(folder / "data [1]" / "2024-04.csv", 4, extra="note")
+    (folder / "data [1]" / "targets.csv").write_text("product,target\nTea,5\n")
+    (folder / "data [1]" / "2024-04.pdf").write_bytes(bytes(range(256)))
+    with run_saved(folder / "shop") as client:
+        assert query(client, "Revenue", "amount") == [[2080, 210]]
+        unread, lacking = list_warnings(client)
+        assert client.get("/studio/views/file").json()[0]["cube"] == find_cube(client)
+    assert unread.startswith("targets.csv fits no table, so it is not read")
+    assert "lacks columns of other files, so its rows have no value for note" in lacking
+
+
+@pytest.mark.parametrize(("name", "later"), [("sales/2024-*.csv", "sales/2024-03.csv"), (".", "2025/03.csv")])
+def test_a_pattern_and_a_folder_of_folders_stay_what_they_are(
+    folder: Path, opened: Open, name: str, later: str
+) -> None:
+    write_month(folder / "sales" / "2024-01.csv", 1)
+    opened(name, visit=save_view)
+    opened(name, "--save", "shop")
+    write_month(folder / later, 3)
+    with run_saved(folder / "shop") as client:
+        assert (query(client, "amount"), list_warnings(client)) == ([[84]], [])
+
+
+def test_a_saved_application_reads_the_sheets_of_a_new_workbook(folder: Path, opened: Open) -> None:
+    def write_workbook(month: int) -> None:
+        with xlsxwriter.Workbook(folder / f"books {month}.xlsx") as book:
+            book.add_worksheet("Sales").write_column(0, 0, ["amount", month, 10, 20.5, 7])
+            book.add_worksheet("Staff").write_column(0, 0, ["age", 30 + month, 41])
+
+    write_workbook(1)
+    opened(".", "--save", "shop")
+    write_workbook(2)
+    with run_saved(folder / "shop") as client:
+        assert query(client, "amount") == [[78]]
+        (outside,) = list_warnings(client)
+    assert outside.startswith("The table Staff (books 1.xlsx, books 2.xlsx) is not in the cube")
+
+
+def test_a_correction_that_no_longer_fits_is_named_and_returns_with_its_data(folder: Path, opened: Open) -> None:
+    write_month(folder / "data" / "sales.csv", 1)
+    products = folder / "data" / "products.csv"
+    products.write_text(PRODUCTS)
+    opened("data", visit=lambda client: correct(client, own=REVENUE))
+    products.write_text(PRODUCTS.replace("price", "cost"))
+
+    def work(client: httpx.Client) -> list[str]:
+        correct(client, own={"Double": {"formula": "2 * amount"}})
+        return list_warnings(client)
+
+    printed, (warning,) = read(opened, "data", visit=work)
+    assert "warning: your field 'Revenue' is skipped" in printed
+    assert "price" in warning
+    products.write_text(PRODUCTS)
+    printed, totals = read(opened, "data", visit=lambda client: query(client, "Revenue", "Double"))
+    assert (totals, "warning" in printed) == ([[520, 42]], False)
+
+    products.unlink()
+    assert read(opened, "data", visit=lambda client: correct(client, discardSkipped=True)["skipped"])[1] == 0
+    assert "skipped" not in opened("data")
+
+
+def test_every_kind_of_correction_is_restored_unless_the_start_is_fresh(folder: Path, opened: Open) -> None:
+    write_month(folder / "sales.csv", 1)
+    (folder / "products.csv").write_text(PRODUCTS)
+    (folder / "stock.csv").write_text(
+        "item,counted,due,code,units\nTea,1704067200,2024-03-01,1.10,5\nTea,1706745600,2024-04-01,1.1,7\n"
+    )
+
+    def describe(client: httpx.Client) -> Any:
+        model = client.get(f"/studio/cubes/{find_cube(client)}/application").json()
+        dates = client.get(f"/studio/cubes/{find_cube(client)}?format=json").json()["dates"]
+        return model["main_table"], model["joins"], model["own"], model["fields"], dates
+
+    def work(client: httpx.Client) -> Any:
+        correct(client, fields=[{"path": ["measures", "amount"], "caption": "Turnover"}])
+        correct(
+            client,
+            mainTable="stock",
+            unjoin=["sales.product -> products.product"],
+            join=["stock.item -> products.product"],
+        )
+        types = {"counted": "unix_time", "code": "text", "units": "number"}
+        correct(client, types=[{"table": "stock", "column": name, "type": kind} for name, kind in types.items()])
+        correct(client, mainDate="due_month", own={"Sizes": {"ranges": "units", "width": 2}})
+        correct(client, own={"Later": {"formula": "1"}, "First": {"formula": "2"}})
+        correct(
+            client,
+            own={"Later": {"formula": "First * 2"}},
+            fields=[{"path": ["measures", "units"], "aggregation": "avg"}],
+        )
+        assert any("1.10 and 1.1" in text for text in list_warnings(client))
+        return describe(client)
+
+    def check(client: httpx.Client) -> None:
+        assert describe(client) == before
+        assert query(client, "units", levels=["code"]) == [["1.1", 7], ["1.10", 5]]
+        model = correct(client, mainTable="sales", own={"Sizes": None})
+        assert "Turnover" in [field["caption"] for field in model["fields"]]
+
+    _, before = read(opened, ".", visit=work)
+    assert "skipped" not in opened(".", visit=check)
+    printed = opened(".", "--fresh")
+    assert "Started afresh" in printed
+    assert "Turnover" not in printed
+    assert "Turnover" in next((folder.parent / "state").rglob("*.previous")).read_text()
+    assert "Restored" not in opened(".")
+
+
+def test_a_view_keeps_its_fields_although_more_rows_suggest_others(folder: Path, opened: Open) -> None:
+    """With three values, the column is a level. With many, it would be an average."""
+    (folder / "a1.csv").write_text("floor,amount\n2,4\n" + "".join(f"{2 + row % 3},1\n" for row in range(30)))
+    opened(".", visit=save_view)
+    (folder / "a2.csv").write_text("floor,amount\n" + "".join(f"{row * row},2\n" for row in range(30)))
+    assert "levels    Floor" in opened(".")
+    assert "Average floor" in opened(".", "--fresh")
+
+
+def test_the_work_follows_a_pattern_that_the_shell_has_expanded(folder: Path, opened: Open) -> None:
+    write_month(folder / "2024-01.csv", 1)
+    opened("2024-01.csv", visit=lambda client: correct(client, own={"Double": {"formula": "2 * amount"}}))
+    write_month(folder / "2024-02.csv", 2)
+    assert read(opened, "2024-01.csv", "2024-02.csv", visit=lambda client: query(client, "Double"))[1] == [[126]]
+    (folder / "products.csv").write_text(PRODUCTS)
+    assert "Restored" not in opened("2024-01.csv", "products.csv")
+
+
+def test_views_without_a_stored_model_are_found_after_a_file_was_added(folder: Path, opened: Open) -> None:
+    """Release 0.7 stored only the views. Its cube, and the number of rows, were named after the only file."""
+    write_month(folder / "sales" / "2024-01.csv", 1)
+    write_month(folder / "sales" / "2024-02.csv", 2)
+    key = hashlib.sha256(repr([os.path.realpath("sales")]).encode()).hexdigest()[:32]
+    views = folder.parent / "state" / "app-framework" / "views" / f"{key}.json"
+    views.parent.mkdir(parents=True)
+    views.write_text(json.dumps([{"cube": "2024_01", "name": "Monday", "layout": "#values=2024_01"}]))
+    printed, found = read(opened, "sales", visit=lambda client: (find_cube(client), query(client, "2024_01")))
+    assert found == ("2024_01", [[40]])
+    assert "Restored 1 saved view" in printed
+
+    model = views.with_suffix(".model.json")
+    model.write_text("[{")
+    printed = opened("sales", visit=lambda client: correct(client, own={"One": {"formula": "1"}}))
+    assert "is damaged, so corrections last only until you stop" in printed
+    assert model.read_text() == "[{"
+
+
+def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder: Path, opened: Open) -> None:
+    data = folder / "data"
+    write_month(data / "2024-01.csv", 1)
+    write_month(data / "2024-01 (1).csv", 1)
+    (data / "products.csv").write_text("product,price,units_in_stock\nTea,2,5\nCola,3,6\nMate,4,70\nTotal,9,81\n")
+    (data / "staff.csv").write_text("name,age\nAda,30\nBo,41\n")
+    causes = [
+        "2024-01 (1).csv and 2024-01.csv begin with the same rows",
+        "1 row of products.csv is skipped (skip-totals)",
+        "The table staff (staff.csv) is not in the cube",
+        "1 of the 3 rows of products is not in the cube",
+        "Stock counts a row of products once for each row of data",
+    ]
+
+    def check(client: httpx.Client, expected: list[str]) -> None:
+        warnings = list_warnings(client)
+        assert len(warnings) == len(expected), warnings
+        assert all(map(str.startswith, warnings, expected)), warnings
+
+    def work(client: httpx.Client) -> None:
+        check(client, causes[:-1])
+        correct(client, own={"Stock": {"formula": "sum(products.units_in_stock) / 2"}})
+        check(client, causes)
+        client.post("/studio/cubes/data/application", json={"folder": "shop"}).raise_for_status()
+
+    assert "1 row of products.csv is skipped" in opened("data", "--set", "products.csv:skip-totals=true", visit=work)
+    with run_saved(folder / "shop") as client:
+        check(client, causes)
+        files = client.get("/studio/cubes/data/warnings").json()["files"]
+    assert files[0] == {"table": "data", "names": ["2024-01 (1).csv", "2024-01.csv"]}
+
+    (data / "2024-01 (1).csv").unlink()
+    (data / "products.csv").write_text("product,price,units_in_stock\nTea,2,5\n")
+    with run_saved(folder / "shop") as client:
+        check(
+            client, [causes[2], "10 rows of data have a value of product that is not in products, so Stock", causes[4]]
+        )
+
+
+def test_warnings_reveal_nothing_to_users_who_may_not_read_the_rows(folder: Path, opened: Open) -> None:
+    write_month(folder / "data" / "sales 1.csv", 1)
+    write_month(folder / "data" / "sales 2.csv", 1)
+    (folder / "data" / "payroll.csv").write_text("name,age\nAda,30\nBo,41\n")
+    opened("data", "--save", "shop")
+    (folder / "data" / "layoffs.csv").write_text("who\nAda\n")
+    with (folder / "shop" / "application.yml").open("a") as file:
+        file.write("""
+security:
+  users:
+    boss: {password: a long password, roles: [reader], groups: [all, hr]}
+    clerk: {password: a long password, roles: [reader], groups: [all]}
+    agent: {password: a long password, roles: [reader], groups: [tea]}
+    guest: {password: a long password, roles: [reader]}
+  access-rules: [{path: /database/tables/payroll/**, groups: [hr]}]
+  cube-rules: [{cube: sales, groups: [all]}, {cube: sales, groups: [tea], where: {product: Tea}}]
+""")
+    with run_saved(folder / "shop") as client:
+        seen = {
+            user: client.get("/studio/cubes/sales/warnings", auth=(user, "a long password"))
+            for user in ("boss", "clerk", "agent", "guest")
+        }
+        assert client.get("/studio/cubes/sales/warnings").status_code == 401
+    words = ("sales 2.csv", "payroll", "layoffs")
+    assert [word in seen["boss"].text for word in words] == [True, True, True]
+    assert [word in seen["clerk"].text for word in words] == [True, False, False]
+    assert seen["agent"].json() == {"warnings": [], "files": []}
+    assert seen["guest"].status_code == 404
