@@ -237,7 +237,7 @@ class BackupAutoConfiguration:
         return FailureAnalysis(
             f"The restore has stopped, because {error.fact}.",
             "Move the folders of this backup and of the later ones of its item away, and start again. The restore "
-            "then takes the one before.",
+            "then takes the one before, without the later changes.",
         )
 
     @bean(on_property("backup.to"))

@@ -43,7 +43,9 @@ RETRY_S = 1.0
 ATTEMPTS_MAX = 60
 REPORT_S = 10.0
 
-_BEGIN_AGAIN = "To begin again, start all nodes with --restore-from and empty data folders."
+_BEGIN_AGAIN = (
+    "To begin again, start all nodes with --restore-from and empty data folders, which drops what was written since."
+)
 
 
 @dataclass(slots=True)

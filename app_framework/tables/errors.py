@@ -108,7 +108,7 @@ class DeclaredTableError(UserError):
     def __init__(self, table: str, place: str) -> None:
         super().__init__(
             f"table {table!r} cannot be deleted, because {place} declares it, and each start would create it again; "
-            f"remove `tables.{table}` there, start the node again, and then delete the table"
+            f"remove `tables.{table}` there, start the node again, and then delete the table with its entries"
         )
 
 

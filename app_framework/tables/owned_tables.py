@@ -104,7 +104,8 @@ class OwnedTables(ForwardingEngine):
             f"table {name!r} has lost the only copy of {count} of its {len(record.partitions)} partitions, because "
             f"{replicas.file.path} was missing or damaged. Delete the table at this node with "
             f"'DELETE /tables/{name}?confirm={name}'. Then restore it from a backup with "
-            f"'af restore --database {name}', or create it again to begin empty"
+            f"'af restore --database {name}', or create it again to begin empty. Deleting it also drops the entries of "
+            "its other partitions, and a backup lacks later changes"
         )
 
     def describe_position(self, name: str) -> str:
@@ -439,7 +440,10 @@ class OwnedTables(ForwardingEngine):
             return "waits until the consensus store tells whether its disk is the newest one"
         owner = record.partitions[number].owner
         if replicas.id[0] == owner[0] and replicas.id != owner:
-            return "has lost its only copy with a disk; delete the table, and restore it from a backup"
+            return (
+                "has lost its only copy with a disk; delete the table, and restore it from a backup, which lacks later"
+                " changes"
+            )
         if self.nodes.missing:
             return f"waits for {', '.join(self.nodes.missing)}, which may have newer entries"
         return "cannot reach the other nodes that have it"

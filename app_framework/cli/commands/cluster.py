@@ -126,6 +126,7 @@ def recover_cluster(selection: Selection, data_dir: Path | None, cluster_id: str
         click.echo(f"no longer members: {', '.join(done.struck)}")
     say(f"The entries were read from {done.source}.")
     say("Start the node. The others can join it with empty data folders: af node start --peer URL")
+    say("Keep their old folders: the documents, entries and written rows in them are not carried over.")
 
 
 @command.command("replace", **TAKES_SETTINGS)

@@ -73,7 +73,7 @@ class HistoryCheck:
                     if reason := self._explain_violation(rule, overlay):
                         text = (
                             f"{rule} does not hold in branch {branch.name!r}: {reason}. Start without it, and correct"
-                            " or delete the branch."
+                            " or delete the branch. Deleting it drops the rows that were written to it."
                         )
                         yield ModelProblem(rule.path, "NOT_UNIQUE", text)
 

@@ -167,7 +167,8 @@ class ReplicaFiles:
                 record.name,
                 f"its only file {path} {damage}. Save what is left of it, and delete the database with "
                 f"'DELETE /databases/{record.name}?confirm={record.name}'. Then restore it from a backup with "
-                f"'af restore --database {record.name}', or create it again to begin empty",
+                f"'af restore --database {record.name}', or create it again to begin empty. A backup lacks"
+                " later changes",
             )
         why = "its file was damaged" if path in self._damage else "its file was lost"
         try:
