@@ -59,6 +59,7 @@ from app_framework.database.feeding.lake_feed import LakeFeed
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.database.files.formats import LAKES
 from app_framework.database.health import DatabaseHealth, add_metrics
+from app_framework.database.loading.renaming import check_renames
 from app_framework.database.loading.setting_checks import check_files, check_settings, check_source
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.file_selection import FileSelection
@@ -225,12 +226,12 @@ class DatabaseAutoConfiguration:
             raise ModelError(problems)
         for name in (table.name for table in table_beans if table.name in properties.tables):
             _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
-        tables = await _add_query_columns(list_tables(properties, table_beans), queries)
+        tables = await add_query_columns(list_tables(properties, table_beans), queries)
         tables = selection.select(tables) if selection else tables
         tables = placer.place(tables) if placer else tables
         with uncounted_time():
             path = await restore.restore_database(properties.path) if restore else properties.path
-        opener = _Opener(properties, environment.bind(AppProperties), clock, context.node_name, reference_beans)
+        opener = DatabaseOpener(properties, environment.bind(AppProperties), clock, context.node_name, reference_beans)
         with selection.watch_load() if selection else nullcontext():
             database = await opener.open(tables, path)
         database.when_lost(lambda reason: availability.liveness.fail(reason, owner="database"))
@@ -255,7 +256,9 @@ class DatabaseAutoConfiguration:
 
         if problems := _find_source_problems(properties):
             raise ModelError(problems)
-        opener = _Opener(properties, context.environment.bind(AppProperties), clock, context.node_name, reference_beans)
+        opener = DatabaseOpener(
+            properties, context.environment.bind(AppProperties), clock, context.node_name, reference_beans
+        )
         declared = list_tables(properties, table_beans)
         tables = selection.select(declared) if selection else declared
         open_database = partial(opener.open, path=properties.path)
@@ -305,7 +308,7 @@ class DatabaseAutoConfiguration:
         self, database: Database, properties: DatabaseProperties, loaded: LoadedTables
     ) -> TableRetentions:
         """The component that deletes old rows."""
-        if problems := _keep_problems(properties, database):
+        if problems := find_keep_problems(properties, database):
             raise ModelError(problems)
         return TableRetentions(
             [
@@ -337,7 +340,11 @@ class DatabaseAutoConfiguration:
     def check_sources(self, environment: Environment) -> None:
         """Find missing files, and the settings for files that do not apply to the format of their source."""
         properties = environment.bind(DatabaseProperties)
-        problems = [*_find_source_problems(properties), *_keep_problems(properties)]
+        problems = [
+            *_find_source_problems(properties),
+            *find_keep_problems(properties),
+            *check_renames(properties.declared()),
+        ]
         has_rows = Path(properties.path).exists()  # a source is then needed only if it is loaded again
         for table in properties.declared():
             problems += check_source(table)
@@ -402,7 +409,7 @@ def _find_source_problems(properties: DatabaseProperties) -> list[ModelProblem]:
     return problems
 
 
-def _keep_problems(properties: DatabaseProperties, database: Database | None = None) -> list[ModelProblem]:
+def find_keep_problems(properties: DatabaseProperties, database: Database | None = None) -> list[ModelProblem]:
     """Return the errors in `keep`. Without a database, only declared columns are known."""
     references = [*database.references] if database else []
     for text in properties.references:
@@ -415,13 +422,13 @@ def _keep_problems(properties: DatabaseProperties, database: Database | None = N
             if database is not None:
                 stored = database.tables[name].columns.values() if name in database.tables else ()
                 types = {stored_column.name: stored_column.type for stored_column in stored}
-            elif column in table.columns or (table.columns and table.source is None):
-                types = {column_name: DataType.of_engine(kind) for column_name, kind in table.columns.items()}
+            elif column in table._types or (table.columns and table.source is None):
+                types = {column_name: DataType.of_engine(kind) for column_name, kind in table._types.items()}
             problems += check_retention_column(name, column, types, references)
     return problems
 
 
-async def _add_query_columns(tables: Sequence[Table], queries: Sequence[TableQueries]) -> Sequence[Table]:
+async def add_query_columns(tables: Sequence[Table], queries: Sequence[TableQueries]) -> Sequence[Table]:
     """Return the tables, and those with rows of another database with the columns there."""
     copies = [table for table in tables if table.is_copy]
     if not copies:
@@ -462,7 +469,7 @@ def _choose_hint(error: DatabaseError, *, configured: bool) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Opener:
+class DatabaseOpener:
     """Opens the configured database. Its changes are undone unless the start confirms them."""
 
     properties: DatabaseProperties
@@ -473,9 +480,11 @@ class _Opener:
 
     @property
     def references(self) -> list[str | Reference]:
+        """The references of the configuration and of beans."""
         return [*self.properties.references, *self.reference_beans]
 
     async def open(self, tables: Sequence[Table], path: str | Path) -> Database:
+        """Open the database at a path, in a thread."""
         open_database = partial(
             Database.open,
             path,
@@ -488,10 +497,18 @@ class _Opener:
             provisional=True,
             discard=self.properties._list_given_up(),
         )
-        if str(self.properties.path) != ":memory:":
+        inventory = self.app._open_inventory()
+        if str(self.properties.path) == ":memory:":
+            if (unused := inventory.find_precious("database")) is not None:
+                _logger.warning(
+                    "database.path is not set, so the tables are in memory, and lose their written rows at the stop."
+                    " The values that were written so far are in %s. To use them, set database.path to this file",
+                    unused,
+                )
+        else:
             from app_framework.database.stored_file import open_listed
 
-            listed = Path(path), self.app._open_inventory(), self.node
+            listed = Path(path), inventory, self.node
             open_database = partial(open_listed, open_database, *listed, is_disposable=self.properties.disposable)
         with uncounted_time():  # large files take long, and the log says how long
             return await _opened(open_database)

@@ -36,6 +36,7 @@ from app_framework.database.errors import (
 from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
 from app_framework.database.limits import DatabaseLimits
 from app_framework.database.loading.start import Start, undo_upgrade
+from app_framework.database.loading.start_plan import StartPlan
 from app_framework.database.loading.widening import Widening
 from app_framework.database.model.changes import Change, Commit, OnError
 from app_framework.database.model.rejected_rows import Rejects
@@ -112,6 +113,7 @@ class DatabaseCore:
                 engine, self.writer, queue_size=limits.commit_queue_size, timeout_s=limits.commit_timeout_s
             )
         )
+        self.plan = StartPlan()  # what the start has done to the tables
         self.widenings: list[Widening] = []  # the cubes of this start must not compare these columns
         self.found_version = 0  # the newest version of the file before it was opened
         self.written: set[str] = set()  # the tables with commits that no source has
@@ -133,6 +135,7 @@ class DatabaseCore:
     def adopt_start(self, start: Start, opened_ms: int, ledger: PostponedStatements | None) -> None:
         """Take over what the start has found and done. It began at `opened_ms`, and may have postponed the ledger."""
         self._reports = start.reports
+        self.plan = start.plan
         self.widenings = start.widenings
         self.found_version = start.found_version
         self.written = start.written

@@ -168,7 +168,7 @@ class SourceProperties(_FilesByFormat):
     reload: Literal["never", "on-start", "if-changed"] = Field(
         default="never",
         description="What to do on later startups: keep the rows in the database file, load again, or load only if "
-        "files have changed.",
+        "the source has other rows than at the last load. A reload deletes the rows that were written to the table.",
     )
     where: str = Field(default="", description="Condition on the columns. Only rows that meet it are loaded.")
     documents: str = Field(
@@ -315,6 +315,15 @@ def _flatten(properties: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[
             yield f"{prefix}{name}", str(value).lower() if isinstance(value, bool) else str(value)
 
 
+class ColumnProperties(ConfigProperties):
+    """A column that needs more than its type."""
+
+    type: str = Field(default="", description="Type of the column. Optional if files or a query have the column.")
+    renamed_from: str = Field(
+        default="", description="Previous name of the column. Its values are kept, also in branches."
+    )
+
+
 class TableProperties(FileProperties):
     """A table, with the notation of values in files that are inserted into it."""
 
@@ -322,9 +331,13 @@ class TableProperties(FileProperties):
     key: str | tuple[str, ...] = Field(
         default=(), description="Key columns. Each combination of their values is unique."
     )
-    columns: dict[str, str] = Field(
+    columns: dict[str, str | ColumnProperties] = Field(
         default_factory=dict,
-        description="Types by column. Required for all columns if there is no source.",
+        description="Types by column. Required for all columns if there is no source. A renamed column is written as "
+        "`net: {type: bigint, renamed-from: amount}`.",
+    )
+    renamed_from: str = Field(
+        default="", description="Previous name of the table. Its rows are kept, also in branches."
     )
     keep: dict[str, RetentionPeriod] = Field(
         default_factory=dict,
@@ -340,16 +353,50 @@ class TableProperties(FileProperties):
             raise ValueError("keep is not for a table that mirrors its source. Delete or filter the old rows there")
         return self
 
+    @model_validator(mode="after")
+    def _check_columns(self) -> TableProperties:
+        has_types = self.source is not None and not self.source.followed_by
+        for name, column in self.columns.items():
+            if isinstance(column, ColumnProperties) and not (column.type or (column.renamed_from and has_types)):
+                raise ValueError(f"column {name!r} needs a type")
+        return self
+
+    @property
+    def _types(self) -> dict[str, str]:
+        """The declared types, by column."""
+        types = {}
+        for name, column in self.columns.items():
+            if isinstance(column, str):
+                types[name] = column
+            elif column.type:
+                types[name] = column.type
+        return types
+
     def table(self, name: str) -> Table:
         """Return the table under its name."""
         key = (self.key,) if isinstance(self.key, str) else self.key
-        columns = self.columns
+        columns = self._types
         if self.source is not None and (id_column := self.source.followed_by) and columns:
             columns = {id_column: "varchar"} | columns
             key = key or (() if self.source.rows else (id_column,))
         source, is_copy = (self.source.source(), self.source.is_elsewhere) if self.source else (None, False)
         mirrored = self.source._mirrored_kind if self.source else ""
-        return Table(name, source, key, columns, settings=self.settings(), is_copy=is_copy, _mirrored=mirrored)
+        renamed_columns = {
+            new: column.renamed_from
+            for new, column in self.columns.items()
+            if isinstance(column, ColumnProperties) and column.renamed_from
+        }
+        return Table(
+            name,
+            source,
+            key,
+            columns,
+            settings=self.settings(),
+            is_copy=is_copy,
+            renamed_from=self.renamed_from,
+            renamed_columns=renamed_columns,
+            _mirrored=mirrored,
+        )
 
 
 class VersionsProperties(ConfigProperties):

@@ -10,11 +10,12 @@ import json
 import logging
 import os
 import secrets
+import shutil
 import sqlite3
 import threading
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -58,6 +59,25 @@ class Inventory:
         if found is None or (found.path != str(path.absolute()) and found.relative_path != self._relate(path)):
             return None
         return found
+
+    def find_precious(self, role: str) -> Path | None:
+        """Return the file of a role if it exists, and has data that no source has."""
+        found = self._read().get(role)
+        if found is None or found.is_derived:
+            return None
+        places = (Path(os.path.normpath(self._folder / found.relative_path)), Path(found.path))
+        return next((path for path in places if path.exists()), None)
+
+    def copy_to(self, folder: Path, role: str, path: Path, copy: Path) -> None:
+        """Write the entry of a role into the inventory of another folder, where a copy stands for a file."""
+        with suppress(OSError):  # reading a damaged inventory would move it
+            shutil.copyfile(self._folder / FILE, folder / FILE)
+        other = Inventory(folder)
+        if (entry := other._read().get(role)) is not None:
+            place = self.find_precious(role) or Path(entry.path)
+            if self.find(role, path) is not None:
+                place = copy
+            other._write({role: replace(entry, path=str(place), relative_path=other._relate(place))})
 
     def record(self, role: str, path: Path, id_: str = "", *, is_derived: bool = False) -> str:
         """List a file that exists, and return its id; empty if the data folder cannot be written now."""

@@ -13,7 +13,7 @@ from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import LakeSnapshot, library_errors, name_feed, open_snapshot
-from app_framework.database.loading.table_loader import push_down_condition, write_condition
+from app_framework.database.loading.source_rows import push_down_condition, write_condition
 from app_framework.database.model.changes import Change, Commit, Condition, Delete, Insert
 from app_framework.database.model.quoting import names
 from app_framework.database.model.source import Source

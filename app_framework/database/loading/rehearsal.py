@@ -45,21 +45,24 @@ class Rehearsal:
         Raises:
             ModelError: it has errors, whatever the columns of the copied tables will be.
         """
+        copies = [table.name for table in self._tables if table.is_copy]
         with suppress(ResultTooLargeError):  # the start reports it with its hint
             database = await self._open_database([replace(table, _is_pending=table.is_copy) for table in self._tables])
             try:
                 for check in self.checks:
-                    await asyncio.to_thread(check, database, self._list_uncertain())
+                    await asyncio.to_thread(check, database, list_uncertain(copies, self._references))
                 await core_of(database).undo_start().wait()
             finally:
                 await asyncio.to_thread(database.close)
 
-    def _list_uncertain(self) -> set[str]:
-        references = []
-        for reference in self._references:
-            with suppress(ReferenceSyntaxError):  # opening the database has reported it
-                references.append(Reference.parse(reference) if isinstance(reference, str) else reference)
-        uncertain = {table.name for table in self._tables if table.is_copy}
-        while more := {reference.source for reference in references if reference.target in uncertain} - uncertain:
-            uncertain |= more
-        return uncertain
+
+def list_uncertain(pending: Collection[str], references: Sequence[str | Reference]) -> set[str]:
+    """Return some tables whose columns are not known, with those that lead to one of them by references."""
+    parsed = []
+    for reference in references:
+        with suppress(ReferenceSyntaxError):  # opening the database has reported it
+            parsed.append(Reference.parse(reference) if isinstance(reference, str) else reference)
+    uncertain = {*pending}
+    while more := {reference.source for reference in parsed if reference.target in uncertain} - uncertain:
+        uncertain |= more
+    return uncertain

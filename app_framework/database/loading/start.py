@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
-from app_framework.database.errors import DatabaseError, ModelError, ResultTooLargeError
+from app_framework.database.errors import DatabaseError, ResultTooLargeError
+from app_framework.database.loading.start_plan import RefusedStartError, StartPlan
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.loading.widening import Widening, check_widenings
 from app_framework.database.model.schema import Reference, Table, TableSchema
@@ -43,6 +44,7 @@ class Start:
     is_provisional: bool  # whether it has made changes that wait for a confirmation
     loaded_rows: Mapping[str, int]  # by table, the rows that it has loaded into memory
     file_sources: Mapping[str, Source]  # by table
+    plan: StartPlan
 
 
 def start_tables(
@@ -69,11 +71,12 @@ def start_tables(
             engine, cursor, clock, fresh=engine.is_new, keep=keep, postponed=postponed, given_up=given_up
         )
         with closing(loader), cursor.transaction():
+            loader.rename_tables(tables)
             stored = loader.find_stored()
             loaded = loader.load(tables)
             warnings = [] if loader.problems else loader.settle_undeclared(tables)
             if losses := loader.values.list_problems():  # other checks would find what follows from these
-                raise ModelError([*loader.problems, *losses])
+                raise RefusedStartError([*loader.problems, *losses], loader.plan)
             check = ReferenceCheck(loaded, [table.name for table in tables])
             checked = check.read(references)
             problems = [*loader.problems, *check.problems]
@@ -83,14 +86,14 @@ def start_tables(
             unproved = (loader.held() & loaded.keys()) - loader.empty - (proved & loader.unchanged)
             problems += check_rows(cursor, {name: loaded[name] for name in unproved}, tables, check.references)
             if problems:
-                raise ModelError(problems)
+                raise RefusedStartError(problems, loader.plan)
             loader.advance_version()
             if is_stored:
                 changed = {name: table for name, table in loaded.items() if name not in proved}
                 problems += check_widenings(cursor, loader.widenings, loaded, checked)
                 problems += loader.check_history(HistoryCheck(cursor, changed, tables, check.references))
             if problems:
-                raise ModelError(problems)
+                raise RefusedStartError(problems, loader.plan)
             versions = loader.finish()
         has_changes = is_stored and Savepoint(cursor).has_changes()
         if has_changes and not provisional:
@@ -113,11 +116,12 @@ def start_tables(
         has_changes and provisional,
         loader.loaded_rows,
         {table.name: table.source for table in tables if table.source},
+        loader.plan,
     )
 
 
 def undo_upgrade(engine: Engine, clock: Clock) -> None:
-    """Undo a failed first start of this release at once, because the previous release could not do that."""
+    """Undo a failed start at once if the previous release could not do that: after an upgrade, or after a rename."""
     if engine.is_new:
         return
     # The reason of the failure matters more. The savepoint then stays for the next start.
@@ -125,3 +129,5 @@ def undo_upgrade(engine: Engine, clock: Clock) -> None:
         if read_format(cursor) == FORMAT and Savepoint(cursor).can_undo_upgrade():
             Savepoint(cursor).roll_back(Ledger(cursor, clock))
             undo_last_migration(cursor)
+        elif read_format(cursor) == FORMAT and Savepoint(cursor).has_renames():
+            Savepoint(cursor).roll_back(Ledger(cursor, clock))

@@ -5,34 +5,43 @@
 from __future__ import annotations
 
 import logging
-import shutil
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.text.progress import progress
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.errors import DatabaseError, ExpressionError, ModelProblem
-from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import LAKES, format_of_files
 from app_framework.database.files.source_file import SourceFile, is_remote, shown_address
 from app_framework.database.lakes.parquet_check import check_parquet_files
-from app_framework.database.lakes.predicates import derive_predicate
 from app_framework.database.lakes.rows import streaming
-from app_framework.database.lakes.snapshot import LakeSnapshot, open_snapshot
+from app_framework.database.lakes.snapshot import open_snapshot
 from app_framework.database.loading.column_migration import ColumnMigration
+from app_framework.database.loading.conversions import is_widening
+from app_framework.database.loading.loaded_content import LoadedContents
+from app_framework.database.loading.renaming import Renaming, check_renames
 from app_framework.database.loading.setting_checks import check_source, missing_file
+from app_framework.database.loading.source_comparison import COMPARED_BYTES_MAX, SourceComparison
+from app_framework.database.loading.source_rows import (
+    add_former_names,
+    count_bytes,
+    fetch_files,
+    push_down_condition,
+    rename_source_columns,
+    write_condition,
+)
+from app_framework.database.loading.start_plan import StartPlan, format_rows
 from app_framework.database.loading.stored_parts import StoredParts, check_hashed_columns, hash_files
 from app_framework.database.loading.table_reload import TableReload
 from app_framework.database.loading.widening import Widening
-from app_framework.database.loading.written_values import WrittenValues, write_option
+from app_framework.database.loading.written_values import EXPORT, WrittenValues, write_option
 from app_framework.database.model.datatype import DataType, UnknownTypeError
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
@@ -79,6 +88,7 @@ class TableLoader:
     Attributes:
         problems: all problems so far. The caller commits only if there are none, and `values` has none either.
         values: the written values, and what the loads discard of them.
+        plan: the effects on each table.
         changed: whether any table was created or replaced.
         widenings: the columns whose values compare differently now.
         empty: the names of the tables that were created without rows.
@@ -97,6 +107,7 @@ class TableLoader:
         given_up: Sequence[str] = (),
     ) -> None:
         self.problems: list[ModelProblem] = []
+        self.plan = StartPlan()
         self.changed = False
         self.widenings: list[Widening] = []
         self.empty: set[str] = set()
@@ -114,13 +125,14 @@ class TableLoader:
             self._ledger.entries = self._ledger.read(opened_ms=milliseconds(clock))
         self._receipts = Receipts(cursor, postponed)
         self._receipts.prepare()
-        self._parts = StoredParts(cursor, self._receipts, is_new=fresh)
-        self._stored = frozenset() if fresh else tables_of(cursor)
         self._origins = RowOrigins(cursor, self._receipts)
-        self._written = frozenset() if fresh else self._origins.list_written()
-        self._mirrors = {} if fresh else self._origins.list_mirrors()
-        self._positions = {} if fresh else self._receipts.list_positions()
-        self.values = WrittenValues(cursor, self._written, self.branches().values(), given_up)
+        self._contents = LoadedContents(cursor, self._receipts, is_new=fresh)
+        self._comparison = SourceComparison(engine, cursor, self._ledger, self._contents, self._open_reader)
+        self._read_stored_tables()
+        written = frozenset() if fresh else self._origins.list_written()
+        self.values = WrittenValues(cursor, written, self.branches().values(), given_up, self.plan)
+        self._renaming = Renaming(cursor, self.values, self._contents, self.plan)
+        self._skipped: set[str] = set()  # the tables whose renaming has failed or was rolled back
         self._loaded: frozenset[str] = frozenset()
         self._reloaded: set[str] = set()
         self._converted: set[str] = set()  # the tables that keep their rows, but not all values
@@ -133,12 +145,25 @@ class TableLoader:
         if self._files is not None:
             self._files.close()
 
+    def rename_tables(self, tables: Sequence[Table]) -> None:
+        """Give stored tables their new names. Call this first."""
+        if problems := [*check_renames(tables)]:
+            self.problems += problems
+            self._skipped = {table.name for table in tables if table.renamed_from or table.renamed_columns}
+            return
+        for table in tables:
+            if table.renamed_from and self._stored and _is_valid_name(table.name):
+                self._renaming.rename_table(table, [other.name for other in tables], self._drop)
+                self._read_stored_tables()
+
     def load(self, tables: Sequence[Table]) -> dict[str, TableSchema]:
         """Load every table whose source requires it, and return all existing tables."""
         loaded: dict[str, TableSchema] = {}
         if self._stored:
             self._origins.record_earlier_loads(self._stored)
         for table in self._check_names(tables):
+            if table.name in self._skipped:
+                continue
             if table._is_pending:
                 if self._becomes_mirror(table):
                     self._discard_for_source(table)
@@ -146,6 +171,10 @@ class TableLoader:
                 self._record_mirror(table)
                 loaded[table.name] = self._read_schema(table)
         self._loaded = frozenset(loaded)
+        self.changed |= self._renaming.has_displaced
+        self.reports += [
+            f"table {step.table}: renamed {step.detail}" for step in self.plan.steps if step.action == "rename"
+        ]
         return loaded
 
     def settle_undeclared(self, tables: Sequence[Table]) -> list[str]:
@@ -156,17 +185,23 @@ class TableLoader:
             if any(map(self.values.is_given_up, (name, *values))):
                 cause = ModelProblem(("database", "tables"), "TABLE_DIFFERS", f"table {name!r} is no longer declared")
                 self.values.discard(values, cause)
-                self._drop(name, f"table {name} is dropped")
-            elif values and tables:  # without a model, the caller only looks at the file
+                self._drop(name)
+                self.reports.append(f"table {name} is dropped")
+                if not values:
+                    self.plan.add(name, "lose", "the table, which has no written values")
+                continue
+            self.plan.add(name, "keep", "in the file, but it is no longer declared")
+            if values and tables:  # without a model, the caller only looks at the file
                 warnings.append(
                     f"table {name} is no longer declared, so no cube reads {', and '.join(values.values())}. They stay"
-                    f" in the file, and return with its name. To drop them, start once with {write_option(values)}"
+                    " in the file, and return with its name. If it has a new name, give that table"
+                    f" `renamed-from: {name}`. To drop them, start once with {write_option(values)}"
                 )
         return warnings
 
     def find_stored(self) -> tuple[int, set[str]]:
         """Return the newest version before any load, and the tables with commits that no source has."""
-        return self._ledger.version(), {*self._written}
+        return self._ledger.version(), {*self.values.written}
 
     @property
     def unchanged(self) -> frozenset[str]:
@@ -175,7 +210,7 @@ class TableLoader:
 
     def held(self) -> frozenset[str]:
         """Return the tables that can be queried. A failed load has rolled back the tables loaded before it."""
-        return self._loaded if self._is_new and not self.problems else tables_of(self._cursor)
+        return self._loaded if self._is_new and not self.problems else tables_of(self._cursor) - self._skipped
 
     def check_history(self, history: HistoryCheck) -> list[ModelProblem]:
         """Return the problems of branches, and give up the versions that violate a key or a reference."""
@@ -195,6 +230,7 @@ class TableLoader:
             self._save_versions()
             self._ledger.drop_versions(last)
             self.reports.append(f"the versions up to {last} are no longer kept, because {reason}")
+            self.plan.ended_versions = f"the versions up to {last} can no longer be read, because {reason}"
         if not self._is_new:
             self._ledger.confirm_loads()
         return self._ledger.retained()
@@ -202,6 +238,13 @@ class TableLoader:
     def branches(self) -> dict[str, Branch]:
         """Return the branches."""
         return self._ledger.branches()
+
+    def _read_stored_tables(self) -> None:
+        is_new = self._is_new
+        self._parts = StoredParts(self._cursor, self._receipts, is_new=is_new)
+        self._stored = frozenset[str]() if is_new else tables_of(self._cursor)
+        self._mirrors = {} if is_new else self._origins.list_mirrors()
+        self._positions = {} if is_new else self._receipts.list_positions()
 
     def _save_versions(self) -> None:
         if not self._is_new:
@@ -218,7 +261,7 @@ class TableLoader:
             if name in named:
                 text = f"{table.name!r} and {named[name].name!r} are the same name, because case does not count."
                 self._add_problem(table.path, "DUPLICATE_TABLE", text, of_key=True)
-            elif name == META or not name or name.startswith(PREFIX) or set(name) & set('."(),\n'):
+            elif not _is_valid_name(name):
                 self._add_problem(table.path, "INVALID_NAME", f"a table cannot be called {table.name!r}.", of_key=True)
             else:
                 named[name] = table
@@ -228,6 +271,8 @@ class TableLoader:
         """Make a stored table agree with its declaration, and return whether that caused no problems."""
         earlier_problems = len(self.problems)
         try:
+            if table.name in self._stored:
+                self._renaming.rename_columns(table)
             self._load_table(table)
         except DatabaseError as error:
             self._refuse_load(table, error)
@@ -274,19 +319,23 @@ class TableLoader:
         """Remove a stored table, so that it is loaded like a new one."""
         is_replaceable = _asks_for_reloads(table) or self._parts.has_original(table, stored)
         in_master = {} if is_replaceable else self.values.describe_master(stored)
+        if _asks_for_reloads(table):
+            self.values.note_reload(stored)
         values = in_master | self.values.describe_branches(stored)
         cause = f"the {changed} of table {stored!r} has changed, so it must be loaded again"
-        self.values.discard(values, ModelProblem(table.path, code, cause, of_key=True))
-        self._drop(stored, f"table {stored} is loaded again, because its {changed} has changed")
+        hint = EXPORT if stored == table.name else f"To keep them, give the table `renamed-from: {stored}`."
+        self.values.discard(values, ModelProblem(table.path, code, cause, of_key=True), hint)
+        self._drop(stored)
+        self.reports.append(f"table {stored} is loaded again, because its {changed} has changed")
+        self.plan.add(table.name, "reload", f"its {changed} has changed")
         self._drop_versions(self._ledger.version(), f"the {changed} of table {stored} has changed")
 
-    def _drop(self, name: str, report: str) -> None:
+    def _drop(self, name: str) -> None:
         self._savepoint.save_records(name)
         self._savepoint.save_rows(name, is_dropped=True)
         self._receipts.forget(name)
         self._ledger.forget_load(name)
         self._stored -= {name}
-        self.reports.append(report)
 
     def _discard_for_source(self, table: Table) -> None:
         """Report the written rows that a source is about to replace."""
@@ -301,7 +350,7 @@ class TableLoader:
         # Earlier releases have recorded only the positions of mirrors.
         kind_of_position, _ = self._positions.get(table.name, ("", 0))
         recorded_kind = self._mirrors.get(table.name, kind_of_position)
-        return recorded_kind != table._mirrored or table.name in self._written
+        return recorded_kind != table._mirrored or table.name in self.values.written
 
     def _record_mirror(self, table: Table) -> None:
         """Record whether only a source changes a table. Lake tables need no record, since each copy has a position."""
@@ -317,11 +366,11 @@ class TableLoader:
         """Give the declared columns to a table that keeps its rows."""
         if not (types := self._parse_types(table)):
             return
-        migration = ColumnMigration(self._cursor, table, types, self.values, has_commits=table.name in self._written)
-        if problems := migration.check():
-            self.problems += problems
-            return
+        migration = ColumnMigration(self._cursor, table, types, self.values)
         try:
+            if problems := migration.check():
+                self.problems += problems
+                return
             self.widenings += migration.list_widenings()
             changes = migration.apply()
         except DatabaseError as error:
@@ -333,9 +382,12 @@ class TableLoader:
             self.changed = True
             self._converted.add(table.name)
             self._drop_versions(self._ledger.version(), f"table {table.name} has lost values")
+        elif last := migration.last_misfit_version:
+            self._drop_versions(last, f"they have values that do not fit the types of table {table.name}")
         if changes:
             self._receipts.forget_followed_fields(table.name)
             self.reports.append(f"table {table.name}: {', '.join(changes)}")
+            self.plan.add(table.name, "convert", ", ".join(changes))
 
     def _parse_types(self, table: Table) -> dict[str, DataType] | None:
         """Return the declared types, None if one of them does not exist."""
@@ -388,11 +440,13 @@ class TableLoader:
         self._parts.record(table)
         self.changed = True
         self.empty.add(table.name)
+        self.plan.add(table.name, "create", "a copy of its source" if table._has_source else "an empty table")
 
     def _truncate(self, table: Table, types: Mapping[str, DataType]) -> None:
         """Empty a table that is about to be copied. A failed start undoes that, together with the copy."""
         columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
         self._replace_rows(table, f"(SELECT {columns} LIMIT 0)", even_if_equal=True)
+        self.plan.add(table.name, "reload", "it copies all rows of its source")
         self._ledger.forget_load(table.name)
         self._parts.record(table)
 
@@ -407,8 +461,8 @@ class TableLoader:
             last = None
             is_due = True
         elif predates_source:
-            text = "table %s keeps the rows that it had before it got a source. Start once with %s to replace them"
-            _logger.warning(text, table.name, _write_reload_option(table))
+            text = "table %s keeps the rows that it had before it got a source. Start once with %s to replace them.%s"
+            _logger.warning(text, table.name, _write_reload_option(table), self.values.warn_of_reload(table.name))
         if (source.is_remote or source.catalog is not None) and not is_due:
             return  # a warning about changed files is not worth a request over the network
         if source.format not in LAKES:
@@ -435,19 +489,41 @@ class TableLoader:
             return
         record = LoadRecord(fingerprint(files, source, table.settings))
         is_same = last is not None and last.is_confirmed and last.files == record.files
-        if not is_due or (is_same and source.reload == "if-changed"):
-            if last is not None:
-                self._warn_if_outdated(table, source, last, is_same=is_same)
-            return
+        is_current = is_same and source.reload == "if-changed" and not self._should_read_again(table, types)
         if source.format != "parquet" and last is not None and last.is_confirmed and last.reader == READER:
             # Cubes and stored rows depend on the types of the last load.
             types = {**_read_types(self._cursor, table.name), **types}
+        types = add_former_names(table, types)
+        if not is_due or is_current:
+            if last is not None:
+                read = partial(self._comparison.read_files, table, source, types, files)
+                if is_same:
+                    self._comparison.record_missing(table, read)
+                elif last.reader == READER and count_bytes(files) <= COMPARED_BYTES_MAX:
+                    is_same = self._comparison.compare_unloaded(table, record, read)
+                self._warn_if_outdated(table, source, last, is_same=is_same)
+            return
         try:
             self._load_files(table, source, types, files, record)
         except FileRefusedError as error:
             self._refuse_file(table, source, error)
         except PermissionError as error:
             self._refuse_file(table, source, FileRefusedError("this user may not open it", file=str(error.filename)))
+
+    def _should_read_again(self, table: Table, types: Mapping[str, DataType]) -> bool:
+        """Return whether new types should be read from the source, which has 007 where the table has only 7."""
+        if not types or table.name in self.values.written:
+            return False
+        stored = {name.casefold(): kind for name, kind in _read_types(self._cursor, table.name).items()}
+        changes = [(stored.get(name.casefold(), kind), kind) for name, kind in types.items()]
+        return any(old != new and not is_widening(old, new) for old, new in changes)
+
+    def _open_reader(self) -> FileReader:
+        if self._files is None:
+            from app_framework.database.reading.file_table import FileReader  # only for other formats than Parquet
+
+            self._files = FileReader(self._engine)
+        return self._files
 
     def _load_files(
         self,
@@ -462,7 +538,7 @@ class TableLoader:
             files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
         with (
             self._progress.track(table.name, _describe_files(files)) as bar,
-            _fetch_files(files, self._engine) as local,
+            fetch_files(files, self._engine) as local,
         ):
             if source.format == "parquet":
                 is_loaded = self._fill_typed(table, source, parquet_query(self._cursor, local, types), bar)
@@ -482,7 +558,10 @@ class TableLoader:
         receipt = snapshot.make_receipt(table.name)
         record = LoadRecord(f"{fingerprint((), source)} {snapshot.identity}")
         is_same = last == record and self._receipts.version(receipt) is not None
+        types = add_former_names(table, types)
         if not is_due or (is_same and source.reload == "if-changed"):
+            if is_same:
+                self._comparison.record_missing(table, partial(self._comparison.read_lake, source, snapshot, types))
             if last is not None:
                 self._warn_if_outdated(table, source, last, is_same=is_same)
             return
@@ -503,17 +582,19 @@ class TableLoader:
         if last.reader == 0 and source.format != "parquet":
             _logger.warning(
                 "table %s was loaded by an earlier version, which guessed types and formats."
-                " Start once with %s to load it again",
+                " Start once with %s to load it again.%s",
                 table.name,
                 again,
+                self.values.warn_of_reload(table.name),
             )
             self._ledger.set_load(table.name, replace(last, reader=1))
         elif not is_same:
             _logger.warning(
                 "table %s keeps its rows although its files have changed."
-                " Start once with %s to load them, or set `reload: if-changed`",
+                " Start once with %s to load them, or set `reload: if-changed`.%s",
                 table.name,
                 again,
+                self.values.warn_of_reload(table.name),
             )
 
     def _fill_parsed(
@@ -525,12 +606,8 @@ class TableLoader:
         bar: LoadProgress,
     ) -> bool:
         """Load files of other formats than Parquet, and return whether there were no problems."""
-        if self._files is None:
-            from app_framework.database.reading.file_table import FileReader  # only for other formats than Parquet
-
-            self._files = FileReader(self._engine)
         settings = source.settings.over(table.settings)
-        with self._files.table(files, format_of_files(source.format), settings, types, progress=bar) as rows:
+        with self._open_reader().table(files, format_of_files(source.format), settings, types, progress=bar) as rows:
             if misfits := rows.misfits(MISFITS_SHOWN):
                 reason = "\n    ".join(str(misfit).rstrip(".") for misfit in misfits)
                 if any(misfit.column not in table.columns for misfit in misfits):
@@ -543,6 +620,8 @@ class TableLoader:
                 return False
             with bar.loading(self._cursor):
                 count = self._replace_rows(table, f"({select})")
+        if table.name not in self._reloaded:
+            return True
         self.reports.append(f"table {table.name}: {rows.report(count)}")
         for warning in rows.warnings:
             _warn(table.name, warning)
@@ -560,20 +639,32 @@ class TableLoader:
         return True
 
     def _replace_rows(self, table: Table, rows: str, *, even_if_equal: bool = False) -> int:
-        """Replace the rows of a table, and return their number."""
-        self._reloaded.add(table.name)
+        """Replace the rows of a table, unless `if-changed` finds those of the last load. Return their number."""
         if table.name not in self._stored:
-            return self._load_first(table, rows)
+            self._reloaded.add(table.name)
+            count = self._load_first(table, rows)
+            self.plan.add(table.name, "create", f"{format_rows(count)} from its source")
+            self._comparison.record(table, quote(table.name))
+            return count
+        reload = TableReload(self._cursor, table, rows)
+        if self._comparison.is_last_load(table, reload, is_written=table.name in self.values.written):
+            self._comparison.record(table, reload.rows)
+            self.reports.append(f"table {table.name}: its source has the rows of the last load, so nothing is replaced")
+            reload.cancel()
+            return reload.count
+        self._reloaded.add(table.name)
+        is_different = even_if_equal or not reload.changes_nothing()
+        if is_different and not even_if_equal:
+            self.plan.add(table.name, "reload", f"{format_rows(reload.count)} from its source")
+            self.values.note_reload(table.name)
         self._savepoint.save_records(table.name)
         self._receipts.forget(table.name)
-        reload = TableReload(self._cursor, table, rows)
         version = self._ledger.version()
-        if even_if_equal or not reload.changes_nothing():
+        if is_different:
             self.changed = True
             version = self._ledger.next_version()
-            if _asks_for_reloads(table) and table.name in self._written:
-                self.reports.append(f"table {table.name}: its source replaces what was written, as `reload` says")
             self._commit_reload(table, reload, version)
+        self._comparison.record(table, reload.rows)
         reload.close(version)
         return reload.count
 
@@ -617,20 +708,25 @@ class TableLoader:
             self.values.discard(
                 self.values.describe_column(table.name, name, is_lost, is_key=is_key),
                 ModelProblem(table.path, "TABLE_DIFFERS", cause, of_key=True),
-                "To keep them, let the source have this column again.",
+                f"To keep them, let the source have this column again, or give its new name `renamed-from: {name}`.",
             )
         for name, change in misfits.items():
             is_key = name in table.key or not table.key
+            counted = self.values.count_misfits(
+                table.name, name, reload.write_loss(name), with_master=False, is_key=is_key
+            )
+            cause = f"in table {table.name!r}, {change}" + (f", which cannot hold {counted}" if counted else "")
             self.values.discard(
                 self.values.describe_column(table.name, name, partial(reload.has_misfits, name), is_key=is_key),
-                ModelProblem(table.path, "TABLE_DIFFERS", f"in table {table.name!r}, {change}", of_key=True),
+                ModelProblem(table.path, "TABLE_DIFFERS", cause, of_key=True),
                 "To keep them, declare the old type in `columns`.",
             )
 
     def _report_unknown_columns(self, table: Table, found: Sequence[str]) -> bool:
         """Report declared columns that the files do not have, and return whether there are any."""
         known = {name.casefold() for name in found}
-        unknown = [name for name in table.columns if name.casefold() not in known]
+        known |= {new.casefold() for new, old in table.renamed_columns.items() if old.casefold() in known}
+        unknown = [name for name in {**table.columns, **table.renamed_columns} if name.casefold() not in known]
         for name in unknown:
             text = f"the files of table {table.name!r} have no column {name!r}."
             self._add_problem(
@@ -643,6 +739,7 @@ class TableLoader:
         select = self._filter_rows(table, source.where, query, cursor) if source.where else query
         if select is None:
             return None
+        select = rename_source_columns(table, select, cursor)
         if (copy := whole_copy_of(table)) is not None and not copy.is_stored:
             return f"FROM ({select}) LIMIT 0"
         if table.parts is None:
@@ -708,6 +805,7 @@ class TableLoader:
         """Replace the transaction that a failed statement has ended. Loading continues only to find more problems."""
         self._cursor.execute("ROLLBACK")
         self._cursor.execute("BEGIN TRANSACTION")
+        self._skipped |= self._renaming.names
 
     def _add_problem(
         self,
@@ -722,44 +820,8 @@ class TableLoader:
         self.problems.append(ModelProblem(path, code, message, near, of_key, word))
 
 
-def write_condition(cursor: Cursor, table: str, where: str, select: str) -> str:
-    """Return the SQL for the `where` of a source over the columns of a query.
-
-    Raises:
-        ExpressionError: it is invalid.
-    """
-    columns = {column.name: column for column in cursor.describe(select)}
-
-    def column(parts: tuple[str, ...]) -> Name:
-        if len(parts) > 1 or parts[0] not in columns:
-            name = ".".join(parts)
-            near = near_matches(parts[-1], columns)
-            raise UnresolvedNameError(f"the files of table {table!r} have no column {name!r}", near, name)
-        return Name(parts[0], parts, columns[parts[0]].type)
-
-    return ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
-
-
-def push_down_condition(
-    cursor: Cursor, table: str, source: Source, snapshot: LakeSnapshot, types: Mapping[str, DataType]
-) -> None:
-    """Let a snapshot skip the files that the `where` of its source rules out, for columns with the required types."""
-    if not source.where:
-        return
-    with streaming(cursor, source, snapshot, files=frozenset()) as rows:
-        stored = {column.name: column.type for column in cursor.describe(rows)}
-    required = {name.casefold(): kind for name, kind in types.items()}
-    loaded = {name: required.get(name.casefold(), kind) for name, kind in stored.items()}
-    select = "SELECT " + ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in loaded.items())
-    try:
-        condition = write_condition(cursor, table, source.where, select)
-    except ExpressionError:
-        return  # the load reports it
-    if predicate := derive_predicate(cursor, condition, stored, loaded):
-        try:
-            snapshot.restrict(predicate)
-        except Exception as error:  # the errors of the libraries have no common class
-            _logger.info("table %s reads all files: its library cannot apply `where` (%s)", table, type(error).__name__)
+def _is_valid_name(name: str) -> bool:
+    return bool(name) and name.casefold() != META and not name.startswith(PREFIX) and not set(name) & set('."(),\n')
 
 
 def _asks_for_reloads(table: Table) -> bool:
@@ -810,33 +872,9 @@ class _LoadLog:
 
 
 def _describe_files(files: Sequence[SourceFile]) -> str:
-    megabytes = sum(file.path.stat().st_size for file in files if file.remote is None) / 1e6
+    megabytes = count_bytes(files) / 1e6
     subject = f"{len(files):,} files" if len(files) > 1 else files[0].name
     return f"{subject}, {megabytes:,.0f} MB"
-
-
-@contextmanager
-def _fetch_files(files: Sequence[SourceFile], engine: Engine) -> Iterator[Sequence[SourceFile]]:
-    """Yield the files, with copies of those that the engine cannot reach in a local folder each."""
-    if not engine.is_sealed and all(file.remote is None for file in files):
-        yield files
-        return
-    with engine.temporary_folder() as folder:
-        local: list[SourceFile] = []
-        for number, file in enumerate(files):
-            if file.remote is None and not engine.is_sealed:
-                local.append(file)
-            else:
-                local.append(_copy_file(file, folder / str(number)))
-        yield local
-
-
-def _copy_file(file: SourceFile, folder: Path) -> SourceFile:
-    """Download or copy a file into a new folder, where it keeps its name."""
-    folder.mkdir()
-    if file.remote:
-        return replace(file, path=file.remote.fetch(folder))
-    return replace(file, path=shutil.copyfile(file.path, folder / file.path.name))
 
 
 def _read_types(cursor: Cursor, table: str) -> dict[str, DataType]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework.database.loading.conversions import write_cast, write_loss
 from app_framework.database.loading.widening import explain_new_meaning
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table, TableSchema
@@ -24,7 +25,7 @@ from app_framework.database.versions.history import (
     removed_rows,
 )
 from app_framework.database.versions.row_origins import RowOrigins
-from app_framework.database.versions.savepoint import Savepoint, converts_exactly, list_row_tables, replace_view
+from app_framework.database.versions.savepoint import Savepoint, has_rows, list_row_tables, replace_view
 from app_framework.database.versions.version import META
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ _FROM, _TO, _ID, _EXISTS = map(quote, (FROM, TO, ID, "#(exists)"))
 
 
 class TableReload:
-    """The new rows of one stored table. The caller ends with `close`.
+    """The new rows of one stored table. The caller ends with `close` or `cancel`.
 
     Args:
         cursor: the cursor of the transaction that opens the database.
@@ -46,10 +47,12 @@ class TableReload:
 
     Attributes:
         count: the number of new rows.
+        rows: the SQL of their copy.
     """
 
     def __init__(self, cursor: Cursor, table: Table, rows: str) -> None:
         self.count = cursor.count(f"CREATE TABLE {quote(_STAGED)} AS FROM {rows}")
+        self.rows = quote(_STAGED)
         self._cursor = cursor
         self._row_tables = list_row_tables(cursor, table.name)
         self._has_hidden = has_hidden_columns(cursor, table.name)
@@ -59,9 +62,13 @@ class TableReload:
         )
         self._same = _write_same([*map(quote, self._table.columns), _EXISTS])
 
+    def has_same_columns(self) -> bool:
+        """Return whether the table has these columns already, with their order and their types."""
+        return [*self._old.values()] == [*self._table.columns.values()]
+
     def changes_nothing(self) -> bool:
         """Return whether the table has these columns and rows already."""
-        return [*self._old.values()] == [*self._table.columns.values()] and not self._cursor.rows(
+        return self.has_same_columns() and not self._cursor.rows(
             f"SELECT 1 FROM {self._write_pairs(self._row_tables[0])} WHERE NOT ({self._same}) LIMIT 1"
         )
 
@@ -85,10 +92,14 @@ class TableReload:
         new = self._table.columns[name]
         old = self._old.get(name.casefold(), new).type
         return old != new.type and bool(
-            not converts_exactly(cursor, stored, name, old.sql, new.type.sql)
+            has_rows(cursor, stored, self.write_loss(name))
             or explain_new_meaning(cursor, stored, name, old, new.type)
             or explain_new_meaning(cursor, stored, name, new.type, old)
         )
+
+    def write_loss(self, name: str) -> str:
+        """Return the SQL condition that the new type of a stored column cannot hold a value."""
+        return write_loss(name, self._old[name.casefold()].type, self._table.columns[name].type)
 
     def can_match_rows(self) -> bool:
         """Return whether stored rows have the columns by which following branches recognise new ones."""
@@ -137,7 +148,11 @@ class TableReload:
     def close(self, version: int) -> None:
         """Record that the table equals its source in a version, and drop the copy of the new rows."""
         RowOrigins(self._cursor).record_load(self._table.name, version, self.count)
-        self._cursor.execute(f"DROP TABLE {quote(_STAGED)}")
+        self.cancel()
+
+    def cancel(self) -> None:
+        """Drop the copy of the new rows."""
+        self._cursor.execute(f"DROP TABLE {self.rows}")
 
     def _hide_moved_rows(self, hidden: str, version: int) -> None:
         """Let a following branch go on hiding rows without a key, although they are at other places now."""
@@ -162,10 +177,11 @@ class TableReload:
 
     def _convert(self, rows: str, *further: str) -> str:
         """Write the query of stored rows with the new columns."""
-        columns = [
-            f"TRY_CAST({quote(name) if name.casefold() in self._old else 'NULL'} AS {column.type.sql}) AS {quote(name)}"
-            for name, column in self._table.columns.items()
-        ]
+        columns = []
+        for name, column in self._table.columns.items():
+            old = self._old.get(name.casefold())
+            value = write_cast(name, old.type, column.type) if old else f"CAST(NULL AS {column.type.sql})"
+            columns.append(f"{value} AS {quote(name)}")
         return f"SELECT {', '.join([*columns, *further])} FROM {rows}"
 
 

@@ -49,6 +49,7 @@ def explain_new_meaning(cursor: Cursor, row_tables: Sequence[str], column: str, 
     reason = {
         ("uuid", "text"): "as texts, two spellings of one UUID differ",
         ("date", "timestamp"): "a date stands for its whole day, and would become its first moment",
+        ("date", "zoned"): "a date stands for its whole day, and would become its first moment",
     }.get((before.family, after.family), "")
     return reason if reason and has_values(cursor, row_tables, column) else ""
 

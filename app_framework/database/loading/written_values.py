@@ -4,6 +4,8 @@ Each step of a start reports what it is about to discard, and then goes on. If a
 refused at its end, with all names at once, and its transaction is rolled back.
 """
 
+# ruff: noqa: S608 - names are quoted
+
 from __future__ import annotations
 
 import logging
@@ -12,6 +14,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
+from app_framework.database.loading.start_plan import StartPlan, format_rows
+from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.branches import MASTER, Overlay, StoredRows
 from app_framework.database.versions.row_origins import RowOrigins
@@ -25,6 +29,7 @@ _logger = logging.getLogger("app_framework.database.table_loader")
 
 SETTING = "database.discard"
 EXPORT = "To keep them, start with the previous configuration, export them with a drillthrough, and write them again."
+EXAMPLE_CHARS_MAX = 60
 
 
 class WrittenValues:
@@ -38,17 +43,36 @@ class WrittenValues:
         written: the tables that commits have changed in master since their last load.
         branches: the branches.
         given_up: the names of the values that may be discarded.
+        plan: receives the losses.
+
+    Attributes:
+        written: see above.
     """
 
     def __init__(
-        self, cursor: Cursor, written: Collection[str], branches: Iterable[Branch], given_up: Sequence[str]
+        self,
+        cursor: Cursor,
+        written: Collection[str],
+        branches: Iterable[Branch],
+        given_up: Sequence[str],
+        plan: StartPlan,
     ) -> None:
+        self.written = {*written}
         self._cursor = cursor
-        self._written = written
         self._branches = tuple(branches)
         self._given_up = given_up
+        self._plan = plan
         self._found: dict[str, str] = {}  # the description of everything that the start discards, by name
+        self._tables: dict[str, str] = {}  # the table of all values that were described, by their name
+        self._reloads: dict[str, str] = {}  # by table, what its reload does to written rows
         self._problems: list[ModelProblem] = []
+
+    def rename_table(self, old: str, new: str) -> None:
+        """Take note that a stored table has another name."""
+        self.written.discard(new)
+        if old in self.written:
+            self.written.remove(old)
+            self.written.add(new)
 
     def is_given_up(self, name: str) -> bool:
         """Return whether the user has named some values."""
@@ -56,11 +80,13 @@ class WrittenValues:
 
     def describe_master(self, table: str) -> dict[str, str]:
         """Return the written rows of a table in master by their name; nothing if it has none."""
-        count = RowOrigins(self._cursor).count_rows(table) if table in self._written else 0
+        count = RowOrigins(self._cursor).count_rows(table) if table in self.written else 0
+        self._tables[table] = table
         return {table: f"the written rows of table {table!r} (rows in master: {count:,})"} if count else {}
 
     def describe_branches(self, table: str) -> dict[str, str]:
         """Return the same for the branches that have rows of a table, or hide some."""
+        self._tables |= {f"{table}@{branch.name}": table for branch in self._branches}
         return {
             f"{table}@{branch}": f"the rows of table {table!r} in branch {branch!r}"
             for branch, stored in self._list_branch_rows(table).items()
@@ -90,12 +116,59 @@ class WrittenValues:
             for branch, stored in self._list_branch_rows(table).items()
             if is_lost([*stored.shown, *(stored.hidden if is_key else ())])
         ]
+        self._tables[f"{table}.{column}"] = table
         places = [MASTER] if master and is_lost(master) else []
         places += [f"the branches {', '.join(branches)}"] if branches else []
         return {f"{table}.{column}": f"values of column {column!r} in {' and '.join(places)}"} if places else {}
 
+    def count_misfits(self, table: str, column: str, condition: str, *, with_master: bool, is_key: bool) -> str:
+        """Return how many values of a column satisfy a condition, with an example; empty if none does.
+
+        A row that a branch shares with master counts once.
+        """
+        columns = names(column.name for column in self._cursor.columns_of(table))
+        in_master = f"SELECT {columns} FROM {quote(table)} WHERE {condition}"
+        queries = [in_master] if with_master else []
+        for branch in self._list_branch_rows(table).values():
+            for rows in (*branch.shown, *(branch.hidden if is_key else ())):
+                in_branch = f"SELECT {columns} FROM {rows} WHERE {condition}"
+                queries.append(f"({in_branch} EXCEPT ALL {in_master})" if with_master else in_branch)
+        if not queries:
+            return ""
+        ((count, example),) = self._cursor.rows(
+            f"SELECT count(*), min(CAST({quote(column)} AS VARCHAR)) FROM ({' UNION ALL '.join(queries)})"
+        )
+        shown = str(example)
+        if len(shown) > EXAMPLE_CHARS_MAX:
+            shown = f"{shown[:EXAMPLE_CHARS_MAX]}…"
+        return f"{count:,} of its values, such as {shown!r}" if count else ""
+
+    def describe_reload(self, table: str) -> str:
+        """Return what a reload does to the commits of a table, such as "drops 3 written rows"; empty without any."""
+        if table not in self.written:
+            return ""
+        if count := RowOrigins(self._cursor).count_written_rows(table):
+            return f"drops {format_rows(count, 'written')}"
+        return "drops 0 written rows, but brings back the rows that were deleted"
+
+    def warn_of_reload(self, table: str) -> str:
+        """Return the sentence that must follow each advice to reload a table; empty if that loses nothing."""
+        loss = self.describe_reload(table)
+        return f" Such a reload {loss}. To keep what was written, first export it with a drillthrough." if loss else ""
+
+    def note_reload(self, table: str) -> None:
+        """Note that a source is about to replace the rows of master, which `reload` allows."""
+        if table not in self._found and (loss := self.describe_reload(table)):
+            self._reloads[table] = loss
+            self._plan.add(table, "lose", f"the reload {loss}")
+
     def discard(self, values: Mapping[str, str], cause: ModelProblem, hint: str = EXPORT) -> None:
         """Note that a change of the model discards values, which refuses the start unless they are given up."""
+        for name, text in values.items():
+            if not self.is_given_up(name):
+                self._plan.add(self._tables[name], "refuse", f"it would drop {text}")
+            elif name not in self._found:
+                self._plan.add(self._tables[name], "lose", f"{text}, as {SETTING} says")
         self._found |= values
         if endangered := [text for name, text in values.items() if not self.is_given_up(name)]:
             text = f"{cause.message}. This start would drop {', and '.join(endangered)}. {hint}"
@@ -108,6 +181,8 @@ class WrittenValues:
 
     def log_outcome(self) -> None:
         """Log what a start discards, and the names that could let a later one discard values unnoticed."""
+        for table, loss in self._reloads.items():
+            _logger.warning("table %s is loaded again from its source, as `reload` says, which %s", table, loss)
         for text in self._found.values():
             _logger.warning("this start discards %s, as %s says", text, SETTING)
         found = {name.casefold() for name in self._found}

@@ -43,6 +43,8 @@ class Table:
         is_copy: whether another database has the rows, and knows the columns. If these have changed, the table begins
             anew.
         parts: the parts that this node stores. `distribution.placement` sets them.
+        renamed_from: the previous name. A stored table with that name gets the new one, and keeps its rows.
+        renamed_columns: the previous name of each renamed column, by its new name.
     """
 
     name: str
@@ -53,6 +55,8 @@ class Table:
     settings: FileSettings = RECOGNISED
     is_copy: bool = False
     parts: TableParts | None = None
+    renamed_from: str = field(default="", kw_only=True, repr=False)
+    renamed_columns: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False)
     # The columns that only the source has, with their types there.
     _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.version_columns import FROM
-from app_framework.database.versions.history import present_rows, tables_of, tables_with_history
+from app_framework.database.versions.history import present_rows, rows_at, tables_of, tables_with_history
 from app_framework.database.versions.receipt import WRITTEN_LOG, Receipt, Receipts
 from app_framework.database.versions.version import META
 
@@ -72,6 +72,20 @@ class RowOrigins:
         """Return the number of rows in master."""
         return self._cursor.count(f"SELECT count(*) FROM {quote(table)}")
 
+    def find_load(self, table: str) -> tuple[int, int] | None:
+        """Return the version and the number of rows of a table's last load; None if it has followed a source since."""
+        load = next((receipt for receipt in self._receipts.of(_LOAD) if receipt.item == table), None)
+        _, copied = self._receipts.list_positions().get(table, ("", 0))
+        if load is None:  # a release that recorded no number has loaded it
+            return None if copied else (0, self._count_rows_up_to(table, 0))
+        return (int(load.digest), load.size) if int(load.digest) >= copied else None
+
+    def count_written_rows(self, table: str) -> int:
+        """Return the number of rows in master that commits have added since its last load or copy."""
+        version, _ = self.find_load(table) or (self._receipts.list_positions()[table][1], 0)
+        rows = present_rows(TableSchema(table, {}))
+        return self._cursor.count(f"SELECT count(*) FROM {rows} WHERE {quote(FROM)} > {version}")
+
     def record_load(self, table: str, version: int, count: int) -> None:
         """Record that a table equals its source in a version."""
         self._receipts.record(Receipt(_LOAD, table, str(version), count, replaces=True), [table], 0)
@@ -102,6 +116,11 @@ class RowOrigins:
         if load is not None and int(load.digest) >= (copied or 0):
             return self.count_rows(table) != load.size or self._has_rows_after(table, int(load.digest))
         return copied is None or self._has_rows_after(table, copied)
+
+    def _count_rows_up_to(self, table: str, version: int) -> int:
+        if table not in tables_with_history(self._cursor):
+            return self.count_rows(table)
+        return self._cursor.count(f"SELECT count(*) FROM {rows_at(TableSchema(table, {}), version, FROM)}")
 
     def _has_rows_after(self, table: str, version: int) -> bool:
         rows = present_rows(TableSchema(table, {}))

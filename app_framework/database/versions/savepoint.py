@@ -24,6 +24,7 @@ from app_framework.database.versions.history import (
     present_rows,
     removed_rows,
     rewrite_rows,
+    tables_of,
     tables_with_history,
 )
 from app_framework.database.versions.version import META, Ledger
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
 
 _RECORDS = {"receipts": "list_contains(tables, {})", "sources": "table_name = {}"}
 """The tables with records about the rows of a table, each with the condition that selects them."""
+_NAMES_TABLE = "^((documents|table) .+ into|sql into|lake of|log of|left out of|retention of table) "
+"""Matches the sources of the receipts that end with the name of their table."""
 
 
 class Savepoint:
@@ -95,6 +98,20 @@ class Savepoint:
         """Record the columns of a table before they are migrated."""
         self._add("columns", table.name, {name: column.type.sql for name, column in table.columns.items()})
 
+    def rename_table(self, old: str, new: str) -> None:
+        """Rename a table with its history, its branches and its records. This is undone even after a commit."""
+        self._rename_table(old, new)
+        self._add("table name", new, old)
+
+    def rename_column(self, table: str, old: str, new: str) -> None:
+        """Rename a column in all versions and branches. This is undone even after a commit."""
+        self._rename_column(table, old, new)
+        self._add("column name", table, [old, new])
+
+    def has_renames(self) -> bool:
+        """Return whether the start has renamed anything."""
+        return any(kind in ("table name", "column name") for kind, _, _ in self._read())
+
     def save_versions(self) -> None:
         """Record the retained versions before they are changed for the first time."""
         if any(kind == "versions" for kind, _, _ in self._read()):
@@ -136,12 +153,61 @@ class Savepoint:
                 self._restore_rows(table, detail["saved"], detail["view"])
             elif kind == "columns":
                 self._restore_columns(table, detail)
+            elif kind == "table name":
+                self._restore_table_name(detail, table)
+            elif kind == "column name":
+                self._restore_column_name(table, *detail)
             elif kind == "versions" or has_replaced:
                 self._restore_versions(ledger, detail, has_commits=kind != "versions")
         if steps:
             self._cursor.execute(f"DELETE FROM {SAVEPOINT} WHERE kind <> 'upgrade'")
             self._cursor.execute(f"DELETE FROM {PROVED_KEYS}")
         return bool(steps)
+
+    def _rename_table(self, old: str, new: str) -> None:
+        cursor = self._cursor
+        stored = [*list_row_tables(cursor, old), *list_hidden_ids(cursor, old)]
+        view = []
+        if has_hidden_columns(cursor, old):
+            view = [column.name for column in cursor.columns_of(old)]
+            cursor.execute(f"DROP VIEW {quote(old)}")
+        for rows in stored:  # the name of each ends with that of the table
+            self._rename(rows, rows.removesuffix(quote(old)[1:]) + quote(new)[1:])
+        if view:
+            replace_view(cursor, new, view)
+        cursor.execute(f"UPDATE {META}.sources SET table_name = ? WHERE table_name = ?", [new, old])
+        cursor.execute(f"DELETE FROM {PROVED_KEYS} WHERE table_name IN (?, ?)", [old, new])
+        # The framework's own receipts have the name in their item or in their source. Those of feeds are the user's.
+        cursor.execute(
+            f"UPDATE {META}.receipts SET tables = list_sort(list_append(list_filter(tables, lambda t: t <> $1), $2)),"
+            " item = if(starts_with(source, '#') AND item = $1, $2, item),"
+            f" source = if(regexp_matches(source, '{_NAMES_TABLE}') AND ends_with(source, ' ' || $1),"
+            " left(source, length(source) - length($1)) || $2, source)"
+            " WHERE list_contains(tables, $1)",
+            [old, new],
+        )
+
+    def _rename_column(self, table: str, old: str, new: str) -> None:
+        cursor = self._cursor
+        view = [new if column.name == old else column.name for column in cursor.columns_of(table)]
+        for rows in list_row_tables(cursor, table):
+            cursor.execute(f"ALTER TABLE {rows} RENAME COLUMN {quote(old)} TO {quote(new)}")
+        if has_hidden_columns(cursor, table):
+            replace_view(cursor, table, view)
+        cursor.execute(f"DELETE FROM {PROVED_KEYS} WHERE table_name = ?", [table])
+
+    def _restore_table_name(self, old: str, new: str) -> None:
+        """Give a table its old name, unless a commit has made it final that it is dropped, or the name reused."""
+        stored = tables_of(self._cursor)
+        if new in stored and all(name == new or name.casefold() != old.casefold() for name in stored):
+            self._rename_table(new, old)
+
+    def _restore_column_name(self, table: str, old: str, new: str) -> None:
+        """Give a column its old name, unless a commit has written values to a new column with that name."""
+        if table in tables_of(self._cursor):
+            stored = [column.name for column in self._cursor.columns_of(table)]
+            if new in stored and all(name == new or name.casefold() != old.casefold() for name in stored):
+                self._rename_column(table, new, old)
 
     def _restore_records(self, table: str) -> None:
         self._delete_records(table)

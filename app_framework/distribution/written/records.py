@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from app_framework.database.loading.column_migration import is_widening
+from app_framework.database.loading.conversions import is_widening
 from app_framework.database.model.datatype import DataType
 
 Columns = Mapping[str, str]

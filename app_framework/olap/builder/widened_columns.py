@@ -36,7 +36,7 @@ def _list_uses(model: CubeModel, widening: Widening) -> Iterator[str]:
     }
     lookups = {name: step for name, step in steps.items() if isinstance(step, Lookup)}
     if family == "date":
-        times = [level for level in levels if level.type.family == "timestamp"]
+        times = [level for level in levels if level.type.family in ("timestamp", "zoned")]
         joined = {
             path
             for path, join in model.joins.joins.items()

@@ -61,18 +61,39 @@ WIDER = [
     ("int[]", "double[]", [1], [1]),
     ("date", "boolean", None, None),
 ]
+EXACT = [
+    ("int", "text", 8010, "8010"),
+    ("text", "int", "-12", -12),
+    ("text", "date", "2025-01-02", date(2025, 1, 2)),
+    ("text", "timestamp", "2025-01-02T10:30:00.000", datetime.fromisoformat("2025-01-02T10:30")),
+    ("text", "timestamp", "2025-01-02", datetime.fromisoformat("2025-01-02")),
+    ("text", "decimal(9,2)", "1.5", Decimal("1.5")),
+    ("text", "decimal(2,2)", "0.5", Decimal("0.5")),
+    ("text", "double", "100", 100),
+    ("text", "uuid", str(UUID(int=255)).upper(), UUID(int=255)),
+    ("text", "enum('a')", "a", "a"),
+    ("bigint", "decimal(9,2)", 7, 7),
+    ("bigint", "double", 2**53, 2**53),
+    ("double", "decimal(38,20)", 0.1, Decimal("0.1")),
+    ("timestamp", "date", "2025-01-02T00:00:00", date(2025, 1, 2)),
+    ("double[]", "float[]", [0.5], [0.5]),
+]
 LOSSY = [
-    ("bigint", "int", 1),
-    ("int", "ubigint", 1),
-    ("bigint", "double", 1),
-    ("int", "decimal(11,2)", 1),
-    ("decimal(4,2)", "decimal(4,3)", 1),
-    ("double", "decimal(38,9)", 1),
-    ("timestamp", "date", "2025-01-02T00:00:00"),
-    ("timestamp", "timestamptz", "2025-01-02T00:00:00"),
-    ("timestamp_ns", "timestamp", "2025-01-02T00:00:00"),
-    ("text", "enum('a')", "a"),
-    ("double[]", "float[]", [1]),
+    ("bigint", "int", 2**40),
+    ("int", "ubigint", -1),
+    ("int", "boolean", 2),
+    ("bigint", "double", 2**53 + 1),
+    ("int", "decimal(4,2)", 100),
+    ("decimal(4,2)", "int", 1.5),
+    ("double", "decimal(9,2)", 0.125),
+    ("text", "int", "01070"),
+    ("text", "int", "1.5"),
+    ("text", "double", "0.12345678901234567891"),
+    ("text", "date", "2025-01-02T10:00:00"),
+    ("text", "timestamp", "2025-01-02T10:00:00+02:00"),
+    ("timestamp", "date", "2025-01-02T10:00:00"),
+    ("text", "enum('a')", "b"),
+    ("double[]", "float[]", [0.1]),
 ]
 
 
@@ -86,6 +107,49 @@ def test_wider_types_keep_all_values(start):
         write(database, id=1, **pick(WIDER, 2))
     with start(id="int", **pick(WIDER, 1)) as database:
         assert read(database) == [(1, *pick(WIDER, 3).values())]
+
+
+@pytest.mark.slow
+def test_other_types_are_accepted_if_they_hold_all_values_and_a_failed_start_restores_these(start, tmp_path):
+    with start(id="int", **pick(EXACT, 0)) as database:
+        write(database, id=1, **pick(EXACT, 2))
+        database.create_branch("plan").result()
+        write(database, "plan", id=2, **pick(EXACT, 2))
+        before = read(database, branch="plan")
+    converted = Table("t", key="id", columns={"id": "int", **pick(EXACT, 1)})
+    Database.open(tmp_path / "t.duckdb", tables=[converted], provisional=True).close()
+    with start(id="int", **pick(EXACT, 0)) as database:
+        assert read(database, branch="plan") == before
+    with start(**converted.columns) as database:
+        database.fast_forward("plan").result()
+        assert read(database) == [(key, *pick(EXACT, 3).values()) for key in (1, 2)]
+
+
+@pytest.mark.slow
+def test_a_refusal_counts_the_values_that_do_not_fit_and_correcting_them_is_enough(start):
+    with start(id="int", zip="text") as database:
+        for key, code in enumerate(["8010", "n/a", "n/a"]):
+            write(database, id=key, zip=code)
+        database.create_branch("plan").result()
+        write(database, "plan", id=9, zip="x")
+    with pytest.raises(ModelError, match=r"3 of its values, such as 'n/a'.* in master and the branches 'plan'"):
+        start(id="int", zip="int")
+    with start(id="int", zip="text") as database:
+        database.delete_branch("plan").result()
+        write(database, id=1, zip="1")
+        corrected = write(database, id=2, zip="2")
+    with start(id="int", zip="int") as database:
+        assert database.versions == (corrected,)
+        assert read(database) == [(0, 8010), (1, 1), (2, 2)]
+
+
+@pytest.mark.slow
+def test_an_unwritten_table_reads_a_new_type_from_its_files(start, tmp_path):
+    (tmp_path / "t.csv").write_text("id,zip\n1,01070\n")
+    source = Source.of(csv=tmp_path / "t.csv", reload="if-changed")
+    start(source=source, zip="int").close()
+    with start(source=source, zip="text") as database:
+        assert read(database) == [(1, "01070")]
 
 
 @pytest.mark.over_budget
@@ -106,7 +170,7 @@ def test_a_refused_start_changes_no_column(start, caplog):
         start(Table("other"), id="bigint", day="date", note="text")
     with pytest.raises(ModelError, match="The table is unchanged"):
         start(id="bigint", day="timestamp_ns")
-    with pytest.raises(ModelError, match=r"cannot be renamed.*`day: date`"):
+    with pytest.raises(ModelError, match=r"`sold: {type: date, renamed-from: day}`.*`day: date`"):
         start(id="int", sold="date")
     with start(id="int") as database:
         assert read(database) == [(1, date(9999, 12, 31))]

@@ -1,0 +1,144 @@
+"""The comparison of a source with the last load of its table. A source has changed only if it has other rows."""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import DatabaseError, ExpressionError, ResultTooLargeError
+from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.formats import format_of_files
+from app_framework.database.files.source_file import SourceFile
+from app_framework.database.lakes.rows import streaming
+from app_framework.database.lakes.snapshot import LakeSnapshot
+from app_framework.database.loading.loaded_content import UNKNOWN, Content, LoadedContents
+from app_framework.database.loading.source_rows import fetch_files, rename_source_columns, write_condition
+from app_framework.database.loading.table_reload import TableReload
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Table, placement_of
+from app_framework.database.model.source import Source
+from app_framework.database.reading.parquet_query import convert_columns, parquet_query
+from app_framework.database.versions.history import tables_with_history
+from app_framework.database.versions.load_record import LoadRecord
+from app_framework.database.versions.version import Ledger
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.reading.file_table import FileReader
+
+COMPARED_BYTES_MAX = 100_000_000
+"""The largest files that a start reads only to find out whether it should warn that they have changed."""
+_SOURCE_ERRORS = (FileRefusedError, ExpressionError, DatabaseError, ResultTooLargeError, OSError)
+
+SourceReader = Callable[[], AbstractContextManager[tuple["Cursor", str]]]
+"""Yields the query for the rows of a source, with a session of its own, whose errors do not end the start."""
+
+
+class SourceComparison:
+    """Records the rows of loads, and recognises them in sources with another fingerprint.
+
+    Args:
+        engine: the engine, which also reads the files.
+        cursor: the cursor of the transaction that opens the database.
+        ledger: has the fingerprints of the last loads.
+        contents: has their digests.
+        open_reader: returns the reader of other formats than Parquet.
+    """
+
+    def __init__(
+        self,
+        engine: Engine,
+        cursor: Cursor,
+        ledger: Ledger,
+        contents: LoadedContents,
+        open_reader: Callable[[], FileReader],
+    ) -> None:
+        self._engine = engine
+        self._cursor = cursor
+        self._ledger = ledger
+        self._contents = contents
+        self._open_reader = open_reader
+
+    def is_last_load(self, table: Table, reload: TableReload, *, is_written: bool) -> bool:
+        """Return whether a source with `if-changed` has only another fingerprint, but the same rows."""
+        if not self._needs_digest(table) or table.source is None or table.source.reload != "if-changed":
+            return False
+        last = self._ledger.load(table.name)
+        if last is None or not last.is_confirmed:
+            return False
+        if not is_written and not reload.has_same_columns():
+            return False  # the table loses nothing, and gets the order and the types of the source
+        return self._contents.matches(table.name, reload.rows, self._cursor)
+
+    def record(self, table: Table, rows: str) -> None:
+        """Record the digest of the rows that a source has now."""
+        if self._needs_digest(table):
+            self._contents.record(table.name, Content.of(self._cursor, rows))
+
+    def record_missing(self, table: Table, read: SourceReader) -> None:
+        """Record the digest of a load by an earlier release, now that the source is known to be unchanged."""
+        recorded = self._contents.find(table.name)
+        if not self._needs_digest(table) or (recorded is not None and not recorded.is_awaited):
+            return
+        content = UNKNOWN
+        if table.name not in tables_with_history(self._cursor):
+            content = Content.of(self._cursor, quote(table.name))
+        else:
+            with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
+                content = Content.of(cursor, _select_as_declared(table, select, cursor))
+        self._contents.record(table.name, content)
+
+    def compare_unloaded(self, table: Table, record: LoadRecord, read: SourceReader) -> bool:
+        """Return whether files that are not loaded have the rows of the last load. Later starts know the result."""
+        content = self._contents.find(table.name) or UNKNOWN
+        if not self._needs_digest(table) or content.other_files == record.files:
+            return False
+        is_same = False
+        with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
+            is_same = self._contents.matches(table.name, _select_as_declared(table, select, cursor), cursor)
+        if is_same:
+            self._ledger.set_load(table.name, record)
+            self.record_missing(table, read)
+        else:
+            self._contents.record(table.name, replace(content, other_files=record.files))
+        return is_same
+
+    @contextmanager
+    def read_files(
+        self, table: Table, source: Source, types: Mapping[str, DataType], files: Sequence[SourceFile]
+    ) -> Iterator[tuple[Cursor, str]]:
+        """Read files as a `SourceReader` does."""
+        with fetch_files(files, self._engine) as local:
+            if source.format == "parquet":
+                with closing(self._engine.cursor()) as cursor:
+                    yield cursor, parquet_query(cursor, local, types).sql
+                return
+            settings = source.settings.over(table.settings)
+            with self._open_reader().table(local, format_of_files(source.format), settings, types) as rows:
+                if misfits := rows.misfits(1):
+                    raise FileRefusedError(str(misfits[0]))
+                yield rows.cursor, rows.query
+
+    @contextmanager
+    def read_lake(
+        self, source: Source, snapshot: LakeSnapshot, types: Mapping[str, DataType]
+    ) -> Iterator[tuple[Cursor, str]]:
+        """Read the snapshot of a lake table as a `SourceReader` does."""
+        with closing(self._engine.cursor()) as cursor, streaming(cursor, source, snapshot) as rows:
+            yield cursor, convert_columns(cursor, rows, types).sql
+
+    def _needs_digest(self, table: Table) -> bool:
+        """Return whether a table is loaded into a file, where it can have written rows at the next start."""
+        return table.source is not None and not (self._engine.is_new or table._mirrored or placement_of(table))
+
+
+def _select_as_declared(table: Table, select: str, cursor: Cursor) -> str:
+    """Return the rows that a load would take from a source, for a table that is not placed."""
+    if table.source is not None and table.source.where:
+        select = f"SELECT * FROM ({select}) WHERE {write_condition(cursor, table.name, table.source.where, select)}"
+    return f"({rename_source_columns(table, select, cursor)})"

@@ -1,0 +1,117 @@
+"""The way from a source to its rows: local copies of its files, its condition, and the names of its columns."""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+import logging
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ExpressionError
+from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
+from app_framework.database.files.source_file import SourceFile
+from app_framework.database.lakes.predicates import derive_predicate
+from app_framework.database.lakes.rows import streaming
+from app_framework.database.lakes.snapshot import LakeSnapshot
+from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.schema import Table
+from app_framework.database.model.source import Source
+from app_framework.errors import near_matches
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor, Engine
+
+_logger = logging.getLogger("app_framework.database.table_loader")
+
+
+@contextmanager
+def fetch_files(files: Sequence[SourceFile], engine: Engine) -> Iterator[Sequence[SourceFile]]:
+    """Yield the files, with copies of those that the engine cannot reach in a local folder each."""
+    if not engine.is_sealed and all(file.remote is None for file in files):
+        yield files
+        return
+    with engine.temporary_folder() as folder:
+        local: list[SourceFile] = []
+        for number, file in enumerate(files):
+            if file.remote is None and not engine.is_sealed:
+                local.append(file)
+            else:
+                local.append(_copy_file(file, folder / str(number)))
+        yield local
+
+
+def _copy_file(file: SourceFile, folder: Path) -> SourceFile:
+    """Download or copy a file into a new folder, where it keeps its name."""
+    folder.mkdir()
+    if file.remote:
+        return replace(file, path=file.remote.fetch(folder))
+    return replace(file, path=shutil.copyfile(file.path, folder / file.path.name))
+
+
+def count_bytes(files: Sequence[SourceFile]) -> int:
+    """Return the size of the local ones among some files."""
+    return sum(file.path.stat().st_size for file in files if file.remote is None)
+
+
+def write_condition(cursor: Cursor, table: str, where: str, select: str) -> str:
+    """Return the SQL for the `where` of a source over the columns of a query.
+
+    Raises:
+        ExpressionError: it is invalid.
+    """
+    columns = {column.name: column for column in cursor.describe(select)}
+
+    def column(parts: tuple[str, ...]) -> Name:
+        if len(parts) > 1 or parts[0] not in columns:
+            name = ".".join(parts)
+            near = near_matches(parts[-1], columns)
+            raise UnresolvedNameError(f"the files of table {table!r} have no column {name!r}", near, name)
+        return Name(parts[0], parts, columns[parts[0]].type)
+
+    return ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
+
+
+def push_down_condition(
+    cursor: Cursor, table: str, source: Source, snapshot: LakeSnapshot, types: Mapping[str, DataType]
+) -> None:
+    """Let a snapshot skip the files that the `where` of its source rules out, for columns with the required types."""
+    if not source.where:
+        return
+    with streaming(cursor, source, snapshot, files=frozenset()) as rows:
+        stored = {column.name: column.type for column in cursor.describe(rows)}
+    required = {name.casefold(): kind for name, kind in types.items()}
+    loaded = {name: required.get(name.casefold(), kind) for name, kind in stored.items()}
+    select = "SELECT " + ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in loaded.items())
+    try:
+        condition = write_condition(cursor, table, source.where, select)
+    except ExpressionError:
+        return  # the load reports it
+    if predicate := derive_predicate(cursor, condition, stored, loaded):
+        try:
+            snapshot.restrict(predicate)
+        except Exception as error:  # the errors of the libraries have no common class
+            _logger.info("table %s reads all files: its library cannot apply `where` (%s)", table, type(error).__name__)
+
+
+def add_former_names(table: Table, types: Mapping[str, DataType]) -> Mapping[str, DataType]:
+    """Return the types of columns also under their previous names, which the source may still use."""
+    return {old: types[new] for new, old in table.renamed_columns.items() if new in types} | dict(types)
+
+
+def rename_source_columns(table: Table, select: str, cursor: Cursor) -> str:
+    """Return a query with the new names of those renamed columns that the source has only under their old ones."""
+    if not table.renamed_columns:
+        return select
+    found = {column.name.casefold(): column.name for column in cursor.describe(select)}
+    renames = [
+        f"{quote(found[old.casefold()])} AS {quote(new)}"
+        for new, old in table.renamed_columns.items()
+        if old.casefold() in found and (new.casefold() not in found or new.casefold() == old.casefold())
+    ]
+    return f"SELECT * RENAME ({', '.join(renames)}) FROM ({select})" if renames else select
