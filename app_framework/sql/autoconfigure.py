@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -42,8 +43,10 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker
     from sqlalchemy.orm import Session, sessionmaker
 
+    from app_framework.boot.units.blocking import OpenApplication
     from app_framework.database.database import Database
     from app_framework.sql.backup import ListedFile
+    from app_framework.sql.copying.preview import QueryPreview
     from app_framework.sql.copying.tables import SqlTableQueries, SqlTables
     from app_framework.sql.database import SqlDatabase
     from app_framework.sql.errors import MigrationError, MissingMigrationsError
@@ -379,6 +382,34 @@ async def _check_and_migrate(
         core_of(context).lasting_changes.append(f"{text}: {', '.join(missing)}.")
 
 
+@asynccontextmanager
+async def preview_queries(context: ApplicationContext, components: OpenApplication) -> AsyncIterator[QueryPreview]:
+    """Yield the queries that tables copy, over databases that are neither created nor migrated."""
+    from sqlalchemy import MetaData
+
+    from app_framework.sql.copying.preview import QueryPreview
+    from app_framework.sql.copying.tables import SqlTableQueries
+
+    models = components.get(list[MetaData])
+    settings = context.environment.bind(SqlProperties).by_name
+    sources = _find_copied_sources(context.environment)
+    own = [
+        name
+        for name, database in settings.items()
+        if database.migrate == "on-start"
+        and (_select_models(name, models) or _find_migrations_folder(name, context).is_dir())
+    ]
+    databases = {
+        name: open_database(name, context.environment, creates_file=False, is_preview=True) for name in settings
+    }
+    queries = SqlTableQueries(sources, databases, (), {name: _select_models(name, models) for name in databases})
+    try:
+        yield QueryPreview(queries, [table for table, source in sources.items() if (source.database or MAIN) in own])
+    finally:
+        for database in databases.values():
+            await database.close()
+
+
 def find_own_file(name: str, context: ApplicationContext, models: Iterable[MetaData]) -> ListedFile | None:
     """Return the SQLite file of a database; None for a server, and for another program's file that tables only copy."""
     from app_framework.sql.backup import ListedFile, find_sqlite_file
@@ -394,7 +425,9 @@ def find_own_file(name: str, context: ApplicationContext, models: Iterable[MetaD
     return ListedFile(name, path, inventory, environment.bind(SqlProperties).by_name[name].disposable)
 
 
-def open_database(name: str, environment: Environment, *, creates_file: bool = True) -> SqlDatabase:
+def open_database(
+    name: str, environment: Environment, *, creates_file: bool = True, is_preview: bool = False
+) -> SqlDatabase:
     """Return a database of the configuration."""
     from app_framework.sql.database import DatabaseSettings, SqlDatabase
 
@@ -408,6 +441,7 @@ def open_database(name: str, environment: Environment, *, creates_file: bool = T
             own.slow_statement.total_seconds(),
             creates_file,
             own.migration_lock_wait.total_seconds(),
+            _is_preview=is_preview,
         )
     )
 

@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from logging import getLogger
 from pathlib import Path
@@ -62,6 +62,7 @@ class DatabaseSettings:
     slow_s: float = defaults.SLOW_STATEMENT_S  # statements that take longer are logged; 0 for none
     creates_file: bool = True  # whether a missing SQLite file is created
     migration_lock_wait_s: float = defaults.MIGRATION_LOCK_WAIT_S  # how long a blocked migration keeps trying
+    _is_preview: bool = field(default=False, kw_only=True, repr=False)  # whether a SQLite file must stay as it is
 
 
 def read_address(address: str, password: str | None = None, folder: Path = Path()) -> URL:
@@ -133,7 +134,7 @@ class SqlDatabase:
         self.session = cast(Session, SharedSession(Session, self._open, lambda: self.engine))
         self._after_use: Callable[[], object] | None = None  # called when a connection returns, until it succeeds
         self._is_sqlite = settings.url.get_backend_name() == "sqlite"
-        self._file = SqliteFile(settings.section, settings.pool_timeout_s)
+        self._file = SqliteFile(settings.section, settings.pool_timeout_s, sets_journal=not settings._is_preview)
         self._role = ServerRole(settings.section, settings.url)
         self._bound_to: AsyncConnection | Connection | None = None
         self._background_write = threading.Lock()  # held by threads that write unless a test is running

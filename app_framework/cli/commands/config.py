@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import as_json, say, table, toned
 from app_framework.cli.schema_file import schema_text, write_schema
@@ -25,11 +26,19 @@ command = CommandGroup("config", help="Check, show and explain the configuration
 
 @command.command("check", **TAKES_SETTINGS)
 @selecting()
-def check(selection: Selection) -> None:
+@click.option(
+    "--data",
+    is_flag=True,
+    help="Make a dry run of the start on a copy of the stored data, and show what it would do to each table.",
+)
+def check(selection: Selection, data: bool) -> None:
     """Validate the configuration and the component graph.
 
     Exit code 0 when the application would get as far as creating its components, otherwise 1, with a list of all
     problems. Data files must exist, but are not opened, so a missing column is only reported at startup.
+
+    With --data, it also loads the tables and builds the cubes, and changes nothing. It shows what the start would
+    create, keep, rename, convert, reload, lose or refuse. The exit code is 1 if the start would be refused.
     """
     context = selection.checked()
     for line in _summarize_configuration(context):
@@ -39,7 +48,39 @@ def check(selection: Selection) -> None:
         say(f"{toned('warning', 'yellow')}: {problem}")
     if selection.overlooks_main:
         say(selection.suggest_main())
+    if data:
+        _show_dry_run(selection, context)
     click.echo(toned("ok", "green"))
+
+
+def _show_dry_run(selection: Selection, context: ApplicationContext) -> None:
+    """Print what the start would do to each table.
+
+    Raises:
+        CommandError: the start would be refused, or the stored data cannot be compared now.
+    """
+    if "database" not in context.conditions or not context.conditions["database"].matched:
+        click.echo("the application has no analytic database")
+        return
+    from app_framework.cli.dry_run import DryRun  # needs the starter database
+
+    application = selection.application()
+    try:
+        with application.open(selection.settings, config=selection.config, profiles=selection.profiles) as components:
+            prediction = DryRun(context, components).predict()
+    except CommandError:
+        raise
+    except Exception as error:  # the application can explain every error
+        raise NotPreparedError(context.failure(error), context.redactor()) from error
+    mask = context.redactor().mask
+    if prediction.steps:
+        rows = [[step.table, step.action, mask(step.detail)] for step in prediction.steps]
+        click.echo(table(["TABLE", "ACTION", "DETAIL"], rows))
+    for warning in prediction.warnings:
+        say(f"{toned('warning', 'yellow')}: {mask(warning)}")
+    if prediction.refusal is not None:
+        click.echo("The start would be refused, and would change no table.")
+        raise NotPreparedError(context.failure(prediction.refusal), context.redactor()) from prediction.refusal
 
 
 def _summarize_configuration(context: ApplicationContext) -> Iterator[str]:

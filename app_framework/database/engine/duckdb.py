@@ -11,7 +11,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from itertools import pairwise
 from pathlib import Path
 from typing import cast
@@ -338,6 +338,24 @@ class Engine:
                 if time.monotonic() > deadline_s:
                     raise
                 time.sleep(0.05)
+
+
+@contextmanager
+def keep_writers_out(path: Path) -> Iterator[None]:
+    """Hold the lock of a reader on a database file, without changing it. A missing or damaged file is not locked.
+
+    Raises:
+        DatabaseLockedError: a writer has the file open.
+    """
+    with ExitStack() as held:
+        try:
+            with _translating_errors(str(path)):
+                held.enter_context(closing(duckdb.connect(str(path), read_only=True, config={"threads": 1})))
+        except DatabaseLockedError:
+            raise
+        except (DatabaseError, ResultTooLargeError) as error:
+            _log.debug("database %s cannot be opened for reading: %s", path, error)
+        yield
 
 
 class _ParsedStatements:

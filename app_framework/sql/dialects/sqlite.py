@@ -80,9 +80,11 @@ class SqliteFile:
     Args:
         section: the section of the configuration, for messages.
         timeout_s: how long a transaction waits while the same other one has the turn.
+        sets_journal: whether connections switch the file to a write-ahead log, which changes its header.
     """
 
-    def __init__(self, section: str, timeout_s: float) -> None:
+    def __init__(self, section: str, timeout_s: float, *, sets_journal: bool = True) -> None:
+        self._sets_journal = sets_journal
         self._section = section
         self._timeout_s = timeout_s
         self._mutex = threading.RLock()  # the garbage collector may return a connection at any time
@@ -97,6 +99,8 @@ class SqliteFile:
         whose commit has failed, with its lock.
         """
         event.listen(engine, "connect", _prepare_connection)
+        if self._sets_journal:
+            event.listen(engine, "connect", _set_journal)
         event.listen(engine, "begin", self._begin)
         event.listen(engine, "before_cursor_execute", self._before_statement)
         event.listen(engine, "handle_error", self._explain)
@@ -302,6 +306,9 @@ def _prepare_connection(connection: Any, _entry: object) -> None:
     connection.isolation_level = None
     connection.execute("PRAGMA foreign_keys = ON")
     connection.execute(SQLITE_FULL_SYNC)
+
+
+def _set_journal(connection: Any, _entry: object) -> None:
     try:
         connection.execute("PRAGMA journal_mode = WAL")  # readers and a writer do not wait for each other
     except sqlite3.OperationalError as error:

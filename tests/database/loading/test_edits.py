@@ -1,4 +1,7 @@
-"""Generated edits of an application. Whatever becomes of their start, written values and waiting events stay."""
+"""Generated edits of an application. Whatever becomes of their start, written values and waiting events stay.
+
+A dry run comes before each start, and must predict whether it is refused and which tables lose values.
+"""
 
 import copy
 import itertools
@@ -7,18 +10,21 @@ import os
 import random
 import re
 import sqlite3
-from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field
+from contextlib import ExitStack, chdir, closing, contextmanager
+from dataclasses import dataclass, field, replace
 from zlib import crc32
 
 import pytest
+from click.testing import CliRunner
 
 from app_framework import Application, component, runner
 from app_framework.boot import Lifecycle
+from app_framework.cli.program import program
 from app_framework.database import Database, Insert
 from app_framework.messaging import Messages
 from app_framework.outbox import subscriptions
 from app_framework.testing import ContextRunner
+from tests.docs.conftest import announce
 from tests.outbox.deployments import ONLY_STORES, OrderPaid, make_listener
 from tests.outbox.shop import OrderPlaced, wait_until
 from tests.sql.starter import add_sql_starter
@@ -32,22 +38,68 @@ class Declared:
     source: str
     columns: dict = field(default_factory=lambda: {"id": "bigint", "amount": "bigint", "cost": "bigint"})
     has_key: bool = True
+    digits: str = "27"  # the file has a row for each
+    suffix: str = ".csv"
+    encoding: str = ""
+    touches: int = 0
+    former_name: str = ""
+    former_columns: dict = field(default_factory=dict)
 
     def describe(self, name):
-        table = {
-            "columns": self.columns,
-            **({"key": next(iter(self.columns))} if self.has_key or self.source == "sql" else {}),
-        }
+        table = {"columns": dict(self.columns), "renamed-from": self.former_name}
+        for column in self.former_columns.keys() & self.columns.keys():
+            table["columns"][column] = {"type": self.columns[column], "renamed-from": self.former_columns[column]}
+        if self.has_key or self.source == "sql":
+            table["key"] = next(iter(self.columns))
         if self.source == "sql":
-            values = ", ".join(f"n as {each}" for each in self.columns)
-            return {**table, "source": {"sql": f"select {values} from numbers", "database": "erp"}}
-        return table if self.source == "none" else {**table, "source": {"csv": f"{name}.csv", "reload": self.source}}
+            values = ", ".join(f"n as {column}" for column in self.columns)
+            table["source"] = {"sql": f"select {values} from numbers", "database": "erp"}
+        elif self.source != "none":
+            table["source"] = {"csv": name + self.suffix, "reload": self.source, "encoding": self.encoding}
+        return table
+
+    def write_file(self, folder, name):
+        rows = (self.columns, *(digit * len(self.columns) for digit in self.digits))
+        content = "".join(",".join(row) + "\n" for row in rows).encode(self.encoding or "utf-8")
+        file = folder / (name + self.suffix)
+        file.write_bytes(content)
+        os.utime(file, (0, crc32(content) // 4 + self.touches))  # going back restores the file
 
 
 @dataclass
 class Model:
     tables: dict
     cube: str = "cube"
+    feed: str = "feed"
+    fed: tuple = ("", "fed")  # the former and the present name of the table of the feed
+
+
+HARMLESS = ("touch", "move", "encode", "add reload", "carry column", "carry table", "feed")
+
+
+def edit_harmlessly(model, chance, new, kind):
+    """Make an edit that gives no source other rows, and that says what it renames."""
+    with_files = [name for name, table in model.tables.items() if table.source in SOURCES[1:4]]
+    name = chance.choice([*model.tables] if kind.startswith("carry") or not with_files else with_files)
+    table = model.tables[name]
+    match kind:
+        case "touch":
+            table.touches += 1
+        case "move":
+            table.suffix = f".{new}.csv"
+        case "encode":
+            table.encoding = "" if table.encoding else chance.choice(["utf-16", "windows-1252"])
+        case "add reload" if table.source == "never":
+            table.source = "if-changed"
+        case "carry column":
+            old = chance.choice([*table.columns])
+            table.columns = {new if column == old else column: held for column, held in table.columns.items()}
+            table.former_columns = {new: old}
+        case "carry table":
+            table.former_name = name
+            model.tables = {new if other == name else other: value for other, value in model.tables.items()}
+        case "feed":
+            model.feed = new
 
 
 def edit(model, chance, new):
@@ -55,7 +107,12 @@ def edit(model, chance, new):
     name = chance.choice([*model.tables])
     table = model.tables[name]
     column = chance.choice([*table.columns])
-    match chance.choice(["source"] * 3 + ["rename column"] * 2 + ["column", "type", "key", "table", "cube"]):
+    kinds = ["source"] * 3 + ["rename column"] * 2 + ["column", "type", "key", "table", "cube", "rows", "harmless"]
+    match chance.choice(kinds):
+        case "rows":
+            table.digits = "28" if table.digits == "27" else "27"
+        case "harmless":
+            edit_harmlessly(model, chance, new, chance.choice(HARMLESS))
         case "source":
             table.source = chance.choice([each for each in SOURCES if each != table.source])
         case "rename column":
@@ -72,7 +129,9 @@ def edit(model, chance, new):
             if len(model.tables) > 2 or chance.random() < 0.7:
                 del model.tables[name]
             if len(model.tables) < 2 or chance.random() < 0.5:
-                model.tables[name.swapcase() if name not in model.tables and chance.random() < 0.3 else new] = table
+                model.tables[name.swapcase() if name not in model.tables and chance.random() < 0.3 else new] = replace(
+                    table, columns=dict(table.columns), former_name=""
+                )
         case "cube":
             model.cube = new
 
@@ -107,21 +166,26 @@ class Shop:
 
     def __init__(self, folder, seed):
         self.folder, self.chance, self.numbers = folder, random.Random(seed), itertools.count(100)
-        self.model = Model({"orders": Declared("none"), "plan": Declared(self.chance.choice(SOURCES[1:]))})
+        self.model = Model({"orders": Declared("none"), "plan": Declared(SOURCES[1 + (seed + 1) % 4])})
         self.values = set()  # table, branch, column and value
         self.placed, self.heard = [], []
+        self.fed = []  # the numbers in the files of the feed
+        (folder / "inbox").mkdir()
         with closing(sqlite3.connect(folder / "erp.db")) as erp:
             erp.executescript("create table numbers (n integer); insert into numbers values (1), (5)")
 
     def configure(self, model, step=None, given_up=""):
         for name, table in model.tables.items():
-            lines = "".join(",".join(row) + "\n" for row in (table.columns, *(n * len(table.columns) for n in "27")))
-            (file := self.folder / f"{name}.csv").write_text(lines)
-            os.utime(file, (0, crc32(lines.encode()) // 4))  # going back restores the file
+            table.write_file(self.folder, name)
         base, table = next(iter(model.tables.items()))
         measures = {"total": {"sum": "misspelt" if step == "model" else [*table.columns][-1]}}
         tables = {name: each.describe(name) for name, each in model.tables.items()}
+        tables[model.fed[1]] = {"columns": {"n": "int"}, "renamed-from": model.fed[0]}
         document = {
+            "app": {"name": "shop"},
+            "feeds": {
+                model.feed: {"table": model.fed[1], "directory": "inbox", "afterwards": "keep", "interval": "20ms"}
+            },
             "server": {"enabled": False, **({"prot": 1} if step == "setting" else {})},
             "sql": {"url": "sqlite:///shop.db", "databases": {"erp": {"url": "sqlite:///erp.db"}}},
             "database": {"path": "shop.duckdb", "threads": 1, "discard": given_up, "tables": tables},
@@ -139,32 +203,64 @@ class Shop:
             context, given_up = None, ""
             for _ in range(1 + gives_up):
                 attempt = self.configure(model, step, given_up).properties(ONLY_STORES).run()
+                self.predict()
                 try:
                     context = stack.enter_context(attempt)
+                    assert self.prediction.exit_code == 0, self.prediction.output
                     break
                 except Exception as error:
                     self.refusal = str(error.__cause__ or error)
                     assert EXPECTED.search(self.refusal), self.refusal
+                    is_foreseeable = "another service" not in self.refusal
+                    assert self.prediction.exit_code == is_foreseeable, (self.refusal, self.prediction.output)
                     if not (advice := re.search(r"--database\.discard=(\S+)", self.refusal)):
                         break
                     given_up = advice[1]
+                    assert advice[0] in self.prediction.output
             if context is not None:
-                self.forget(model, given_up.split(","))
-                self.check(context[Database])
+                self.rename(model)
+                self.check(model, context[Database], given_up.split(","))
             yield context
 
-    def forget(self, model, names):
-        reloaded = {name.lower() for name, each in model.tables.items() if each.source in ("if-changed", "on-start")}
-        self.values = {
-            (table, branch, column, value)
-            for table, branch, column, value in self.values
-            if {f"{table}.{column}", table if branch == "master" else f"{table}@{branch}"}.isdisjoint(names)
-            and not (branch == "master" and table.lower() in reloaded)
-        }
+    def predict(self):
+        def read_stored():
+            return {file: file.read_bytes() for file in self.folder.glob("shop.duckdb*")}
 
-    def check(self, database):
+        before = read_stored()
+        with chdir(self.folder):
+            self.prediction = CliRunner().invoke(program, ["config", "check", "--data"])
+        assert read_stored() == before
+
+    def list_predicted(self, action):
+        return {table.lower() for table in re.findall(rf"^(\S+) +{action} ", self.prediction.stdout, re.MULTILINE)}
+
+    def rename(self, model):
+        tables = {table.former_name.lower(): name for name, table in model.tables.items()}
+        columns = {
+            (name, old): new
+            for name, table in model.tables.items()
+            for new, old in table.former_columns.items()
+            if new in table.columns
+        }
+        renamed = set()
+        for former, branch, column, value in self.values:
+            table = tables.get(former.lower(), former)
+            renamed.add((table, branch, columns.get((table, column), column), value))
+        self.values = renamed
+
+    def check(self, model, database, given_up):
+        """Check that only values are gone that a reload or a name has given up, and that the dry run has said so."""
         declared = {name.lower() for name in database.tables}
-        assert {each for each in self.values if each[0].lower() in declared} - read_values(database) == set()
+        reloaded = {name.lower() for name, table in model.tables.items() if table.source in ("if-changed", "on-start")}
+        lost = {value for value in self.values if value[0].lower() in declared} - read_values(database)
+        for table, branch, column, _ in lost:
+            names = {f"{table}.{column}", table if branch == "master" else f"{table}@{branch}"}
+            assert names & {*given_up} or (branch == "master" and table.lower() in reloaded), self.prediction.output
+        losing = {table.lower() for table, *_ in lost}
+        assert losing <= self.list_predicted("lose"), self.prediction.output
+        if not any(given_up):
+            assert losing == self.list_predicted("lose"), self.prediction.output
+        self.values -= lost
 
     def write(self, context):
         database = context[Database]
@@ -177,6 +273,11 @@ class Shop:
             database.commit([Insert(name, [row])], branch=branch)
             self.values |= {(name, branch, *each) for each in row.items()}
         self.values |= {each for each in read_values(database) if each[1] == "frozen"}
+        self.fed.append(next(self.numbers))
+        (self.folder / "inbox" / f"{self.fed[-1]}.csv").write_text(f"n\n{self.fed[-1]}\n")
+        fed = f"FROM {self.model.fed[1]} ORDER BY n"
+        wait_until(lambda: (self.fed[-1],) in database.query(fed), 60)  # the earlier files come first
+        assert database.query(fed) == [(number,) for number in self.fed]
         self.placed.append(next(self.numbers))
         context[Messages].publish(OrderPaid(number=0))  # only failed starts have listened to this one
         context[Messages].publish(OrderPlaced(number=self.placed[-1]))
@@ -193,18 +294,44 @@ def read_values(database):
         cells = (each for row in rows for each in zip(database.tables[table].columns, row, strict=True))
         return {(table, branch, column, value) for column, value in cells if value is not None}
 
-    places = [*itertools.product(database.tables, ["master", *database.branches])]
+    tables = [name for name in database.tables if not name.startswith("fed")]
+    places = [*itertools.product(tables, ["master", *database.branches])]
     return database.submit_job(lambda cursor: set().union(*(read(cursor, *each) for each in places))).result()
 
 
-@pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=pytest.mark.soak if seed else pytest.mark.slow) for seed in range(100)]
-)
+def make_harmless_edits(shop, edited, is_first):
+    """Make several harmless edits at once. Their start succeeds, and only an earlier change can cost values."""
+    outdated = re.findall(r"table (\S+) keeps (?:its|the) rows", shop.prediction.stderr)
+    for kind in HARMLESS:
+        if is_first or shop.chance.random() < 0.6:
+            edit_harmlessly(edited, shop.chance, f"name{next(shop.numbers)}", kind)
+    if shop.chance.random() < 0.5:
+        edited.fed = edited.fed[1], f"fed{next(shop.numbers)}"
+    with shop.run(edited) as context:
+        assert context is not None or outdated, shop.refusal
+    if context is not None:
+        shop.model = edited
+        always_reloaded = {name.lower() for name, table in edited.tables.items() if table.source == "on-start"}
+        assert shop.list_predicted("lose") <= always_reloaded or outdated, shop.prediction.output
+
+
+def mark_seed(seed):
+    if seed == 0:
+        return pytest.param(seed, marks=pytest.mark.slow)
+    return pytest.param(seed, marks=pytest.mark.acceptance if seed < 10 else pytest.mark.soak)
+
+
+@pytest.mark.parametrize("seed", [*map(mark_seed, range(100))])
 def test_edits_lose_nothing_that_was_not_given_up_by_name(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(subscriptions, "FRESH_S", 0.0)  # no other process has to learn of new listeners
+    announce(tmp_path / "starters", "sql", monkeypatch)
     shop = Shop(tmp_path, seed)
     chance, before = shop.chance, None
-    for number, step in enumerate(["runner", None, *chance.sample([*STEPS, *[None] * 3], 8), "end"]):
+    steps = [*chance.sample([*STEPS, *[None] * 3], 8), "harmless", "harmless"]
+    chance.shuffle(steps)
+    if seed == 0:  # the only one in every run of the suite
+        steps = ["model", "lifecycle"]
+    for number, step in enumerate(["harmless", "runner", None, *steps, "end"]):
         with shop.run(shop.model) as context:
             assert context is not None, shop.refusal
             if before is not None:  # the last start has failed
@@ -215,8 +342,13 @@ def test_edits_lose_nothing_that_was_not_given_up_by_name(tmp_path, monkeypatch,
         if step == "end":
             break
         edited = copy.deepcopy(shop.model)
-        if number < 2:  # every history has the worst edit: first given up in a start that fails, and then not
-            edited.tables["orders"].source, gives_up = "sql", number == 0
+        if step == "harmless":
+            make_harmless_edits(shop, edited, is_first=number == 0)
+            before = None
+            continue
+        if number < 3:  # every history has the worst edit: first given up in a start that fails, and then not
+            next(iter(edited.tables.values())).source = "sql"
+            gives_up = number == 1
         else:
             gives_up = chance.random() < 0.5
             for _ in range(chance.randint(1, 2)):

@@ -1,0 +1,242 @@
+"""The dry run of `af config check --data`: the start of the database and its cubes, on a copy of the stored data."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from datetime import UTC
+from pathlib import Path
+
+from app_framework._internal.clock import Clock
+from app_framework._internal.files.disk import LostFileError
+from app_framework.boot import ApplicationContext
+from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.graph.definition import Definition, is_ours
+from app_framework.boot.units.blocking import OpenApplication
+from app_framework.cli.failures import CommandError
+from app_framework.database.autoconfigure import DatabaseOpener, add_query_columns, find_keep_problems, list_tables
+from app_framework.database.database import Database, core_of
+from app_framework.database.errors import DatabaseError, DatabaseLockedError, DiskFullError, ModelError, ModelProblem
+from app_framework.database.loading.rehearsal import list_uncertain
+from app_framework.database.loading.start_plan import PlanStep, RefusedStartError, StartPlan, format_rows
+from app_framework.database.loading.trial_copy import copy_database
+from app_framework.database.model.parts import TablePlacer
+from app_framework.database.model.quoting import quote
+from app_framework.database.model.retention_period import parse_retention_period
+from app_framework.database.model.schema import Reference, Table
+from app_framework.database.model.table_queries import TableQueries
+from app_framework.database.properties import DatabaseProperties
+from app_framework.database.stored_file import ROLE
+from app_framework.olap.builder.admission import admit_models
+from app_framework.olap.builder.partial_check import PartialCheck
+from app_framework.olap.catalog import CubeSource
+from app_framework.olap.execution.external_engine import OutsideTables
+from app_framework.olap.manager import Manager
+from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition
+from app_framework.olap.model.reader import read_model
+from app_framework.olap.modeler import catalog_problems
+from app_framework.olap.properties import OlapProperties
+
+
+@dataclass(slots=True)
+class Prediction:
+    """The result of a dry run."""
+
+    steps: list[PlanStep] = field(default_factory=list)  # at least one for each table
+    warnings: list[str] = field(default_factory=list)
+    refusal: Exception | None = None  # the error with which the start would end
+
+
+class DryRun:
+    """Makes the start's own steps and checks on a copy, so that it changes nothing.
+
+    Args:
+        context: the checked application.
+        components: the same application, which creates the beans of tables and cubes on demand.
+    """
+
+    def __init__(self, context: ApplicationContext, components: OpenApplication) -> None:
+        self._context = context
+        self._components = components
+        self._properties = context.environment.bind(DatabaseProperties)
+        self._tables: Sequence[Table] = ()
+        self._plan = StartPlan()
+        self._sizes: dict[str, str] = {}  # by table, the description of its rows after the start
+
+    def predict(self) -> Prediction:
+        """Return what the next start would do.
+
+        Raises:
+            CommandError: the stored data cannot be compared now.
+        """
+        if not all(map(is_ours, self._list_definitions(Database))):
+            raise CommandError(
+                "The application opens its own Database, so its stored data cannot be compared with the configuration.",
+                "Run the command without --data.",
+            )
+        prediction = Prediction()
+        with tempfile.TemporaryDirectory(prefix="af-dry-run-") as folder, _collect_warnings() as warnings:
+            original = Path(self._properties.path)
+            copy = Path(folder) / "copy" / original.name
+            try:
+                asyncio.run(self._start(Path(folder), copy))
+            except LostFileError as error:
+                texts = (text.replace(str(copy), str(original)) for text in (error.description, error.action))
+                prediction.refusal = LostFileError(*texts)
+            except DatabaseLockedError as error:
+                raise _explain_lock(original, error) from error
+            except DiskFullError as error:
+                raise CommandError(
+                    f"The dry run works on a copy of {original} in {tempfile.gettempdir()}, where the disk is too full:"
+                    f" {error.reason}.",
+                    "Free some space there, or name a folder on another disk in the environment variable TMPDIR.",
+                ) from error
+            except DatabaseError as error:
+                error.path = str(original)
+                error.reason = error.reason.replace(str(copy), str(original))
+                prediction.refusal = error
+            except ModelError as error:
+                self._add_refusals(error)
+                prediction.refusal = error
+        prediction.warnings = [warning.replace(str(copy), str(original)) for warning in dict.fromkeys(warnings)]
+        if self._plan.ended_versions and prediction.refusal is None:
+            prediction.warnings.append(self._plan.ended_versions)
+        if prediction.refusal is None or self._plan.steps:
+            prediction.steps = [*self._list_steps()]
+        return prediction
+
+    async def _start(self, folder: Path, copy: Path) -> None:
+        properties = self._properties
+        app = self._context.environment.bind(AppProperties)
+        path = properties.path
+        if isinstance(path, Path):
+            copy.parent.mkdir()
+            copy_database(path, copy)
+        app._open_inventory().copy_to(folder, ROLE, Path(path), copy)
+        await self._read_tables()
+        opener = DatabaseOpener(
+            properties,
+            app.model_copy(update={"data_dir": folder}),
+            self._components.get(Clock),  # type: ignore[type-abstract]
+            self._context.node_name,
+            self._components.get(list[Reference]),
+        )
+        with await opener.open(self._tables, copy if isinstance(path, Path) else path) as database:
+            self._plan = core_of(database).plan
+            if problems := find_keep_problems(properties, database):
+                raise ModelError(problems)
+            self._check_cubes(database, opener.references)
+            self._count_rows(database)
+
+    async def _read_tables(self) -> None:
+        """Declare the tables as the start does. Those that copy a database which it may migrate can be pending."""
+        tables = self._tables = list_tables(self._properties, self._components.get(list[Table]))
+        queries: list[TableQueries] = []
+        if any(table._mirrored == "engine" for table in tables):
+            outside = self._components.get(list[OutsideTables])
+            queries += [found for found in outside if isinstance(found, TableQueries)]
+        if any(table._mirrored == "sql" for table in tables) and self._has_sql():
+            from app_framework.sql.autoconfigure import preview_queries  # needs the starter sql
+
+            async with preview_queries(self._context, self._components) as preview:
+                known = await add_query_columns(tables, [*queries, preview])
+            tables = [replace(table, _is_pending=table.name in preview.unknown) for table in known]
+        else:
+            tables = [*await add_query_columns(tables, queries)]
+        self._tables = tables
+        for placer in self._components.get(list[TablePlacer]):
+            self._tables = placer.place(tables)
+
+    def _list_definitions(self, kind: type) -> list[Definition]:
+        return [definition for definition in self._context.definitions.values() if definition.satisfies(kind)]
+
+    def _has_sql(self) -> bool:
+        conditions = self._context.conditions
+        return "sql" in conditions and conditions["sql"].matched
+
+    def _check_cubes(self, database: Database, references: Sequence[str | Reference]) -> None:
+        managers = self._list_definitions(Manager)
+        if not managers or not all(map(is_ours, managers)):  # the application's own may build cubes in another way
+            return
+        properties = self._context.environment.bind(OlapProperties)
+        model = read_model(properties.schemas, properties.catalogs)
+        cubes = [*model.cubes, *self._components.get(list[CubeDefinition])]
+        if pending := [table.name for table in self._tables if table._is_pending]:
+            PartialCheck(cubes).run(database, list_uncertain(pending, references))
+            return
+        problems: list[ModelProblem] = []
+        if not self._list_definitions(CubeSource):  # only a node knows the cubes of sources
+            catalogs = [*model.catalogs, *self._components.get(list[CatalogDefinition])]
+            problems = catalog_problems(catalogs, [cube.name for cube in cubes])
+        outside = next(iter(self._components.get(list[OutsideTables])), None)
+        admit_models(cubes, database, outside=outside, known=problems)
+
+    def _count_rows(self, database: Database) -> None:
+        """Count the rows that each table has after the start, and those that `keep` deletes then."""
+        core = core_of(database)
+
+        def count(rows: str) -> int:
+            return core.look_up(lambda cursor: cursor.count(f"SELECT count(*) FROM {rows}"))  # noqa: S608 - quoted
+
+        for name in database.tables:
+            self._sizes[name] = format_rows(count(quote(name)))
+        today = core.clock.now().astimezone(UTC).date()
+        for name, table in self._properties.tables.items():
+            for column, period in table.keep.items():
+                first = parse_retention_period(period).days(today)[0]
+                if expired := count(f"{quote(name)} WHERE {quote(column)} < '{first}'"):
+                    self._plan.add(name, "lose", f"{format_rows(expired)} before {first}, as `keep` says")
+
+    def _add_refusals(self, error: ModelError) -> None:
+        if isinstance(error, RefusedStartError):
+            self._plan = error.plan
+        refused = {step.table for step in self._plan.steps if step.action == "refuse"}
+        for table in self._tables:
+            for problem in error.problems:
+                if table.name not in refused and problem.path[: len(table.path)] == table.path:
+                    self._plan.add(table.name, "refuse", problem.message.splitlines()[0].partition(". ")[0].rstrip("."))
+
+    def _list_steps(self) -> Iterator[PlanStep]:
+        declared = {table.name: table for table in self._tables}
+        for name in dict.fromkeys([*declared, *(step.table for step in self._plan.steps)]):
+            steps = [step for step in self._plan.steps if step.table == name]
+            actions = {step.action for step in steps}
+            if "refuse" in actions:
+                steps = [step for step in steps if step.action == "refuse"]
+            elif name in declared and declared[name]._is_pending:
+                yield PlanStep(
+                    name, "reload", "not checked, because the start first migrates the database of its query"
+                )
+            elif name in declared and not actions & {"create", "reload"}:
+                yield PlanStep(name, "keep", self._sizes.get(name, "its rows"))
+            yield from steps
+
+
+def _explain_lock(path: Path, error: DatabaseLockedError) -> CommandError:
+    return CommandError(
+        f"The stored data cannot be compared, because {path} is in use by {error.owner or 'a running node'}.",
+        "Stop the node, and run this command again.\nOr restore its last backup into another file, with "
+        "'af restore ADDRESS --node NAME --into FILE', and add --database.path=FILE to this command.",
+    )
+
+
+@contextmanager
+def _collect_warnings() -> Iterator[list[str]]:
+    """Yield the list of the warnings that the framework logs inside the block, instead of showing them."""
+    warnings: list[str] = []
+
+    class Collector(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            warnings.append(record.getMessage())
+
+    logger = logging.getLogger("app_framework")
+    collector = Collector(logging.WARNING)
+    logger.addHandler(collector)
+    try:
+        yield warnings
+    finally:
+        logger.removeHandler(collector)

@@ -1,0 +1,160 @@
+"""`af config check --data` shows what a start would do to the stored tables, and changes nothing."""
+
+import json
+import logging
+import sqlite3
+from contextlib import chdir, closing, contextmanager
+
+import pytest
+
+from app_framework import Application
+from app_framework.database import Database, Insert
+from app_framework.testing import ContextRunner
+
+pytestmark = pytest.mark.slow
+PLAN = {"key": "id", "columns": {"id": "int", "zip": "text", "amount": "int"}}
+SALES = {"source": {"csv": "sales.csv", "reload": "if-changed"}}
+
+
+@pytest.fixture
+def configure(folder, af, installed):
+    installed("database", "olap")
+
+    def configure(summed="id", more=None, database=None, **tables):
+        schemas = {"Shop": {"base": next(iter(tables)), "cubes": {"shop": {"measures": {"total": {"sum": summed}}}}}}
+        database = {"path": "shop.duckdb", "threads": 1, "tables": tables, **(database or {})}
+        document = {"app": {"name": "shop"}, "database": database, "schemas": schemas, **(more or {})}
+        (folder / "application.yml").write_text(json.dumps(document))
+
+    return configure
+
+
+@pytest.fixture
+def runner(folder):
+    with chdir(folder.parent):  # a runner would keep the data of the current folder elsewhere
+        return ContextRunner.of(Application("shop")).directory(folder)
+
+
+@pytest.fixture
+def run_node(runner):
+    @contextmanager
+    def run_node():
+        with runner.run() as context:
+            yield context[Database]
+
+    return run_node
+
+
+@pytest.fixture
+def stored(folder, configure, run_node):
+    (folder / "sales.csv").write_text("id\n1\n")
+    configure(plan=PLAN, sales=SALES)
+    with run_node() as database:
+        database.commit([Insert("plan", [{"id": 1, "zip": "n/a", "amount": 5}]), Insert("sales", [{"id": 2}])])
+
+
+@pytest.fixture
+def check(folder, af):
+    def read_files():
+        return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+    def check(*arguments):
+        before = read_files()
+        result = af("config", "check", "--data", *arguments)
+        assert read_files() == before
+        return result.exit_code, " ".join(result.output.split())
+
+    return check
+
+
+def test_it_shows_each_effect(folder, stored, configure, check):
+    (folder / "sales.csv").write_text("id\n3\n4\n")
+    columns = {"id": "int", "zip": "text", "net": {"type": "text", "renamed-from": "amount"}}
+    configure(budget={"key": "id", "columns": columns, "renamed-from": "plan"}, sales=SALES, notes=PLAN)
+    code, output = check()
+    assert code == 0, output
+    assert (
+        "budget keep 1 row budget rename from 'plan' budget rename column 'amount' to 'net'"
+        " budget convert changed 'net' from integer to varchar"
+        " sales reload 2 rows from its source sales lose the reload drops 1 written row notes create an empty table"
+    ) in output
+
+
+def test_it_fails_with_the_refusal_of_the_start(stored, configure, check):
+    configure(plan={**PLAN, "columns": {**PLAN["columns"], "zip": "int"}}, sales=SALES)
+    code, output = check()
+    assert code == 1
+    assert "plan refuse it would drop values of column 'zip' in master sales keep" in output
+    assert "1 of its values, such as 'n/a'" in output
+    code, output = check("--database.discard=plan.zip")
+    assert code == 0
+    assert "plan lose values of column 'zip' in master" in output
+    configure("misspelt", plan=PLAN, sales=SALES)
+    code, output = check()
+    assert code == 1
+    assert "reaches no column 'misspelt'" in output
+
+
+def test_it_says_what_to_do_while_a_node_has_the_file(stored, run_node, af):
+    with run_node():
+        result = af("config", "check", "--data")
+    assert result.exit_code == 1
+    assert "Stop the node" in result.output
+
+
+def test_it_finds_a_lost_file_and_creates_none(folder, stored, check):
+    (folder / "shop.duckdb").unlink()
+    code, output = check()
+    assert code == 1
+    assert f"The file {folder / 'shop.duckdb'} is missing" in output
+
+
+def test_a_lost_path_is_named_by_the_dry_run_and_by_the_start(folder, stored, configure, check, run_node, caplog):
+    configure(database={"path": ":memory:"}, plan=PLAN)
+    named = f"written so far are in {folder / 'shop.duckdb'}"
+    assert named in check()[1]
+    caplog.clear()
+    with caplog.at_level(logging.WARNING), run_node():
+        assert named in caplog.text
+
+
+def test_it_reads_the_columns_of_queries_without_changing_or_creating_a_database(folder, configure, check, installed):
+    installed("database", "olap", "sql")
+    with closing(sqlite3.connect(folder / "erp.db")) as erp:
+        erp.execute("create table orders (id integer)")
+    (folder / "migrations").mkdir()
+    sql = {"url": "sqlite:///own.db", "databases": {"erp": {"url": "sqlite:///erp.db"}}}
+    orders = {"source": {"sql": "select * from orders", "database": "erp"}, "key": "id"}
+    own = {"source": {"sql": "select * from notes"}, "key": "id"}
+    configure(more={"sql": sql}, orders=orders, notes=own)
+    code, output = check()
+    assert code == 0, output
+    assert "orders create a copy of its source notes reload not checked" in output
+    configure("misspelt", more={"sql": sql}, orders=orders, notes=own)
+    assert "reaches no column 'misspelt'" in check()[1]
+
+
+def test_it_counts_the_rows_that_a_new_retention_deletes(configure, run_node, check):
+    log = {"columns": {"id": "int", "day": "date"}}
+    configure(log=log)
+    with run_node() as database:
+        database.commit([Insert("log", [{"day": "2001-01-01"}, {}])])
+    configure(log={**log, "keep": {"day": "last 7 days"}})
+    assert "log lose 1 row before" in check()[1]
+
+
+@pytest.mark.parametrize(
+    "renamed", [{"renamed-from": "old"}, {"columns": {"id": {"type": "int", "renamed-from": "number"}}}]
+)
+def test_a_table_with_a_replicated_log_cannot_be_renamed(configure, check, runner, installed, renamed):
+    installed("messaging", "cluster", "database", "olap")
+    distribution = {
+        "data-cubes": {"shop": {"application": "shop"}},
+        "placement": {"plan": {"nodes": ["shop"], "copies": "all"}},
+    }
+    configure(more={"distribution": distribution}, plan=PLAN | renamed)
+    code, output = check()
+    assert code == 1
+    assert "plan refuse table 'plan' has a replicated log" in output
+    assert "Keep the old names" in output
+    assert "has a replicated log" in runner.fails().description
