@@ -24,6 +24,7 @@ from app_framework.database.errors import DatabaseError, DatabaseLockedError, Di
 from app_framework.database.loading.rehearsal import list_uncertain
 from app_framework.database.loading.start_plan import PlanStep, RefusedStartError, StartPlan, format_rows
 from app_framework.database.loading.trial_copy import copy_database
+from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.parts import TablePlacer
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.retention_period import parse_retention_period
@@ -147,6 +148,8 @@ class DryRun:
             tables = [replace(table, _is_pending=table.name in preview.unknown) for table in known]
         else:
             tables = [*await add_query_columns(tables, queries)]
+        for selection in self._components.get(list[FileSelection]):
+            tables = [*selection.select(tables)]
         self._tables = tables
         for placer in self._components.get(list[TablePlacer]):
             self._tables = placer.place(tables)
