@@ -90,10 +90,14 @@ class OpenedState:
 
     def move_aside(self) -> None:
         """Rename the files of the earlier work, if it is to be ignored."""
-        if self._is_fresh:
-            for file in filter(Path.exists, (self.views, self.model.path)):
+        if not self._is_fresh:
+            return
+        for file in filter(Path.exists, (self.views, self.model.path)):
+            if file.read_bytes().strip(b"[]\n"):  # an empty file must not replace the work that was moved earlier
                 self.moved.append(file.with_name(f"{file.name}.previous"))
                 rename_over(file, self.moved[-1])
+        if self._find_predecessor():  # otherwise the next start would copy its work again
+            self.model.update({})
 
     def _list_known_tables(self) -> Iterator[KnownTable]:
         for key, value in self.entries.items():
@@ -116,13 +120,19 @@ class OpenedState:
             opened.tables[place] = replace(table, columns=texts | dict(table.columns))
 
     def _inherit(self) -> None:
-        """Copy the work for the same files without the last ones of a series.
+        """Copy the work of the predecessor, unless these files have their own."""
+        own = self.views, self.model.path
+        if not any(map(Path.exists, own)) and (earlier := self._find_predecessor()):
+            with suppress(OSError):  # storing the next correction reports it
+                for source, target in zip(earlier, own, strict=True):
+                    if source.exists():
+                        replace_file(target, source.read_bytes())
+
+    def _find_predecessor(self) -> tuple[Path, Path] | None:
+        """Return the stored work for the same files without the newest ones of a series.
 
         A shell replaces `sales/*.csv` by the names of the files, so the same command has one more argument each month.
         """
-        own = self.views, self.model.path
-        if any(map(Path.exists, own)) or len(self._names) < 2:
-            return
         series = {name: DataFile(name, "csv", None).series for name in self._names if not is_remote(name)}
         sizes = Counter(series.values())
         parts = [name for name in series if sizes[series[name]] > 1 and Path(name).is_file()]
@@ -130,11 +140,8 @@ class OpenedState:
         for count in range(1, min(len(parts), SERIES_MAX + 1)):
             earlier = _locate_files([name for name in self._names if name not in parts[:count]])
             if any(map(Path.exists, earlier)):
-                with suppress(OSError):  # storing the next correction reports it
-                    for source, target in zip(earlier, own, strict=True):
-                        if source.exists():
-                            replace_file(target, source.read_bytes())
-                return
+                return earlier
+        return None
 
 
 def restoring_configuration(state: OpenedState) -> type:

@@ -69,7 +69,10 @@ async def restructure(
     if not main_table:
         present = application.cube.definition.base
         best = await database.submit_job(
-            lambda reader: choose_main_table(reader, study.roles, references), INFERENCE_S_MAX
+            lambda reader: choose_main_table(
+                ConvertingReader(reader, study.conversions, database), study.roles, references
+            ),
+            INFERENCE_S_MAX,
         ).wait()
         is_new = present in reach_tables(references, best) - reach_tables(application.references, best)
         main_table = best if is_new else present

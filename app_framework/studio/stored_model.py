@@ -169,8 +169,10 @@ class StoredModel(OpenedModel):
             elif kind == "join":
                 is_newly_declared = names[0] in self._declared and not value["was_declared"]
                 wanted["unjoin"] += [] if is_newly_declared else {names[0]} & joins
-            elif kind == "main_table" or (kind == "guessed_main_table" and value != main_table):
+            elif kind == "main_table":
                 wanted["mainTable"] = value
+            elif kind == "guessed_main_table" and value != main_table and not model.main_table:
+                wanted.setdefault("mainTable", value)
             elif kind == "main_date":
                 wanted["mainDate"] = value
             elif kind == "own":

@@ -82,7 +82,7 @@ class WarningFinder:
         own = {join.table.name for join in model.joins.joins.values()}
         others = {*in_cubes} - own
         of_files = [warning for warning in self.files.warnings if others.isdisjoint(warning.tables)]
-        outside = self._describe_outside(model.joins.base.name, in_cubes, inferred)
+        outside = self._describe_outside(in_cubes, inferred)
         return [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
 
     def _read_conversion(self, table: str, column: str, text: str) -> str:
@@ -98,7 +98,7 @@ class WarningFinder:
             raise ModelError([ModelProblem(path, "INVALID_EXPRESSION", str(error))]) from None
 
     def _describe_outside(
-        self, main: str, in_cubes: Collection[str], inferred: InferredApplication | None
+        self, in_cubes: Collection[str], inferred: InferredApplication | None
     ) -> Iterator[ModelWarning]:
         files = self.files.list_files()
         names = [*files]
@@ -108,10 +108,10 @@ class WarningFinder:
             if name in in_cubes:
                 continue
             origin = f" ({join_names(files[name])})" if name in files else ""
-            text = f"the table {name}{origin} is not in the cube, because no join leads to it from {main}"
+            text = f"the table {name}{origin} is not in the cube, because no join leads to it from the main table"
             if inferred is not None:
-                text += ". Join it, or choose it as the main table, in Edit model"
-            yield ModelWarning("outside", text, (name, main))
+                text += ". To see it, add a join or choose another main table in Edit model"
+            yield ModelWarning("outside", text, (name,))
 
     def _check(
         self, reader: Reader, model: CubeModel, sources: Mapping[str, str], inferred: InferredApplication | None
@@ -214,11 +214,11 @@ def _describe_unreached(
         rows = int(str(reader.rows(f"SELECT count(*) FROM {tree.source(name)}")[0][0]))
         if reached < rows:
             amounts = [role.column.name for role in roles[name].having(Use.SUM)]
-            verb = "is" if rows - reached == 1 else "are"
-            text = f"{rows - reached:,} of the {rows:,} rows of {name} {verb} not in the cube, because no row of {main}"
-            text += f" refers to {'it' if rows - reached == 1 else 'them'}"
+            verb, pronoun = ("is", "it") if rows - reached == 1 else ("are", "them")
+            text = f"{rows - reached:,} of the {rows:,} rows of {name} {verb} not in the cube"
+            text += f", because no row of the main table refers to {pronoun}"
             if amounts:
-                text += f". Totals of {join_names(amounts)} leave {'it' if rows - reached == 1 else 'them'} out"
+                text += f". Totals of {join_names(amounts)} leave {pronoun} out"
             yield ModelWarning("joins", text, (main, name), is_minor=not amounts and 2 * reached >= rows)
 
 
@@ -226,11 +226,10 @@ def _describe_unmatched(
     model: CubeModel, joins: Sequence[Join], counts: Mapping[Path, _JoinCounts]
 ) -> Iterator[ModelWarning]:
     """Yield a warning for each join that finds nothing for some rows, as after a new product was sold."""
-    main = model.joins.base.name
     for join in joins:
         if unmatched := counts[join.path].unmatched:
             assert join.reference is not None
-            subject = f"1 row of {main} has" if unmatched == 1 else f"{unmatched:,} rows of {main} have"
+            subject = "1 row of the cube has" if unmatched == 1 else f"{unmatched:,} rows of the cube have"
             text = f"{subject} a value of {', '.join(join.reference.source_columns)} that is not in {join.table.name}"
             measures = [caption for caption, part in _list_aggregates(model) if join.path in part.joins]
             if measures:
@@ -244,7 +243,7 @@ def _describe_repeated_sums(model: CubeModel, counts: Mapping[Path, _JoinCounts]
         if path in counts and counts[path].matched > counts[path].reached:
             table = model.joins.joins[path].table.name
             text = (
-                f"{caption} counts a row of {table} once for each row of {model.joins.base.name} that refers to it."
+                f"{caption} counts a row of {table} once for each row of the main table that refers to it."
                 " To count it once, use `per` with the level of its key"
             )
             yield ModelWarning("joins", text, _list_tables(model, path))

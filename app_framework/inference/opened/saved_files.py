@@ -147,7 +147,7 @@ def _is_folder(location: str) -> bool:
 def _list_expected(location: str) -> list[str]:
     """Return the local data files of a location, including those in the folders of a folder."""
     if _is_folder(location):
-        return list_folder(Path(unescape(location)).resolve())
+        return [*map(locate_file, list_folder(Path(unescape(location))))]
     return _expand(location) if is_pattern(location) else []
 
 

@@ -220,6 +220,8 @@ def test_the_work_follows_a_pattern_that_the_shell_has_expanded(folder: Path, op
     opened("2024-01.csv", visit=lambda client: correct(client, own={"Double": {"formula": "2 * amount"}}))
     write_month(folder / "2024-02.csv", 2)
     assert read(opened, "2024-01.csv", "2024-02.csv", visit=lambda client: query(client, "Double"))[1] == [[126]]
+    opened("2024-01.csv", "2024-02.csv", "--fresh")
+    assert "Restored" not in opened("2024-01.csv", "2024-02.csv")
     (folder / "products.csv").write_text(PRODUCTS)
     assert "Restored" not in opened("2024-01.csv", "products.csv")
 
@@ -254,7 +256,7 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
         "1 row of products.csv is skipped (skip-totals)",
         "The table staff (staff.csv) is not in the cube",
         "1 of the 3 rows of products is not in the cube",
-        "Stock counts a row of products once for each row of data",
+        "Stock counts a row of products once for each row of the main table",
     ]
 
     def check(client: httpx.Client, expected: list[str]) -> None:
@@ -278,7 +280,8 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     (data / "products.csv").write_text("product,price,units_in_stock\nTea,2,5\n")
     with run_saved(folder / "shop") as client:
         check(
-            client, [causes[2], "10 rows of data have a value of product that is not in products, so Stock", causes[4]]
+            client,
+            [causes[2], "10 rows of the cube have a value of product that is not in products, so Stock", causes[4]],
         )
 
 

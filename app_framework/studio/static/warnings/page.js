@@ -1,7 +1,7 @@
 // Shows the warnings of opened files above the numbers of a page.
 import { drawWarnings, readWarnings } from "./list.js";
 
-const place = document.querySelector("[data-warnings]");
+const place = /** @type {HTMLElement} */ (document.querySelector("[data-warnings]"));
 let latest = 0; // the number of the last request, whose response is the one to show
 
 const show = async () => {

@@ -10,20 +10,22 @@ const makeLine = (table, { column, inferred, chosen }, name) => {
   const others = Object.entries(CHOICES).filter(([type]) => type !== inferred || type === chosen);
   const select = makeSelect(`Type of ${name}`, [["", `${INFERRED[inferred]} (inferred)`], ...others], chosen ?? "");
   const read = () => (select.value === (chosen ?? "") ? [] : [{ table, column, type: select.value || null }]);
-  return { read, element: el("li", { class: "column-type" }, el("span", {}, name), select) };
+  return { read, element: el("li", { class: "column-type" }, el("span", {}, column), select) };
 };
 
 // Returns the choice of each column's type, and a function that reads what has changed.
 export const makeTypeChoices = ({ tables, main_table: mainTable }) => {
   const ordered = [...tables].sort((first, second) => Number(second.name === mainTable) - Number(first.name === mainTable));
-  const lines = ordered.flatMap(({ name, types }) => types.filter(({ inferred }) => inferred !== "other").map((type) => makeLine(name, type, tables.length > 1 ? `${name}.${type.column}` : type.column)));
+  const groups = ordered.map(({ name, types }) => ({ name, own: types.filter(({ inferred }) => inferred !== "other").map((type) => makeLine(name, type, tables.length > 1 ? `${name}.${type.column}` : type.column)) }));
+  const lines = groups.flatMap(({ own }) => own);
+  const lists = groups.flatMap(({ name, own }) => [tables.length > 1 && el("p", { class: "type-table" }, name), el("ul", { "aria-label": `Column types of ${name}` }, own.map(({ element }) => element))]);
   const corrected = tables.flatMap(({ types }) => types.filter(({ chosen }) => chosen)).length;
   const read = () => {
     const types = lines.flatMap((line) => line.read());
     return types.length ? { types } : {};
   };
   const heading = el("summary", {}, corrected ? `Column types (${corrected} corrected)` : "Column types");
-  return { read, element: el("details", {}, heading, el("ul", { "aria-label": "Column types" }, lines.map(({ element }) => element))) };
+  return { read, element: el("details", {}, heading, lists) };
 };
 
 const PATHS = new RegExp(`(?:${TOKENS.source})(?:\\.(?:${TOKENS.source}))*(?:\\s*\\()?`, "giu");
