@@ -222,3 +222,14 @@ def test_the_pages_of_a_declared_cube_share_a_new_measure(chromium: Browser, tmp
         page.get_by_test_id("to-pivot").click()
         page.locator("[data-pivot][data-ready]").wait_for()
         expect(pivot.field("Twice")).to_be_visible()
+
+
+@pytest.mark.slow
+def test_a_cube_without_a_main_date_still_offers_its_dates(client: httpx.Client) -> None:
+    dates = read_overview(client)["dates"]
+    change(client, mainDate="(none)")
+    page = read_overview(client)
+    assert page["dates"] == []
+    assert page["other_dates"] == dates
+    change(client, mainDate=dates[1]["name"])
+    assert read_overview(client)["dates"] == dates[::-1]

@@ -496,6 +496,10 @@ def digest_model(model: CubeModel, *more: object) -> str:
     text = f"{__version__}{_write_parts((model, more), {})}"
     if model.definition is not None and model.definition.calendars is not None:
         text += repr(sorted(model.definition.calendars))
+    if model.definition is not None:
+        parts = [(level.name, level.part) for level in model.definition.levels if level.part]
+        if parts or not model.definition.trends:  # they decide which dates pages and relative filters have
+            text += repr((parts, model.definition.trends))
     if model._aliases or model._time_zone:
         text += repr((model._aliases, model._time_zone))
     return blake2b(text.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
