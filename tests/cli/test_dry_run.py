@@ -143,6 +143,21 @@ def test_it_counts_the_rows_that_a_new_retention_deletes(configure, run_node, ch
     assert "log lose 1 row before" in check()[1]
 
 
+def test_a_column_that_assigns_rows_to_nodes_keeps_its_kind_of_type(folder, configure, check, runner, installed):
+    installed("messaging", "cluster", "database", "olap")
+    (folder / "sales.csv").write_text("id,n\n" + "".join(f"{key},1\n" for key in range(20)))
+    placement = {"sales": {"nodes": ["shop", "other"], "copies": 1}}
+    more = {"distribution": {"placement": placement}}
+    sales = {"source": {"csv": "sales.csv"}, "key": "id"}
+    configure("n", more, sales=sales)
+    with runner.run():
+        pass
+    configure("n", more, sales={**sales, "columns": {"id": "text"}})
+    assert "its rows would belong to other nodes" in check()[1]
+    configure("n", more, sales={**sales, "columns": {"n": "decimal(4,2)"}})
+    assert check()[0] == 0
+
+
 @pytest.mark.parametrize(
     "renamed", [{"renamed-from": "old"}, {"columns": {"id": {"type": "int", "renamed-from": "number"}}}]
 )

@@ -94,6 +94,18 @@ def test_the_setting_can_follow_a_start_that_has_created_the_new_name(start, cap
         assert database.query("FROM budget ORDER BY ALL") == [(1, 11), (2, 20)]
 
 
+def test_a_source_that_breaks_the_transaction_is_the_only_problem_of_a_start_with_renames(start, tmp_path):
+    before = fill(start(OLD))
+    (tmp_path / "broken.parquet").write_bytes(b"PAR1" + bytes(100) + b"PAR1")
+    broken = Table("broken", Source.of(parquet=tmp_path / "broken.parquet"))
+    for tables in ((NEW, broken), (broken, NEW)):
+        with pytest.raises(ModelError) as raised:
+            start(*tables)
+        assert [problem.code for problem in raised.value.problems] == ["SOURCE_UNREADABLE"]
+    with start(OLD) as database:
+        assert read(database, "plan") == before
+
+
 def test_two_columns_with_values_are_not_merged(start):
     with start(replace(OLD, columns={**OLD.columns, "net": "int"})) as database:
         database.commit([Insert("plan", [{"id": 1, "amount": 1, "net": 2}])])
