@@ -333,7 +333,7 @@ class _Builder:
         levels = {self._name(f"{column.name}_{part}"): part for part in parts}
         document: dict[str, object] = {"date": text, "levels": levels}
         members = next((count for count in (span.years, span.months, span.days) if count > 1), 24)
-        if span.years == 2 and "month" in parts:  # two rows show little
+        if (span.years == 2 or column.retains_months) and "month" in parts:  # two rows show little
             level = {
                 "expression": f"date_trunc('month', {_write_operand(text)})",
                 "caption": "Month",

@@ -69,6 +69,7 @@ class ColumnProfile:
     # Of dates.
     grain: Grain = "day"  # the finest part that differs
     date_format: str = ""  # the format if the dates are texts
+    retains_months: bool = False  # whether views may use the level of months that it had while it spanned two years
 
     @property
     def words(self) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from typing_extensions import override
 
 from app_framework.inference.corrections import CorrectionError
-from app_framework.inference.opened.column_types import list_number_uses, list_text_columns, retain_uses
+from app_framework.inference.opened.column_types import list_text_columns, list_uses, retain_uses
 from app_framework.inference.opened.model_file import Entries, EntryKey, ModelFile, ModelFileError
 from app_framework.inference.opened.opened_files import ModelWarning
 from app_framework.inference.own_fields import describe_field
@@ -112,7 +112,7 @@ class StoredModel(OpenedModel):
         return {**super().describe(), "is_stored": not self._failure, "skipped": len(self._skipped)}
 
     async def _restore_guesses(self, entries: Entries, manager: Manager) -> None:
-        """Give numbers their earlier uses, and the model the settings of fields that other main tables have."""
+        """Give columns their earlier uses, and the model the settings of fields that other main tables have."""
         inferred = self._model.inferred
         study = inferred._study
         assert study is not None
@@ -231,8 +231,8 @@ class StoredModel(OpenedModel):
             }
         assert inferred._study is not None
         for table in (inferred._study.guessed or inferred._study).roles:
-            if table.profile.name == inferred.cube.definition.base:
-                entries |= {("use", table.profile.name, name): use for name, use in list_number_uses(table).items()}
+            uses = list_uses(table, is_main=table.profile.name == inferred.cube.definition.base)
+            entries |= {("use", table.profile.name, name): use for name, use in uses.items()}
         return entries
 
 

@@ -35,6 +35,8 @@ ColumnKey = tuple[str, str]
 
 REASON = "its type was corrected in the Studio"
 _LASTING_USES = (Use.SUM, Use.MEAN, Use.LEVEL, Use.FLAG, Use.ID)
+_MONTHS = "months"
+"""The use of a date that spans two years, and therefore has a level with the months of both."""
 _NAME = r'"(?:[^"]|"")*"|[^\W\d]\w*'
 _TOKEN = re.compile(
     rf"""'(?:[^']|'')*'|(?i:\bAS\s+\w+)|\d[\w.]*|(?P<path>(?:{_NAME})(?:\.(?:{_NAME}))*)(?P<call>\s*[('])?"""
@@ -73,19 +75,30 @@ def describe_type(role: ColumnRole) -> str:
     return role.column.kind
 
 
-def list_number_uses(table: TableRoles) -> dict[str, str]:
-    """Return the uses of the numbers of a table. With more rows, they could be guessed differently."""
-    roles = (role for role in table.having(*_LASTING_USES) if role.column.is_number)
-    return {role.column.name: role.role.name.lower() for role in roles if role.reason != SPREADSHEET_DATE}
+def list_uses(table: TableRoles, *, is_main: bool) -> dict[str, str]:
+    """Return the uses of the columns of a table whose fields could have other names with more rows."""
+    uses = {}
+    for name, role in table.roles.items():
+        column = role.column
+        if role.role is Use.DATE:
+            first, last = (str(end)[:4] for end in (column.low, column.high))
+            if column.retains_months or (first.isdecimal() and last == f"{int(first) + 1:04}"):
+                uses[name] = _MONTHS
+        elif is_main and column.is_number and role.role in _LASTING_USES and role.reason != SPREADSHEET_DATE:
+            uses[name] = role.role.name.lower()
+    return uses
 
 
 def retain_uses(study: TableStudy, uses: Mapping[ColumnKey, str]) -> TableStudy:
-    """Return a study in which numbers have their earlier uses, so that their fields keep the names that views know."""
+    """Return a study in which columns have their earlier uses, so that their fields keep the names that views know."""
     tables = []
     for table in study.roles:
         roles = dict(table.roles)
         for name, role in table.roles.items():
-            use = Use.__members__.get(uses.get((table.profile.name, name), "").upper())
+            earlier = uses.get((table.profile.name, name), "")
+            if earlier == _MONTHS and role.role is Use.DATE:
+                roles[name] = replace(role, column=replace(role.column, retains_months=True))
+            use = Use.__members__.get(earlier.upper())
             if use in (Use.LEVEL, Use.FLAG) and role.role not in (Use.LEVEL, Use.FLAG):
                 use = Use.LEVEL if role.column.distinct <= LEVEL_MEMBERS_MAX else Use.ID
             elif use in (Use.LEVEL, Use.FLAG):

@@ -207,11 +207,13 @@ def test_every_kind_of_correction_is_restored_unless_the_start_is_fresh(folder: 
 
 
 def test_a_view_keeps_its_fields_although_more_rows_suggest_others(folder: Path, opened: Open) -> None:
-    """With three values, the column is a level. With many, it would be an average."""
-    (folder / "a1.csv").write_text("floor,amount\n2,4\n" + "".join(f"{2 + row % 3},1\n" for row in range(30)))
+    """With many values, `floor` would be an average. Over three years, the date would lose its level of months."""
+    rows = "".join(f"{2 + row % 3},{2023 + row % 2}-03-{1 + row % 9:02}\n" for row in range(30))
+    (folder / "a1.csv").write_text(f"floor,day\n{rows}")
     opened(".", visit=save_view)
-    (folder / "a2.csv").write_text("floor,amount\n" + "".join(f"{row * row},2\n" for row in range(30)))
-    assert "levels    Floor" in opened(".")
+    (folder / "a2.csv").write_text("floor,day\n" + "".join(f"{row * row},2025-01-05\n" for row in range(30)))
+    found = read(opened, ".", visit=lambda client: query(client, "a1", levels=["day_months"], where={"floor": 3}))[1]
+    assert [count for _, count in found] == [5, 5]
     assert "Average floor" in opened(".", "--fresh")
 
 
