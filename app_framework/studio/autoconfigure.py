@@ -11,6 +11,7 @@ from app_framework.boot import (
     AddressBound,
     ApplicationContext,
     ConditionContext,
+    Environment,
     Outcome,
     auto_configuration,
     bean,
@@ -127,12 +128,17 @@ class StudioAutoConfiguration:
         )
 
     @bean(on_condition(has_opened_files))
-    async def saved_files(self, opened: OpenedProperties, database: DatabaseProperties) -> OpenedFiles:
+    async def saved_files(
+        self, opened: OpenedProperties, database: DatabaseProperties, environment: Environment
+    ) -> OpenedFiles:
         """Today's files of each table."""
         from app_framework.inference.opened.saved_files import find_saved_files
         from app_framework.studio.cube_warnings import log_file_warnings
 
-        files = await asyncio.to_thread(find_saved_files, database.declared(), opened.files, opened.columns)
+        # Cubes name tables in many places, such as lookups and trees, so any mention counts as a use.
+        mentions = str([environment.get("schemas", None), database.references, opened.conversions])
+        unused = [name for name in opened.columns if name not in mentions]
+        files = await asyncio.to_thread(find_saved_files, database.declared(), opened.files, opened.columns, unused)
         log_file_warnings(files)
         return files
 

@@ -55,7 +55,8 @@ class OpenedFiles(FileSelection):
 
     @override
     def select(self, tables: Sequence[Table]) -> Sequence[Table]:
-        return [self._narrow(table) for table in tables]
+        without_files = self.patterns.keys() - self.tables.keys()
+        return [self._narrow(table) for table in tables if table.name not in without_files]
 
     @override
     @contextmanager

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
@@ -25,7 +25,10 @@ SECTION = "opened"
 
 
 def find_saved_files(
-    tables: Sequence[Table], locations: Sequence[str], columns: Mapping[str, Sequence[str]]
+    tables: Sequence[Table],
+    locations: Sequence[str],
+    columns: Mapping[str, Sequence[str]],
+    unused: Collection[str] = (),
 ) -> OpenedFiles:
     """Return the files of some tables.
 
@@ -33,9 +36,10 @@ def find_saved_files(
         tables: the declared tables.
         locations: the folders and patterns whose files are all expected in some table.
         columns: for the tables that take only the fitting files of their patterns, the columns of those files.
+        unused: the tables that nothing else refers to. They are left out once their files are gone.
 
     Raises:
-        ModelError: no file fits one of these tables.
+        ModelError: no file fits one of the other tables.
     """
     sources = {table.name: table.source for table in tables if table.source is not None}
     _check_names(columns, sources)
@@ -46,6 +50,9 @@ def find_saved_files(
     read = {table.name: table for table in tables if table.name in sources}
     for name, found in finder.match_patterns(groups).items():
         groups[name] = sorted({*groups[name], *found}, key=lambda file: file.name)
+        if not groups[name] and name in unused:
+            del read[name]
+            continue
         if not groups[name]:
             text = f"no file of table {name!r} has its columns: {', '.join(columns[name])}."
             raise ModelError([ModelProblem((*read[name].path, "source", sources[name].format), "SOURCE_MISSING", text)])
@@ -53,11 +60,11 @@ def find_saved_files(
     patterns = {name: sources[name].files for name in columns}
     files = OpenedFiles(read, {name: group for name, group in groups.items() if group}, locations, patterns)
     used = {file.path for group in groups.values() for file in group}
-    if unused := sorted(expected - used):
+    if unread := sorted(expected - used):
         names = shorten_paths(expected)
-        subject = "fits no table, so it is" if len(unused) == 1 else "fit no table, so they are"
+        subject = "fits no table, so it is" if len(unread) == 1 else "fit no table, so they are"
         hint = "The files of a table need its columns, its format, and a path that its source matches"
-        text = f"{join_names(names[path] for path in unused)} {subject} not read. {hint}"
+        text = f"{join_names(names[path] for path in unread)} {subject} not read. {hint}"
         files.warnings.append(ModelWarning("files", text))
     files.check_files()
     return files

@@ -14,6 +14,7 @@ import httpx
 import pytest
 import xlsxwriter
 
+from app_framework.boot.lifecycle import ComponentCreationError
 from app_framework.testing import ContextRunner
 from tests.cli.commands.opened_files import opened as opened
 from tests.studio.shop import AUTO
@@ -279,12 +280,18 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     assert files[0] == {"table": "data", "names": ["2024-01 (1).csv", "2024-01.csv"]}
 
     (data / "2024-01 (1).csv").unlink()
+    (data / "staff.csv").unlink()
     (data / "products.csv").write_text("product,price,units_in_stock\nTea,2,5\n")
     with run_saved(folder / "shop") as client:
         check(
             client,
-            [causes[2], "10 rows of the cube have a value of product that is not in products, so Stock", causes[4]],
+            ["10 rows of the cube have a value of product that is not in products, so Stock", causes[4]],
         )
+
+    (data / "products.csv").unlink()
+    with pytest.raises(ComponentCreationError) as refusal, run_saved(folder / "shop"):
+        pass
+    assert "no file of table 'products' has its columns" in str(refusal.value.__cause__)
 
 
 def test_warnings_reveal_nothing_to_users_who_may_not_read_the_rows(folder: Path, opened: Open) -> None:
