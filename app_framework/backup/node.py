@@ -161,6 +161,10 @@ class NodeBackups:
         with blame_backup(f"{kind}/{name}"):
             return list(await self.find_source(kind, name).restore(name, files, facts) or ())
 
+    async def _replace_rows(self, kind: str, name: str, files: Sequence[Path], table: str) -> list[str]:
+        with blame_backup(f"{kind}/{name}"):
+            return list(await self.find_source(kind, name)._replace_rows(name, files, table))
+
 
 def _check_name(kind: str, name: str) -> None:
     """Refuse a name that cannot be that of a folder."""

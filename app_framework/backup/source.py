@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, ClassVar
 
+from app_framework.errors import UserError
+
 KIND = re.compile(r"[a-z][a-z0-9_-]{0,62}")
 SQLITE = "sql-main"
 """The kind of the SQLite database of ``sql.url``."""
@@ -96,6 +98,10 @@ class BackupSource(ABC):
     def estimate_size(self, name: str) -> int:
         """Return about how many bytes a full backup has, so that it does not fill the disk; 0 if that is unknown."""
         return 0
+
+    async def _replace_rows(self, name: str, files: Sequence[Path], table: str) -> Sequence[str]:
+        """Give a written table, or all for ``*``, the rows in the backup of a log, and return notes."""
+        raise UserError(f"{self.kind}/{name} is not the log of written tables, so it replaces nothing.")
 
     async def _check_majority(self) -> None:
         """Raise `ServiceUnavailableError` if the names may be incomplete, because the cluster cannot decide."""

@@ -120,7 +120,7 @@ def target_of(backup: Backup, new_name: str | None) -> str:
     return new_name or backup.name
 
 
-def restore(client: Client, repository: BackupRepository, backup: Backup, name: str) -> list[str]:
+def restore(client: Client, repository: BackupRepository, backup: Backup, name: str, replaced: str = "") -> list[str]:
     """Send a backup, and those on which it builds, to a node, which makes a new thing of them.
 
     Args:
@@ -128,6 +128,7 @@ def restore(client: Client, repository: BackupRepository, backup: Backup, name: 
         repository: the repository.
         backup: the backup.
         name: the name of the new thing.
+        replaced: for the backup of a log, the written table that gets its rows instead, or ``*``.
 
     Returns:
         Notes about the result for the user.
@@ -143,8 +144,9 @@ def restore(client: Client, repository: BackupRepository, backup: Backup, name: 
                     while piece := file.read(PIECE_BYTES):
                         yield piece
 
+    query = f"?replace={quote(replaced, safe='')}" if replaced else ""
     try:
-        with client.stream("PUT", _path(backup.kind, name), body()) as parts:
+        with client.stream("PUT", _path(backup.kind, name) + query, body()) as parts:
             found, _ = _read_result(client, parts)
     except InterruptedTransferError:
         raise InterruptedRestoreError from None

@@ -287,8 +287,8 @@ class AsyncCube:
                 columns. A row replaces the one with the same key.
             node: the node for facts whose member has no owner yet, and for rows of ``local-tables``.
             branch: the branch to change.
-            idempotency_key: identifies the write, if you send it again yourself. It then counts once. The table must
-                have ``copies: all`` and no source.
+            idempotency_key: identifies the write, if you send it again yourself. It then counts once. A query cube
+                takes it only for a table with ``copies: all`` and no source.
 
         Raises:
             ProblemError: if nothing was written, for example with the code ``NO_OWNER``.
@@ -308,10 +308,12 @@ class AsyncCube:
         return await self._write(CubeWrite(table, None, json_value(where), node, branch, idempotency_key))
 
     async def _write(self, write: CubeWrite) -> CubeCommit:
-        if write.key and not write.counts_once(await self._access.describe(self.name)):
+        if write.key and not (
+            (cube := await self._access.describe(self.name)).get("idempotent") or write.counts_once(cube)
+        ):
             raise UserError(
-                f"`idempotency_key` is for master of a table without a source that has `copies: all`. A write to"
-                f" {write.table!r} in {write.branch!r} would count each time."
+                f"Cube {self.name!r} takes no `idempotency_key` for {write.table!r}, because it is a query cube or its"
+                " node runs an earlier release. The write would count each time."
             )
         return await self._access.write(self.name, write)
 

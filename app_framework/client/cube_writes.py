@@ -44,8 +44,9 @@ class CubeWrite:
     key: str = ""  # the idempotency key that the caller has chosen
 
     def counts_once(self, cube: Mapping[str, Any]) -> bool:
-        """Return whether the cube with a description knows a repetition of this write by its key."""
-        return self.branch == "master" and self.table in cube.get("placement", {}).get("logged", ())
+        """Return whether every node of the cube with a description knows a repetition of this write by its key."""
+        is_logged = self.table in cube.get("placement", {}).get("logged", ())
+        return is_logged and (self.branch == "master" or bool(cube.get("idempotent")))
 
     @property
     def is_long(self) -> bool:

@@ -64,10 +64,10 @@ from app_framework.database.loading.setting_checks import check_files, check_set
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.parts import TablePlacer
-from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
+from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table, is_logged
 from app_framework.database.model.table_queries import MigrationDue, TableQueries
 from app_framework.database.properties import DatabaseProperties
-from app_framework.database.retention import Retention, RowRetention, check_retention_column
+from app_framework.database.retention import LoggedRetention, Retention, RowRetention, check_retention_column
 
 if TYPE_CHECKING:
     from app_framework.database.loading.rehearsal import Rehearsal
@@ -312,7 +312,9 @@ class DatabaseAutoConfiguration:
             raise ModelError(problems)
         return TableRetentions(
             [
-                RowRetention(name, column, period, database, properties.confirm_date)
+                (LoggedRetention if is_logged(database.tables[name]) else RowRetention)(
+                    name, column, period, database, properties.confirm_date
+                )
                 for name, table in properties.tables.items()
                 for column, period in table.keep.items()
             ],

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar, cast
@@ -14,12 +15,14 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitNews
+from app_framework.database.commits.commit_log import CommitLog, Sender
 from app_framework.database.commits.commit_queue import CommitQueue, InlineCommitQueue
 from app_framework.database.commits.compression import FIRST_QUERY_S, Compression
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.request import CommitRequest, RejectsRecorder, check_few_rows
+from app_framework.database.commits.request_keys import RequestKey
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
 from app_framework.database.engine.memory_guard import MemoryGuard
@@ -27,6 +30,7 @@ from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.database.engine.scratch import Scratch
 from app_framework.database.engine.stream import RowStream
 from app_framework.database.errors import (
+    BranchConflictError,
     DatabaseError,
     EngineLostError,
     ModelError,
@@ -45,11 +49,12 @@ from app_framework.database.model.schema import Reference, TableSchema, is_logge
 from app_framework.database.model.source import Source
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.history import UNCHANGED, DataView
-from app_framework.database.versions.receipt import Receipt
+from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import META, Branch, Ledger
+from app_framework.errors import UserError
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
@@ -105,6 +110,8 @@ class DatabaseCore:
             branches_max=limits.branches_max,
             rejects=Rejects(rejects, limits.rejects_bytes_max, limits.rejected_rows_max) if rejects else None,
         )
+        self.log: CommitLog | None = None  # None without logged tables, and early in the start
+        self.discarded: Sequence[str] = ()  # the names in `database.discard`
         self.streams: set[RowStream] = set()
         self.commits = (
             InlineCommitQueue(engine, self.writer)
@@ -148,6 +155,8 @@ class DatabaseCore:
         self.writer.is_provisional = start.is_provisional
         for table, rows in start.loaded_rows.items():
             self.compression.count_rows(table, rows)
+        if start.branches and any(map(is_logged, self.tables.values())):
+            self.writer.logged_branches = self.look_up(lambda cursor: Receipts(cursor).read_logged_branches())
 
     def record_opening(self, opened_ms: int) -> None:
         """Record the time at which the database was opened. Later versions have larger numbers."""
@@ -213,6 +222,7 @@ class DatabaseCore:
         def confirm(cursor: Cursor) -> None:
             if self.writer.is_provisional:
                 self.writer.confirm_loads(cursor)
+                Receipts(cursor).record_discarded_copies(self.discarded)
                 self.review_origin(cursor)
             self.widenings = []
 
@@ -281,14 +291,85 @@ class DatabaseCore:
                 self._catalog = self.engine.cursor()
             return job(self._catalog)
 
-    def admit_write(self, tables: Sequence[str], branch: str) -> None:
-        """Take note of a commit that no source could replay, before it is submitted.
+    def find_log(self, tables: Collection[str], branch: str, on_error: OnError = "refuse") -> CommitLog | None:
+        """Return the log if a commit to some tables goes there, and None if this node makes it.
+
+        Raises:
+            UserError: the log cannot take the commit.
+        """
+        if self.log is None or not self.log.takes(tables, branch):
+            return None
+        if on_error != "refuse":
+            raise UserError(
+                f"Table {min(tables)!r} is replicated, so it takes all rows or none. Leave out `on-error`, and correct"
+                " the rows that the refusal names."
+            )
+        return self.log
+
+    def submit_write(
+        self,
+        changes: Sequence[Change],
+        *,
+        branch: str = MASTER,
+        on_error: OnError = "refuse",
+        timeout_s: float | None = None,
+        receipt: Receipt | None = None,
+        new_version: bool = False,
+        key: RequestKey | None = None,
+    ) -> PendingResult[Commit]:
+        """Submit a commit that no source could replay, to the log or to the writer of this node.
 
         Raises:
             ReadOnlyTableError: only its source changes one of the tables.
         """
+        tables = [change.table for change in changes]
+        if self.log is not None:
+            self.writer.check(changes, "refuse")
+        if log := self.find_log(tables, branch, on_error):
+            assert key is None, "requests with a key send their body to the log"
+            seconds = timeout_s or self.limits.commit_timeout_s
+            return log.submit_commit(changes, branch, receipt, new_version=new_version, timeout_s=seconds)
         self.writer.check_writable(tables, branch)
         self.written.update({*tables} & self.tables.keys() - self.writer.read_only.keys())
+        return self.submit_request(CommitRequest(changes, on_error, branch, receipt, new_version, key=key), timeout_s)
+
+    def create_branch(
+        self, name: str, base: int | None, *, follow: bool, sender: Sender | None = None
+    ) -> PendingResult[Branch]:
+        """Create a branch in the log if that is possible, and otherwise on this node."""
+        here = partial(self.create_node_branch, name, base, follow=follow)
+        return self.log.create_branch(name, sender, here, follow=follow) if self.log and base is None else here()
+
+    def create_node_branch(self, name: str, base: int | None, *, follow: bool = False) -> PendingResult[Branch]:
+        """Create a branch that only this node has."""
+        return self.submit_commit_job(lambda cursor: self.writer.create_branch(cursor, name, base, follow=follow))
+
+    def delete_branch(self, name: str, sender: Sender | None = None) -> PendingResult[Branch]:
+        """Remove a branch from the log, or from this node."""
+
+        def delete(cursor: Cursor) -> Branch:
+            if name in self.writer.logged_branches:
+                raise BranchConflictError(name, "it is logged. Delete it when this node has joined its cluster")
+            branch = self.writer.delete_branch(cursor, name)
+            self.review_origin(cursor)
+            return branch
+
+        here = partial(self.submit_commit_job, delete)
+        return self.log.delete_branch(name, sender, here) if self.log else here()
+
+    def fast_forward(self, name: str, expected: int | None, sender: Sender | None = None) -> PendingResult[Branch]:
+        """Apply a branch to master, in the log or on this node."""
+        here = partial(self.submit_commit_job, lambda cursor: self.writer.fast_forward(cursor, name, expected))
+        return self.log.fast_forward(name, expected, sender, here) if self.log else here()
+
+    def read_receipts(self, source: str) -> PendingResult[list[Receipt]]:
+        """Return the receipts of a source on this node, without those in the log."""
+
+        def read(cursor: Cursor) -> list[Receipt]:
+            self.snapshots.prepare_ledger()
+            return Receipts(cursor).of(source)
+
+        return self.submit_job(read)
 
     def review_origin(self, cursor: Cursor) -> None:
         """Find out whether sources hold everything that a listed file has now. Call this inside a job of the writer."""
@@ -298,12 +379,6 @@ class DatabaseCore:
         is_derived = not self.snapshots.branches and RowOrigins(cursor).is_derived(self._sourceless, logged)
         # While a start can be undone, the file also has what that start has discarded.
         self._set_derived(is_derived=is_derived and (self.is_derived or not self.writer.is_provisional))
-
-    def delete_branch(self, cursor: Cursor, name: str) -> Branch:
-        """Remove a branch. Call this inside a job of the writer."""
-        branch = self.writer.delete_branch(cursor, name)
-        self.review_origin(cursor)
-        return branch
 
     def note_cube_write(self, table: str, branch: str) -> None:
         """Take note of a commit that was made through a cube."""
@@ -327,9 +402,10 @@ class DatabaseCore:
         receipt: Receipt | None = None,
         new_version: bool = False,
         record_rejects: RejectsRecorder | None = None,
+        key: RequestKey | None = None,
     ) -> PendingResult[Commit]:
         """Submit changes that every copy of a table gets, such as those of its source. The table may be read-only."""
-        request = CommitRequest(changes, on_error, branch, receipt, new_version, record_rejects, is_copy=True)
+        request = CommitRequest(changes, on_error, branch, receipt, new_version, record_rejects, is_copy=True, key=key)
         return self.submit_request(request, timeout_s)
 
     def submit_request(self, request: CommitRequest, timeout_s: float | None) -> PendingResult[Commit]:

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework.database.commits.commit_listener import CommitListener
-from app_framework.database.commits.request import CommitRequest
 from app_framework.database.core import DatabaseCore
 from app_framework.database.engine.absent_tables import refuse_absent_tables
 from app_framework.database.engine.inline import InlinePool
@@ -42,7 +42,7 @@ from app_framework.database.reading.small_file import plain_rows
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.database_copy import DatabaseCopy, write_copy
 from app_framework.database.versions.history import UNCHANGED, DataView, LastChanges
-from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.receipt import Receipt
 from app_framework.database.versions.version import Branch, milliseconds
 from app_framework.errors import near_matches
 
@@ -146,6 +146,7 @@ class Database:
                 database = cls(engine, *loaded, limits, clock, Path(rejects) if rejects else None, pool)
                 core = core_of(database)
                 core.adopt_start(start, opened_ms, ledger)
+                core.discarded = given_up
                 if not provisional:
                     core.log_loads()
                     core.begin_compression()
@@ -313,9 +314,7 @@ class Database:
         Raises:
             BranchConflictError, VersionGoneError: raised by the result if the branch cannot be created.
         """
-        return self._core.submit_commit_job(
-            lambda cursor: self._core.writer.create_branch(cursor, name, base, follow=follow)
-        )
+        return self._core.create_branch(name, base, follow=follow)
 
     def delete_branch(self, name: str) -> PendingResult[Branch]:
         """Remove a branch. Wait for the result.
@@ -323,7 +322,7 @@ class Database:
         Raises:
             NoSuchBranchError: raised by the result if there is no such branch.
         """
-        return self._core.submit_commit_job(lambda cursor: self._core.delete_branch(cursor, name))
+        return self._core.delete_branch(name)
 
     def fast_forward(self, name: str, expected: int | None = None) -> PendingResult[Branch]:
         """Apply the changes of a branch to master in one commit. Wait for the result.
@@ -336,7 +335,7 @@ class Database:
             BranchConflictError: raised by the result if master has changed since the branch was created, or the branch
                 has another version.
         """
-        return self._core.submit_commit_job(lambda cursor: self._core.writer.fast_forward(cursor, name, expected))
+        return self._core.fast_forward(name, expected)
 
     def read(self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER) -> T:
         """Run statements that all read one version, while commits go on. Call this inside a job.
@@ -421,10 +420,14 @@ class Database:
 
         If `new_version`, it becomes a version even if no row has changed.
         """
-        changes = tuple(changes)
-        self._core.admit_write([change.table for change in changes], branch)
-        request = CommitRequest(changes, on_error, branch, receipt, new_version)
-        return self._core.submit_request(request, timeout_s)
+        return self._core.submit_write(
+            tuple(changes),
+            branch=branch,
+            on_error=on_error,
+            timeout_s=timeout_s,
+            receipt=receipt,
+            new_version=new_version,
+        )
 
     def commit(
         self,
@@ -437,7 +440,8 @@ class Database:
     ) -> Commit:
         """Change tables in one transaction, which becomes a version. This blocks the calling thread.
 
-        Readers are never delayed. They see all changes of a commit or none.
+        Readers are never delayed. They see all changes of a commit or none. A commit to tables with `copies: all` and
+        no source is replicated to all their nodes. In the event loop, await `submit_commit(...).wait()` for those.
 
         Args:
             changes: the changes, in their order.
@@ -487,12 +491,8 @@ class Database:
 
     def receipts(self, source: str) -> PendingResult[list[Receipt]]:
         """Return the receipts of commits from a source. Wait for the result."""
-
-        def read(cursor: Cursor) -> list[Receipt]:
-            self._core.snapshots.prepare_ledger()
-            return Receipts(cursor).of(source)
-
-        return self.submit_job(read)
+        here = partial(self._core.read_receipts, source)
+        return self._core.log.read_receipts(source, here) if self._core.log else here()
 
     def exchange_promises(self, old: Set[ModelConstraint], new: Set[ModelConstraint], version: int) -> bool:
         """Replace constraints of the model. Commits that violate the new ones are refused from now on.

@@ -64,10 +64,9 @@ class Retention(ABC):
 
     async def could_spoil_start(self) -> bool:
         """Return whether a run could remove data that the previous configuration needs if this start fails."""
-        database = self._database
         if not self._core.found_version:
             return False
-        runs = await database.receipts(self._source).wait()  # a reload has removed those of its table
+        runs = await self._read_runs()  # a reload has removed those of its table
         return not runs or runs[-1].size != crc32(self._setting.encode())
 
     async def start(self) -> None:
@@ -86,6 +85,9 @@ class Retention(ABC):
     @abstractmethod
     async def _delete_before(self, first: date, receipt: Receipt) -> None:
         """Delete everything before a day, and commit the receipt of the run."""
+
+    async def _read_runs(self) -> list[Receipt]:
+        return await self._core.read_receipts(self._source).wait()
 
     async def _run_hourly(self, began: datetime) -> None:
         while True:
@@ -116,7 +118,7 @@ class Retention(ABC):
         """Return the reason to suspect that the clock is ahead; empty if there is none."""
         if self._confirmed is not None and abs(now.date() - self._confirmed) < LEAP_MAX:
             return ""
-        if runs := await self._database.receipts(self._source).wait():
+        if runs := await self._read_runs():
             last = datetime.fromisoformat(runs[-1].digest)
             return f"the last run was on {last.date()}" if now - last > LEAP_MAX else ""
         # Before the first run, only the data can contradict the clock.
@@ -157,6 +159,45 @@ class RowRetention(Retention):
 
     def _write_before(self, day: date) -> str:
         return f"{self._column} < '{day}'"  # the text gets the type of the column, and sessions are in UTC
+
+
+class LoggedRetention(RowRetention):
+    """Deletes the old rows of a replicated table for all nodes. Only the preferred appender does that."""
+
+    def __init__(self, table: str, column: str, period: str, database: Database, confirmed: date | None) -> None:
+        super().__init__(table, column, period, database, confirmed)
+        self._filtered = column
+
+    @override
+    async def could_spoil_start(self) -> bool:
+        return True
+
+    @override
+    async def start(self) -> None:
+        async def run() -> None:
+            await self._run_hourly(await self._run())
+
+        self._tasks.start(run(), "hourly run")  # the node may not have joined its cluster yet
+
+    @override
+    async def _run(self) -> datetime:
+        if self._core.log is not None and await self._core.log.is_preferred(self._table):
+            return await super()._run()
+        self.problem = ""
+        return self._clock.now().astimezone(UTC)
+
+    @override
+    async def _read_runs(self) -> list[Receipt]:
+        return await self._database.receipts(self._source).wait()
+
+    @override
+    async def _delete_before(self, first: date, receipt: Receipt) -> None:
+        family = self._database.tables[self._table].columns[self._filtered].type.family
+        bound = {"date": f"{first}", "timestamp": f"{first}T00:00:00", "zoned": f"{first}T00:00:00Z"}[family]
+        condition = Condition(self._write_before(first), _where={self._filtered: {"below": bound}})
+        commit = await self._database.submit_commit([Delete(self._table, condition)], receipt=receipt).wait()
+        if count := commit.rows[0]:
+            _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)
 
 
 def check_retention_column(

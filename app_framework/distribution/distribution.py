@@ -22,7 +22,6 @@ from app_framework._internal.features import ClusterFeatures
 from app_framework._internal.installation import STARTER, install_command
 from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.model.parts import explain_log
 from app_framework.database.model.schema import is_logged, placement_of, whole_copy_of
 from app_framework.distribution.copies.checks import check_copied_tables, check_local_tables
 from app_framework.distribution.copies.cluster_copies import ClusterCopies
@@ -60,7 +59,7 @@ if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.feeding.log_store import LogStore
     from app_framework.distribution.placement.editions import FollowedSource
-    from app_framework.distribution.written.cluster_logs import ClusterLogs
+    from app_framework.distribution.written.database_access import DatabaseAccess
     from app_framework.messaging.messengers import Messengers
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.cube_model import CubeModel
@@ -257,7 +256,6 @@ class Distribution(CubeSource):
             placed[cube.name] = self._placed.get(cube.name) or self._create_placed(cube)
             placed[cube.name].local = cube
         self._placed = placed
-        self._explain_logs()
         return {**placed, **self._take_over_copied(cubes, placed)}
 
     def _take_over_copied(self, cubes: Sequence[Cube], instead: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
@@ -488,27 +486,32 @@ class Distribution(CubeSource):
             unsourced=self._unsourced,
         )
         core_of(database).sources.compare_copies(comparison)
-        logs = self._create_logs(database)
-        return SharedTables(comparison, self._messengers.get(""), self._guard, logs, self._local_tables)
+        access = core_of(database).log = self._create_log(comparison, exempt)
+        return SharedTables(comparison, self._messengers.get(""), self._guard, access, self._local_tables)
 
-    def _create_logs(self, database: Database) -> ClusterLogs | None:
+    def _create_log(self, comparison: CopyComparison, local: Collection[str]) -> DatabaseAccess | None:
+        database = comparison.database
         if not (logged := [name for name, table in database.tables.items() if is_logged(table)]):
             return None
         if self._log_store is None:
             starter = f"{STARTER}documents"
             reason = f"without a source, it needs a log, which {starter} keeps: {install_command(starter)}"
             raise ModelError([refuse_table(name, reason) for name in logged])
-        from app_framework.distribution.written.cluster_logs import ClusterLogs  # it needs Arrow
+        from app_framework.distribution.written.cluster_log import ClusterLog  # it needs Arrow
+        from app_framework.distribution.written.database_access import DatabaseAccess
 
         assert self._messengers is not None, "the start reports it"
-        return ClusterLogs(self.node, database, self._log_store, self._messengers.get(""), self._guard, self.limits)
-
-    def _explain_logs(self) -> None:
-        """Let the refusal of a direct write to a table with a log name the route of one of its cubes."""
-        for name, cube in sorted(self._local.items(), reverse=True):
-            for table in tables_behind(cube.model, {}):
-                if table in cube.database.tables and is_logged(cube.database.tables[table]):
-                    core_of(cube.database).writer.explain_placement(table, explain_log(table, name))
+        messenger = self._messengers.get("")
+        log = ClusterLog(
+            self.node, database, self._log_store, messenger, self._guard, self.limits, comparison.read_others
+        )
+        from_files = core_of(database).file_sources.keys() - self._followed
+        can_freeze = all(
+            is_logged(table)
+            or (not table.parts and (name in from_files or (name in local and not placement_of(table))))
+            for name, table in database.tables.items()
+        )
+        return DatabaseAccess(log, can_freeze=can_freeze)
 
     def _describe_use(self) -> TableUse:
         """Return how cubes use the tables. The application itself divides the rows of declared data cubes."""

@@ -28,7 +28,8 @@ class DistributionHealth(HealthIndicator):
 
     UNKNOWN while one is not, while the consensus store is not available, or while the database cannot read the members
     of a data cube of this node: a restart would not help, and other queries are answered. OUT_OF_SERVICE when a query
-    cube was stopped. DOWN when a cube of this node cannot take part as it is declared. It is also UNKNOWN while results
+    cube was stopped. DOWN when a cube of this node cannot take part as it is declared, or no node can serve one of its
+    written tables. It is also UNKNOWN while results
     are marked, and while parts of a placed table have lost a copy. A data cube that was stopped, or is refused as a
     whole, is listed and does not change the state.
     """
@@ -52,6 +53,8 @@ class DistributionHealth(HealthIndicator):
         errors = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
         if distribution.troubles.keys() - distribution.waiting:
             return Health.down("; ".join(errors), **details)
+        if unserved := placement.list_unserved():
+            return Health.down(" ".join(unserved), **details)
         if errors:
             return Health.unknown(reason="; ".join(errors), **details)
         stopped = sorted(name for name, cube in distribution.query_cubes.items() if cube.state == "stopped")

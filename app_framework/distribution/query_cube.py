@@ -39,7 +39,7 @@ from app_framework.distribution.querying.query_planner import no_number
 from app_framework.distribution.querying.query_runner import QueryRunner
 from app_framework.distribution.shared.writer import SharedTables, SharedWriter
 from app_framework.distribution.trees.check import TreeCheck
-from app_framework.distribution.writing.branch_writer import BranchWriter
+from app_framework.distribution.writing.branch_writer import BranchWriter, await_announcements
 from app_framework.distribution.writing.cube_writer import CubeCommit, CubeWriter
 from app_framework.distribution.writing.forwarder import Forwarder
 from app_framework.distribution.writing.guard import WriteGuard
@@ -530,6 +530,9 @@ class QueryCube(FrameworkCube):
             return await BranchWriter(registry, change, caller).run()
         if registry.view.topology.gate.placement is None:
             return await SharedWriter(shared, self._list_own_tables()).change_branch(change, caller)
+        if shared.access and (versions := await shared.access.change_branch(change, caller)):
+            await await_announcements(registry, change, versions)
+            return versions
         async with shared.changing(change.name, needs_all=False):
             return await BranchWriter(registry, change, caller, shared.list_frozen(self._list_own_tables())).run()
 

@@ -90,7 +90,7 @@ class DirectoryFeed:
         await recognise_renamed_feeds([self], are_all=False)
         # If files are moved, only few committed ones are left, and those are simply read again.
         if self._rules.afterwards == "keep":
-            for receipt in await self._database.receipts(self.name).wait():
+            for receipt in await core_of(self._database).read_receipts(self.name).wait():
                 self._done[receipt.item] = (receipt.size, receipt.changed_ns)
         self._task = asyncio.create_task(self._run(), name=f"feed {self.name}")
 

@@ -222,6 +222,7 @@ class NodeCubeAccess(CubeAccess):
             return await self._write(cube, write)
 
     async def _write(self, cube: str, write: CubeWrite) -> CubeCommit:
+        from app_framework.database.commits.request_keys import RequestKey, digest_write, name_request
         from app_framework.database.database import core_of
         from app_framework.olap.execution.deletion import delete_where
         from app_framework.olap.execution.row_formats import RowFormatError, read_rows
@@ -238,7 +239,11 @@ class NodeCubeAccess(CubeAccess):
                 if write.format
                 else delete_where(table, json.loads(body, parse_float=Decimal))
             )
-            commit = await local.database.submit_commit([change], branch=write.branch).wait()
+            key = None
+            if write.key:
+                digest = digest_write(write.format, "", write.branch, body)
+                key = RequestKey(name_request(None, write.key), write.table, digest)
+            commit = await core_of(local.database).submit_write([change], branch=write.branch, key=key).wait()
         except RowFormatError as error:
             raise WriteRefusedError(f"The body {error.reason}.") from error
         core_of(local.database).note_cube_write(write.table, write.branch)

@@ -172,10 +172,10 @@ class TablesAutoConfiguration:
         self, databases: DocumentDatabases, tables: KeyedTables, database: Database, environment: Environment
     ) -> DocumentTables:
         """The tables that follow collections of documents or keyed tables."""
+        from app_framework._internal.log_names import is_log
         from app_framework.database.errors import ModelError, ModelProblem
         from app_framework.documents.tasks.table_feed import DocumentSource, DocumentTableFeed
         from app_framework.tables.feed import KeyedTableFeed, KeyedTableSource
-        from app_framework.tables.log_names import is_log
 
         feeds: list[TableFeed] = []
         for name, table in environment.bind(DatabaseProperties).tables.items():

@@ -23,6 +23,7 @@ from typing_extensions import override
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.log_names import LogName, is_hidden, is_log
 from app_framework._internal.text.json_text import parse
 from app_framework.client.errors import AnswerWarning
 from app_framework.client.tables import KEYS_BY_DEFAULT
@@ -54,7 +55,6 @@ from app_framework.tables.errors import (
     UnknownTableError,
 )
 from app_framework.tables.forwarding import ForwardingEngine
-from app_framework.tables.log_names import LogName, is_hidden, is_log
 from app_framework.tables.nodes import BEACON_S, BEACONS, IDLE_BEACON_S, Sizes, TableNodes
 from app_framework.tables.operations import OPERATIONS, PURGE, REQUEST_PREFIX, EntryRow, shown
 from app_framework.tables.owned_tables import OwnedTables

@@ -1,4 +1,4 @@
-"""Keeps the log of each written table in a hidden keyed table."""
+"""Keeps the log of the written tables in a hidden keyed table."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Any
 
 from typing_extensions import override
 
-from app_framework.database.feeding.log_store import LogStore
+from app_framework._internal.log_names import SHARED_LOG, LogName, name_log
+from app_framework.database.feeding.log_store import ALL_TABLES, LogStore
 from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.tables.access.checks import prepare_operation
 from app_framework.tables.errors import UnknownTableError
 from app_framework.tables.keyed_tables import KeyedTables
-from app_framework.tables.log_names import name_log
 from app_framework.tables.operations import RESTORING
 from app_framework.tables.record import TableSettings
 
@@ -23,8 +23,13 @@ _SETTINGS = TableSettings(copies=3, partitions=1)
 """With one partition, all keys can share a transaction."""
 
 
+def name_stored_log(table: str) -> LogName:
+    """Return the name of the keyed table with a log."""
+    return SHARED_LOG if table == ALL_TABLES else name_log(table)
+
+
 class KeyedLogStore(LogStore):
-    """The logs in the keyed tables of a cluster. The first reading creates one."""
+    """The logs in the keyed tables of a cluster."""
 
     def __init__(self, tables: KeyedTables) -> None:
         self._tables = tables
@@ -35,8 +40,15 @@ class KeyedLogStore(LogStore):
         return not self._tables._nodes.is_in_cluster
 
     @override
+    async def has_log(self, table: str, *, is_certain: bool = True) -> bool:
+        if is_certain:
+            with suppress(UnknownTableError):
+                await self._tables.find(name_stored_log(table))
+        return name_stored_log(table) in self._tables.records
+
+    @override
     async def read(self, table: str, keys: Sequence[str]) -> list[Any]:
-        if (name := name_log(table)) not in self._tables.records:
+        if (name := name_stored_log(table)) not in self._tables.records:
             with suppress(DatabaseExistsError):
                 await self._tables.create(name, _SETTINGS)
         restoring, *found = await self._run(table, [{"do": "get", "key": key} for key in (RESTORING, *keys)])
@@ -50,21 +62,26 @@ class KeyedLogStore(LogStore):
 
     @override
     async def list_keys(self, table: str, prefix: str, limit: int) -> list[str]:
-        keys, _ = await self._tables.keys(name_log(table), prefix=prefix, limit=limit, everywhere=True)
+        try:
+            keys, missing = await self._tables.keys(name_stored_log(table), prefix=prefix, limit=limit, everywhere=True)
+        except UnknownTableError:
+            return []
+        if missing:
+            raise ServiceUnavailableError(f"{', '.join(missing)} does not list the keys of its log")
         return [key for key, _ in keys]
 
     @override
     def count_copies(self, table: str) -> tuple[int, int]:
-        record = self._tables.records.get(name_log(table))
+        record = self._tables.records.get(name_stored_log(table))
         wanted = min(_SETTINGS.copies, len(self._tables._nodes.possible()))
         return len(record.partitions[0].active) if record else 0, wanted
 
     @override
     def describe_copy(self, table: str) -> str:
-        return self._tables._owned.describe_position(name_log(table))
+        return self._tables._owned.describe_position(name_stored_log(table))
 
     async def _run(self, table: str, operations: Sequence[Mapping[str, Any]]) -> Any:
         try:
-            return await self._tables.run(name_log(table), operations)
+            return await self._tables.run(name_stored_log(table), operations)
         except UnknownTableError:  # it had lost its only copy, and has just made way for its backup
             raise ServiceUnavailableError("its log was deleted") from None

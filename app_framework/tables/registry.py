@@ -17,6 +17,7 @@ from pathlib import Path
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.files.disk import replace_file
+from app_framework._internal.log_names import is_log
 from app_framework.cluster.errors import ConflictError, NoQuorumError
 from app_framework.cluster.store.deletions import (
     clear_revocation,
@@ -32,7 +33,6 @@ from app_framework.storage.unused_files import UnusedFiles
 from app_framework.tables.consensus_table import PREFIX as CONSENSUS_ENTRIES
 from app_framework.tables.engine import TableEngine
 from app_framework.tables.errors import UnknownTableError
-from app_framework.tables.log_names import is_log
 from app_framework.tables.nodes import TableNodes
 from app_framework.tables.partition import PartitionRecord
 from app_framework.tables.record import PREFIX, TableRecord, TableSettings

@@ -173,13 +173,21 @@ async def back_up(kind: OtherKind, name: str, request: Request, backups: Backups
 @answers(
     None, "ALREADY_EXISTS", "CONFLICT", "NO_QUORUM", "UNAVAILABLE", body_formats={BINARY: FILE}, formats={BINARY: FILE}
 )
-async def restore(kind: RestorableKind, name: str, request: Request, backups: Backups) -> Response:
+async def restore(
+    kind: RestorableKind,
+    name: str,
+    request: Request,
+    backups: Backups,
+    replace: Annotated[
+        str, Query(description="For the log of written tables: the table that gets the rows of the backup, or `*`.")
+    ] = "",
+) -> Response:
     """Restore a document database, a keyed table, or the metadata of distributed cubes.
 
     The body is a full backup and the incremental ones after it. An existing database or table has to be empty. `notes`
     in the response say what differs from the backup.
     """
-    if not await backups.is_free(kind, name):  # before everything is sent in vain
+    if not replace and not await backups.is_free(kind, name):  # before everything is sent in vain
         raise ItemExistsError(kind, name)
     body = _BackupBody(request)
     head = BackupHead.read(await body.line())
@@ -190,6 +198,8 @@ async def restore(kind: RestorableKind, name: str, request: Request, backups: Ba
             await body.save(path, file.size, file.sha256)
 
         async def work() -> dict[str, Any]:
+            if replace:
+                return {"kind": kind, "name": name, "notes": await backups._replace_rows(kind, name, files, replace)}
             return {"kind": kind, "name": name, "notes": await backups.restore(kind, name, files, head.facts)}
 
         return await _respond(work(), stack)

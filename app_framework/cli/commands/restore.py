@@ -34,6 +34,11 @@ EXAMPLE = "Example: af restore /backups/shop --database Shop --as Shop-yesterday
     help="Restore only this document database or keyed table. With --node, this SQLite database: sql for sql.url.",
 )
 @click.option("--as", "new_name", metavar="NAME", help="The name of the restored database.")
+@click.option(
+    "--replace",
+    is_flag=True,
+    help="Replace the rows of the written table that --database names, or of all. Later writes to them are lost.",
+)
 @click.option("--at", metavar="TIME", help="Point in time to restore. Default: the latest backup.")
 @click.option("--node", metavar="NAME", help="Write a database file of this node, without calling any node.")
 @click.option("--into", metavar="FILE", type=click.Path(path_type=Path), help="The new file, for --node.")
@@ -44,6 +49,7 @@ def command(
     address: str | None,
     wanted: str | None,
     new_name: str | None,
+    replace: bool,
     at: str | None,
     node: str | None,
     into: Path | None,
@@ -51,13 +57,16 @@ def command(
 ) -> None:
     """Restore backups at ADDRESS into a running node or cluster.
 
-    Existing data is never overwritten. A restored database is a new one: other nodes copy it, and no replica
-    of the former one takes part in it. After the loss of all machines, use `af run --restore-from` instead.
+    Without --replace, existing data is never overwritten. A restored database is a new one: other nodes copy it, and
+    no replica of the former one takes part in it. After the loss of all machines, use `af run --restore-from` instead.
     ADDRESS may also be a .db file that a node has kept, which its health names.
     """
     from app_framework.backup.source import choose_sql_kind
     from app_framework.cli.backups import of_name
+    from app_framework.cli.restored_rows import list_log_items, replace_rows
 
+    if replace and (new_name or node or into or (address and Path(address).is_file())):
+        raise CommandError("--replace changes a table of the running cluster.", "Leave out --as, --node and --into.")
     if new_name is not None and not re.fullmatch("[A-Za-z0-9_-]+", new_name):
         raise CommandError(f"{new_name!r} is not a valid database name.", "Use letters, digits, '-' and '_'.")
     if address and Path(address).suffix in (".db", ".renamed") and Path(address).is_file():
@@ -77,6 +86,10 @@ def command(
         return
     if new_name is not None and wanted is None:
         raise CommandError("--as requires --database.", "Add --database NAME.")
+    if replace:
+        logs = list_log_items(repository, wanted, None) or None
+        replace_rows(connection, _choose_backups(repository, installation, logs, until, connection), wanted, until)
+        return
     items = None if wanted is None else of_name(repository.names(), wanted)
     _restore(connection, _choose_backups(repository, installation, items, until, connection), wanted, new_name, until)
 
@@ -129,10 +142,12 @@ def _restore(
     *,
     is_file: bool = False,
 ) -> None:
+    from app_framework._internal.log_names import is_log
     from app_framework.backup.deletions import explain_deletion
     from app_framework.backup.history import describe_restore, find_gaps
     from app_framework.backup.source import is_file_kind
     from app_framework.cli.backups import is_free, of_name, restore, target_of, things_of
+    from app_framework.cli.restored_rows import REPLACE_HINT
     from app_framework.client import UnreachableError
 
     names = things_of(repository, until)
@@ -140,10 +155,9 @@ def _restore(
     chosen = restorable if wanted is None else of_name(restorable, wanted)
     if wanted is not None and not chosen:
         hint = did_you_mean(near_matches(wanted, [name for _, name in restorable]))
-        raise CommandError(
-            f"There is no backup of a database or table {wanted!r}.",
-            hint or f"List the backups: af backup list {quote_argument(repository.storage.address)}",
-        )
+        hints = [hint or f"List the backups: af backup list {quote_argument(repository.storage.address)}"]
+        hints += [REPLACE_HINT] if any(is_log(name) for _, name in restorable) else []
+        raise CommandError(f"There is no backup of a database or table {wanted!r}.", "\n".join(hints))
     existing = []
     failed = []
     with cluster_call(), connection.client() as client:
@@ -182,10 +196,15 @@ def _restore(
     descriptions = []
     actions = []
     if existing:
-        name = existing[0].partition("/")[2]
+        taken = [item.partition("/")[2] for item in existing]
         descriptions.append(f"Not restored, because they exist and have content: {', '.join(existing)}.")
-        which = "" if is_file else f"--database {quote_argument(name)} "
-        actions.append(f"Restore under another name: {which}--as {quote_argument(name)}-restored. Or delete it first.")
+        if name := next((name for name in taken if not is_log(name)), ""):
+            which = "" if is_file else f"--database {quote_argument(name)} "
+            actions.append(
+                f"Restore under another name: {which}--as {quote_argument(name)}-restored. Or delete it first."
+            )
+        if any(map(is_log, taken)):
+            actions.append(REPLACE_HINT)
     if failed:
         descriptions.append("\n".join(["Not restored, because of errors:", *failed]))
         actions.append("Fix the problem and run the command again. It restores only what is missing.")

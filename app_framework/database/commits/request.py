@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from app_framework.database.commits.key_index import has_rowids
+from app_framework.database.commits.request_keys import RequestKey
 from app_framework.database.commits.staging import RowReader
 from app_framework.database.model.changes import Change, Insert, OnError
 from app_framework.database.model.rejected_rows import RejectedRow
@@ -31,6 +32,7 @@ class CommitRequest:
     new_version: bool
     record_rejects: RejectsRecorder | None = None
     is_copy: bool = False  # whether a source could replay it
+    key: RequestKey | None = None  # lets it count once, however often it is submitted
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,19 +5,23 @@ from __future__ import annotations
 import threading
 import time
 from collections import ChainMap
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.checkpoints import IDLE_S, Checkpoints
 from app_framework.database.commits.commit_listener import CommitFeed, CommitNews
+from app_framework.database.commits.commit_log import LOGGED_TABLE
 from app_framework.database.commits.constraints import Constraints
 from app_framework.database.commits.history_check import is_guaranteed
 from app_framework.database.commits.key_index import KeyIndexes
+from app_framework.database.commits.replay import Replay
 from app_framework.database.commits.request import CheckedRows, CommitRequest
+from app_framework.database.commits.request_keys import KeyReusedError, RecentRequests, RequestKey
 from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.commits.transaction import Transaction
 from app_framework.database.errors import (
@@ -31,7 +35,6 @@ from app_framework.database.errors import (
 )
 from app_framework.database.model.changes import Change, Commit, Delete, OnError
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
-from app_framework.database.model.parts import explain_log
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema, is_elsewhere, is_logged, placement_of
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
@@ -57,12 +60,16 @@ class TransactionResult:
         effects: the changes of master's tables.
         of_branch: the changes of a branch's tables.
         is_copy: whether sources could replay all of it.
+        renewed: see `Replay`.
+        on_commit: called after the commit, before listeners get the news.
     """
 
     news: tuple[CommitNews, ...] = ()
     effects: Mapping[str, Effect] = field(default_factory=dict)
     of_branch: Mapping[str, Effect] = field(default_factory=dict)
     is_copy: bool = False
+    renewed: Collection[str] = ()
+    on_commit: Callable[[], None] = lambda: None
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +101,8 @@ class Writer:
         references: see above.
         constraints: the constraints of the model, which every commit must satisfy.
         feed: sends news of commits to listeners.
+        logged_branches: the id of each branch that belongs to the log. The mapping is replaced and never changed.
+        own_writes: for logged branches, the last version since the start that did not come from the log.
     """
 
     def __init__(
@@ -128,6 +137,9 @@ class Writer:
         """The time at which the database was opened. Later versions have a later number."""
         self.constraints = Constraints(tables)
         self.feed = CommitFeed()
+        self.logged_branches: Mapping[str, str] = {}
+        self.own_writes: Mapping[str, int] = {}
+        self._requests = RecentRequests(clock)
         self.on_commit: Callable[[float], None] = lambda _: None
         """Called with the seconds that each committed transaction took."""
         self.before_write: Callable[[], None] = lambda: None
@@ -137,7 +149,7 @@ class Writer:
             for name, table in tables.items()
             if (placement := placement_of(table)) is not None
         }
-        self._placed |= {name: explain_log(name) for name, table in tables.items() if is_logged(table)}
+        self._placed |= {name: LOGGED_TABLE.format(table=name) for name, table in tables.items() if is_logged(table)}
         self.read_only: Mapping[str, str] = ChainMap(self._placed, cast("dict[str, str]", followed))
         """The tables that only their source changes in master, each with the reason and the hint."""
         self.is_provisional = False
@@ -163,16 +175,12 @@ class Writer:
             ReadOnlyTableError: there is such a table.
         """
         for name in filter(self.read_only.__contains__, tables):
-            if branch == MASTER:
+            if branch == MASTER or (branch in self.logged_branches and is_logged(self._tables[name])):
                 raise ReadOnlyTableError(name, self.read_only[name])
             if (table := self._tables[name]).parts or is_elsewhere(table):
                 raise ReadOnlyTableError(
                     name, f"this node has {placement_of(table)}. Write to the branch through a cube"
                 )
-
-    def explain_placement(self, table: str, reason: str) -> None:
-        """Replace the reason why a placed table refuses writes."""
-        self._placed[table] = reason
 
     def confirm_loads(self, cursor: Cursor) -> None:
         """Record that the application has started with the loaded tables."""
@@ -215,13 +223,20 @@ class Writer:
         written: list[Path] = []
         branch = requests[0].branch
         receipt = requests[0].receipt
+        keyed: dict[RequestKey, Commit] = {}  # the outcomes that are not stored yet
 
         def make(ledger: Ledger, tables_with_history: set[str]) -> tuple[list[Commit], TransactionResult]:
             transaction = Transaction(cursor, self._tables, self.references, self._indexes)
             first = ledger.next_version()
             commits: list[Commit] = []
             news: list[CommitNews] = []
+            known = self._requests.find(cursor, [request.key for request in requests if request.key])
             for request in requests:
+                if request.key and (earlier := known.get(request.key.name)):
+                    if earlier[0] != request.key.digest:
+                        raise KeyReusedError
+                    commits.append(earlier[1])
+                    continue
                 if request.receipt is not None and (made := Receipts(cursor).version(request.receipt)) is not None:
                     commits.append(Commit(made, (0,) * len(request.changes), repeated=True))
                     continue
@@ -237,7 +252,13 @@ class Writer:
                     written.append(self._rejects.write(table, version, transaction.rejected))
                 file = written[0] if written else None
                 commits.append(Commit(news[-1].version if news else old, rows, len(transaction.rejected), file))
+                if request.key:
+                    keyed[request.key] = commits[-1]
+                    known[request.key.name] = request.key.digest, replace(commits[-1], repeated=True)
             transaction.flush()
+            if news and keyed:
+                self._requests.record(cursor, keyed)
+                keyed.clear()
             if news and branch == MASTER:
                 self._advance(ledger, len(news))
             check_wanted()
@@ -245,7 +266,8 @@ class Writer:
             if branch == MASTER:
                 is_copy = all(queued.is_copy for queued in requests)
                 return commits, TransactionResult(tuple(news), transaction.effects, is_copy=is_copy)
-            return commits, TransactionResult(tuple(news), of_branch=transaction.effects)
+            on_commit = partial(self._note_own_write, branch, commits[0].version)
+            return commits, TransactionResult(tuple(news), of_branch=transaction.effects, on_commit=on_commit)
 
         try:
             commits = self._transact(cursor, make)
@@ -256,12 +278,68 @@ class Writer:
                 with cursor.transaction():
                     Receipts(cursor).record(receipt, {change.table for change in request.changes}, commit.version)
                 self._checkpoints.count_transaction({})
+            if keyed:  # a delete that has found nothing must not find later rows when it is repeated
+                with cursor.transaction():
+                    self._requests.record(cursor, keyed)
+                self._checkpoints.count_transaction({})
             return commits
         except BaseException:
             for file in written:
                 with suppress(OSError):
                     file.unlink()
             raise
+
+    def replay(
+        self, cursor: Cursor, tables: Sequence[str], work: Callable[[Replay], T], *, is_trial: bool = False
+    ) -> T:
+        """Run a function that changes some tables and the logged branches in one transaction, and return its result.
+
+        Constraints are checked at the end. Versions between the changes are unchecked, so only the last one is
+        retained. A trial is rolled back.
+
+        Raises:
+            InvalidRowsError: rows have problems, or violate a constraint; nothing was changed.
+        """
+        with self._rowids_lock:
+            self._indexes.await_memory(cursor)
+            self._indexes.await_builds(cursor, tables)
+        logged = self.logged_branches
+
+        def transact(ledger: Ledger, with_history: set[str]) -> tuple[T, TransactionResult]:
+            open_transaction = partial(Transaction, cursor, self._tables, self.references, self._indexes)
+            add_version = partial(self._advance, ledger, 1)
+            replay = Replay(cursor, ledger, self._tables, with_history, open_transaction, add_version)
+            result = work(replay)
+            if replay.versions:
+                self.constraints.check(cursor, replay.master.effects.keys(), replay.versions[0])
+            if is_trial:
+                self.constraints.end_transaction(is_committed=False)
+                return result, TransactionResult()
+            self.logged_branches = {**replay.created, **logged}  # before anybody can see the new branches
+            return result, self._finish_replay(replay)
+
+        try:
+            return self._transact(cursor, transact)
+        except BaseException:
+            self.logged_branches = logged
+            raise
+
+    def _finish_replay(self, replay: Replay) -> TransactionResult:
+        ledger = replay.ledger
+        if len(replay.versions) > 1:
+            ledger.drop_versions(replay.versions[-2])
+        self._checkpoints.count_widened(replay.master.widened + replay.of_branches.widened)
+        logged = Receipts(replay.cursor).read_logged_branches() if replay.touched else self.logged_branches
+
+        def publish() -> None:
+            self.logged_branches = logged
+            self.own_writes = {name: version for name, version in self.own_writes.items() if name not in replay.created}
+
+        news = [CommitNews(name, version, None) for name, version in sorted(replay.touched.items())]
+        if replay.versions or not news:
+            news.append(CommitNews(MASTER, ledger.version(), frozenset(replay.master.effects)))
+        effects = replay.master.effects
+        return TransactionResult(tuple(news), effects, replay.of_branches.effects, True, replay.renewed, publish)
 
     def create_branch(self, cursor: Cursor, name: str, base: int | None, *, follow: bool = False) -> Branch:
         """Create a branch that is based on a version of master, or follows it.
@@ -336,12 +414,18 @@ class Writer:
                 return branch, TransactionResult()
             version = self._advance(ledger, 1)
             effects = Overlay(cursor, branch, self._tables).apply(version)
+            if logged := [table for table in effects if is_logged(self._tables[table])]:
+                raise BranchConflictError(
+                    name,
+                    f"it is not logged, or has also changed tables without a log, so no commit can apply it to table"
+                    f" {logged[0]!r} on all nodes. Export its rows with a drillthrough, and write them to master",
+                )
             self.check_writable(effects)
             self.constraints.check(cursor, effects.keys(), version)
             moved = Branch(name, version, version)
             ledger.set_branch(moved)
             news = CommitNews(MASTER, version, frozenset(effects)), CommitNews(name, version)
-            return moved, TransactionResult(news, effects)
+            return moved, TransactionResult(news, effects, on_commit=partial(self._note_own_write, name, version))
 
         return self._transact(cursor, forward)
 
@@ -369,6 +453,10 @@ class Writer:
         """Keep commits out of a block that makes a checkpoint, and keep the indexes valid. Any thread may call this."""
         with self._rowids_lock, self._indexes.moving_rows():
             yield
+
+    def _note_own_write(self, branch: str, version: int) -> None:
+        if branch in self.logged_branches:
+            self.own_writes = {**self.own_writes, branch: version}
 
     def _advance(self, ledger: Ledger, count: int) -> int:
         """Add the versions of a transaction, and return the newest one.
@@ -407,8 +495,11 @@ class Writer:
     ) -> tuple[tuple[int, ...], frozenset[str]]:
         """Apply the changes of a commit. Return the number of rows of each, and the tables that have changed."""
         changes = request.changes
+        if request.branch in self.logged_branches:  # it may have been created while this commit was waiting
+            logged = [change.table for change in changes if is_logged(self._tables[change.table])]
+            self.check_writable(logged, request.branch)
         if isinstance(target, Overlay) and target.branch.follows:
-            self._check_followable(
+            self.check_followable(
                 request.branch, {change.table for change in changes if not isinstance(change, Delete)}
             )
         rejected_max = self._rejects.rows_max if self._rejects and request.on_error == "reject" else None
@@ -425,7 +516,7 @@ class Writer:
             Receipts(cursor).record(receipt, {change.table for change in changes}, version)
         return rows, changed
 
-    def _check_followable(self, branch: str, tables: set[str]) -> None:
+    def check_followable(self, branch: str, tables: set[str]) -> None:
         """Refuse rows beside which master could add a second target of a reference, so that facts would count twice."""
         for reference in (reference for reference in self.references if reference.target in tables):
             columns = reference.target_columns
@@ -463,7 +554,7 @@ class Writer:
             leaving = _versions_with_removals(state, outcome, retained[-1])
             leaving, compacted = self._compact(cursor, leaving, retained[0], bases)
             cursor.check_wanted()
-            with self._snapshots.publishing(retained, branches, outcome.effects):
+            with self._snapshots.publishing(retained, branches, outcome.effects, outcome.renewed):
                 cursor.execute("COMMIT")
         except BaseException as error:
             self.constraints.end_transaction(is_committed=False)
@@ -475,6 +566,7 @@ class Writer:
         finally:
             self._rowids_lock.release()
         self.constraints.end_transaction(is_committed=True)
+        outcome.on_commit()
         self._compacted = compacted
         self._bases = bases
         if versions := [news.version for news in outcome.news if news.branch == MASTER]:

@@ -40,7 +40,10 @@ class Misfits:
     @staticmethod
     async def load(database: Database, table: str) -> Misfits:
         """Return what the last commit has stored."""
-        items = {receipt.item: json.loads(receipt.digest) for receipt in await database.receipts(_name(table)).wait()}
+        items = {
+            receipt.item: json.loads(receipt.digest)
+            for receipt in await core_of(database).read_receipts(_name(table)).wait()
+        }
         history = tuple((version, LeftOut(*fields)) for version, *fields in items.pop(HISTORY, ()))
         return Misfits(table, {name: set(ids) for name, ids in items.items()}, history)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Protocol
@@ -58,6 +58,9 @@ class CopyWarnings(Protocol):
 
     def is_doubtful(self, branch: str) -> bool:
         """Return whether a branch of this node may be from an old disk."""
+
+    def list_known_branches(self) -> Collection[str]:
+        """Return the branches that other nodes of a cluster with a log have, and that this node may lack."""
 
 
 class SourceStatuses:

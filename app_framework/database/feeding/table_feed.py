@@ -127,7 +127,7 @@ class TableFeed(ABC):
 
     async def _restore(self) -> None:
         """Restore the status of the last commit."""
-        receipts = await self._database.receipts(self._name).wait()
+        receipts = await self._core.read_receipts(self._name).wait()
         clock = self._core.clock
         if not (receipts and self._continue(json.loads(receipts[-1].digest))):
             self._refuse_reads()

@@ -6,19 +6,23 @@ import asyncio
 import pathlib
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from io import BytesIO
 from pkgutil import resolve_name
 from tempfile import SpooledTemporaryFile, TemporaryDirectory
 from typing import IO, Annotated, Any, Literal, NotRequired
 
-from fastapi import APIRouter, Path, Query
+from fastapi import APIRouter, Header, Path, Query
 from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework._internal.text.row_json import write_values
 from app_framework.boot import ApplicationContext
 from app_framework.database import Branch, Database, TableSchema, UnknownTableError
+from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
+from app_framework.database.commits.request_keys import RequestKey, digest_write, name_request
 from app_framework.database.database import core_of
 from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
 from app_framework.database.files.errors import FileRefusedError
@@ -31,6 +35,7 @@ from app_framework.olap import Manager, delete_where
 from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.execution.row_formats import SMALL_BYTES, RowFormatError, is_row_format, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
+from app_framework.olap.scenarios.local_branches import describe_logging
 from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.api_docs.openapi import BINARY, TEXT, about, answers
 from app_framework.web.autowired import Autowired
@@ -57,6 +62,7 @@ UNPACKED_TIMES_MAX = 16
 
 router = APIRouter(tags=["database"])
 ROW_CODES = ("INVALID_ROWS", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", "UNSUPPORTED_MEDIA_TYPE")
+_LOG_CODES = ("CONFLICT", "MAYBE_WRITTEN")
 
 TableName = Annotated[str, Path(description="The name of a table.")]
 OnErrorChoice = Annotated[
@@ -67,6 +73,13 @@ OnErrorChoice = Annotated[
 ]
 BranchChoice = Annotated[str, Query(description="The branch that is changed.")]
 BranchName = Annotated[str, Path(description="The name of a branch.")]
+RequestId = Annotated[
+    str,
+    Header(
+        alias="Idempotency-Key",
+        description="A write to the same table that is sent again with the same key within five minutes counts once.",
+    ),
+]
 
 
 class Delete(RequestBody):
@@ -117,11 +130,12 @@ class DataBranch(TypedDict):
     version: Annotated[int, about("Its newest data version.")]
     base: Annotated[int | None, about("The version of master on which it is based.")]
     follow: NotRequired[Annotated[bool, about("True for a branch that follows master.")]]
+    logged: NotRequired[Annotated[bool, about("With replicated tables: whether it survives the loss of a node.")]]
     versions: NotRequired[Annotated[dict[str, int], about("After a fast-forward: for `min-version` of a query.")]]
 
 
 @router.post("/database/tables/{table}/rows")
-@answers(Insert, *ROW_CODES, takes=ROWS, body_formats=BODY_FORMATS)
+@answers(Insert, *ROW_CODES, *_LOG_CODES, takes=ROWS, body_formats=BODY_FORMATS)
 async def insert_rows(
     table: TableName,
     request: Request,
@@ -130,35 +144,45 @@ async def insert_rows(
     context: Autowired[ApplicationContext],
     on_error: OnErrorChoice = "refuse",
     branch: BranchChoice = MASTER,
+    request_id: RequestId = "",
 ) -> Response:
     """Insert rows into a table in one commit. A row replaces an existing row with the same key."""
     schema = _get_schema(database, table)
     access_of(request).check_branch(branch, "POST")
-    core_of(database).compression.note_commit()  # or a long checkpoint might begin while the rows are read
+    core = core_of(database)
+    core.compression.note_commit()  # or a long checkpoint might begin while the rows are read
     headers = request.headers
     row_format = read_format(headers.get("content-type", ""), headers.get("content-encoding", ""))
+    encoding = charset(headers.get("content-type", ""))
     unpacked_max = find_unpacked_max(properties)
-    limit = UnpackedLimit(unpacked_max, "server.max-unpacked-size")
+    if log := core.find_log([table], branch, on_error):
+        content = await read_whole_body(request, row_format, properties)
+        written = WrittenBody(table, branch, row_format, content, request_id, encoding, unpacked_max)
+        return await _send_to_log(request, log, written, context.node_name)
+    identify = partial(_identify, request, request_id, table, branch, row_format, encoding)
     async with AsyncExitStack() as stack:
         try:
             if not is_row_format(row_format, schema.settings):
                 file = await stack.enter_async_context(body_file(request, properties.max_body_size))
                 await check_file(file, row_format, unpacked_max)
-                settings = FileSettings(encoding=charset(headers.get("content-type", "")))
-                reading = database.read_file(file, row_format, table, settings)
+                with file.open("rb") as opened:
+                    key = await asyncio.to_thread(identify, opened) if request_id else None
+                reading = database.read_file(file, row_format, table, FileSettings(encoding=encoding))
                 insert = await asyncio.to_thread(stack.enter_context, reading)
             elif row_format in ("json", "ndjson") and _has_small_body(request):  # a thread would take longer
-                insert = read_rows(BytesIO(await request.body()), row_format, schema)
+                key = identify(content := await request.body())
+                insert = read_rows(BytesIO(content), row_format, schema)
             else:
                 if headers.get("content-encoding", "identity").lower() == "identity":
                     body = await stack.enter_async_context(spooled_body(request))
                 else:
                     file = await stack.enter_async_context(body_file(request, properties.max_body_size))
                     body = stack.enter_context(file.open("rb"))
+                key = await asyncio.to_thread(identify, body) if request_id else None
+                limit = UnpackedLimit(unpacked_max, "server.max-unpacked-size")
                 insert = await asyncio.to_thread(read_rows, body, row_format, schema, limit)
-            commit = await while_connected(
-                request, database.submit_commit([insert], branch=branch, on_error=on_error).wait()
-            )
+            pending = core.submit_write([insert], branch=branch, on_error=on_error, key=key)
+            commit = await while_connected(request, pending.wait())
         except RowFormatError as error:
             raise body_error(error) from None
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
@@ -170,7 +194,7 @@ async def insert_rows(
 
 
 @router.post("/database/tables/{table}/delete")
-@answers(Commit, "INVALID_QUERY", "UNKNOWN_BRANCH", "UNKNOWN_TABLE")
+@answers(Commit, "INVALID_QUERY", "UNKNOWN_BRANCH", "UNKNOWN_TABLE", *_LOG_CODES)
 async def delete_rows(
     table: TableName,
     body: JsonBody[Delete],
@@ -178,13 +202,23 @@ async def delete_rows(
     database: Autowired[Database],
     context: Autowired[ApplicationContext],
     branch: BranchChoice = MASTER,
+    request_id: RequestId = "",
 ) -> Response:
     """Delete the rows that match all filters, in one commit. Older versions keep them."""
     access_of(request).check_branch(branch, "POST")
     schema = _get_schema(database, table)
     check_deletion(context.all(Manager), principal_of(request), access_of(request).may, table, body.where)
     change = delete_where(schema, body.where)
-    commit = await while_connected(request, database.submit_commit([change], branch=branch).wait())
+    core = core_of(database)
+    if log := core.find_log([table], branch):
+        written = WrittenBody(table, branch, None, write_values(body.where).encode(), request_id)
+        return await _send_to_log(request, log, written, context.node_name)
+    key = (
+        _identify(request, request_id, table, branch, None, "", write_values(body.where).encode())
+        if request_id
+        else None
+    )
+    commit = await while_connected(request, core.submit_write([change], branch=branch, key=key).wait())
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     result = {"table": table, "rows": commit.rows[0], "version": commit.version}
     return _json({**result, "versions": {context.node_name: commit.version}})
@@ -196,7 +230,8 @@ async def list_branches(request: Request, database: Autowired[Database]) -> Resp
     """List master and the branches, each with its newest version and the version of master that it is based on."""
     master = {"name": MASTER, "version": database.version, "base": None}
     shown = filter(access_of(request).sees_branch, branches := database.branches)
-    return _json({"branches": [master, *(_describe_branch(branches[name]) for name in shown)]})
+    described = (_describe_branch(branches[name]) | describe_logging(database, name) for name in shown)
+    return _json({"branches": [master, *described]})
 
 
 @router.post("/database/branches")
@@ -205,28 +240,70 @@ async def create_branch(body: JsonBody[NewBranch], request: Request, database: A
     """Create a branch of the newest version of master, or of an older one that still exists. It copies no rows."""
     access_of(request).check_branch(body.name, "POST")
     note_write(request, branch=body.name)
-    return _json(_describe_branch(await database.create_branch(body.name, body.version, follow=body.follow).wait()))
+    sender = Sender(principal_of(request))
+    branch = await core_of(database).create_branch(body.name, body.version, follow=body.follow, sender=sender).wait()
+    return _json(_describe_branch(branch) | describe_logging(database, body.name))
 
 
 @router.delete("/database/branches/{name}")
 @answers(DataBranch, "UNKNOWN_BRANCH")
-async def delete_branch(name: BranchName, database: Autowired[Database]) -> Response:
+async def delete_branch(name: BranchName, request: Request, database: Autowired[Database]) -> Response:
     """Delete a branch with its changes. Master does not change."""
-    return _json(_describe_branch(await database.delete_branch(name).wait()))
+    logging = describe_logging(database, name)
+    branch = await core_of(database).delete_branch(name, Sender(principal_of(request))).wait()
+    return _json(_describe_branch(branch) | logging)
 
 
 @router.post("/database/branches/{name}/fast-forward")
 @answers(DataBranch, "UNKNOWN_BRANCH", "CONFLICT")
 async def fast_forward_branch(
-    name: BranchName, body: JsonBody[FastForward], database: Autowired[Database], context: Autowired[ApplicationContext]
+    name: BranchName,
+    body: JsonBody[FastForward],
+    request: Request,
+    database: Autowired[Database],
+    context: Autowired[ApplicationContext],
 ) -> Response:
     """Apply a branch to master in one commit.
 
     This is refused if master has changed since the branch was created, or if the branch does not have the given
     version.
     """
-    branch = await database.fast_forward(name, body.version).wait()
-    return _json({**_describe_branch(branch), "versions": {context.node_name: database.version}})
+    branch = await core_of(database).fast_forward(name, body.version, Sender(principal_of(request))).wait()
+    versions = {context.node_name: database.version}
+    return _json({**_describe_branch(branch), **describe_logging(database, name), "versions": versions})
+
+
+async def _send_to_log(request: Request, log: CommitLog, body: WrittenBody, node: str) -> Response:
+    rows, versions = await log.send_body(body, Sender(principal_of(request)))
+    version = versions.get(node) or next(iter(versions.values()))
+    note_write(request, branch=body.branch, rows=rows, version=version, nodes=",".join(versions))
+    return _json({"table": body.table, "rows": rows, "version": version, "versions": versions})
+
+
+def _identify(
+    request: Request,
+    request_id: str,
+    table: str,
+    branch: str,
+    row_format: FileFormat | None,
+    encoding: str,
+    body: bytes | IO[bytes],
+) -> RequestKey | None:
+    if not request_id:
+        return None
+    user = principal_of(request)
+    return RequestKey(
+        name_request(user.name if user else None, request_id), table, digest_write(row_format, encoding, branch, body)
+    )
+
+
+async def read_whole_body(request: Request, row_format: FileFormat, properties: ServerProperties) -> bytes:
+    """Return the unpacked rows of a request that other nodes will read."""
+    if row_format in ("json", "ndjson") and _has_small_body(request) and (content := await request.body())[:1] in b"[{":
+        return content
+    async with body_file(request, properties.max_body_size) as file:
+        await check_file(file, row_format, find_unpacked_max(properties))
+        return await asyncio.to_thread(file.read_bytes)
 
 
 def find_unpacked_max(properties: ServerProperties) -> int:

@@ -20,7 +20,7 @@ from app_framework.database.loading.widening import Widening, explain_new_meanin
 from app_framework.database.loading.written_values import WrittenValues, write_option
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
-from app_framework.database.model.schema import Column, Table, TableSchema, is_logged
+from app_framework.database.model.schema import Column, Table, TableSchema
 from app_framework.database.model.version_columns import TO
 from app_framework.database.versions.history import create_history, has_hidden_columns
 from app_framework.database.versions.receipt import Receipt, Receipts
@@ -116,8 +116,6 @@ class ColumnMigration:
         """Return why the values of this node do not decide whether a column can have a type; empty if they do."""
         if is_widening(new, old):  # a deployment is rolled back
             return ""
-        if is_logged(self._table):
-            return f"{spell_type(new)} may not fit the entries of its replicated log, which are not converted"
         parts = self._table.parts
         if parts and describe_hashing(parts, {name: Column(name, old)}) != describe_hashing(
             parts, {name: Column(name, new)}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
@@ -55,6 +55,8 @@ class Condition:
 
     sql: str
     parameters: Sequence[object] = ()
+    # The filters from which `delete_where` has written it. Nodes exchange these, and never SQL.
+    _where: Mapping[str, object] | None = field(default=None, kw_only=True, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

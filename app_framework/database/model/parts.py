@@ -129,16 +129,11 @@ class WholeCopy:
     source: str  # this and the next fields are those of `TableParts`
     is_followed: bool
     digest: str
-    is_logged: bool = False  # whether the table has no source, and follows a log of the writes through its cubes
+    is_logged: bool = False  # whether the table has no source, and follows the log of its cluster
     is_newly_logged: bool = False  # whether it had no log in the last run
 
     def __str__(self) -> str:
         return "a whole copy" if self.is_stored else "no copy"
-
-
-def explain_log(table: str, cube: str = "CUBE") -> str:
-    """Return why a table with a log refuses a write on one node, with the route that takes it."""
-    return f"it is placed, and only its log changes it. Write through a cube: POST /cubes/{cube}/tables/{table}/rows"
 
 
 class TablePlacer(ABC):

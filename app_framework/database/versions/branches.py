@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
@@ -113,6 +113,15 @@ class Overlay:
         prefix = f"{_ADDED}{self._label}{_ADDED}"
         self._written = {name.removeprefix(prefix) for name in stored if name.startswith(prefix)}
         self._with_history = set(select_histories(stored)) if tables_with_history is None else tables_with_history
+
+    @property
+    def written_tables(self) -> Set[str]:
+        """The names of the tables to which the branch has written."""
+        return self._written
+
+    def has_history(self, table: TableSchema) -> bool:
+        """Return whether any commit has changed a table, in master or in a branch."""
+        return table.name in self._with_history
 
     def view(self, newest: int, find_change: Callable[[str], int], keys: HiddenKeys | None) -> DataView:
         """Return the tables as seen by a reader of the branch.

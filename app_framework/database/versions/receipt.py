@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -15,6 +16,10 @@ if TYPE_CHECKING:
 
 WRITTEN_LOG = "log of {}"
 """The source of the receipt with the position of a written table in its log."""
+LOG_POSITION = "#log"
+"""The source of the receipt with the position of the whole database in the log, which lists the logged branches."""
+DISCARDED_COPY = "#discarded copy"
+"""The source of the receipts of logged tables that `database.discard` has dropped, each with its last position."""
 _IS_POSITION = "item = 'position' AND regexp_matches(source, '^((documents|table) .+ into|sql into|lake of) ')"
 """Selects the positions of tables in a query, a collection, a keyed table or a lake table."""
 
@@ -89,6 +94,22 @@ class Receipts:
             Receipt(source, str(item), str(digest), whole(size), whole(changed_ns))
             for item, digest, size, changed_ns in rows
         ]
+
+    def read_logged_branches(self) -> dict[str, str]:
+        """Return the id of each branch that belongs to the log, by its name."""
+        positions = self.of(LOG_POSITION)
+        branches = json.loads(positions[-1].digest)["branches"] if positions else {}
+        return {name: state["id"] for name, state in branches.items()}
+
+    def record_discarded_copies(self, discarded: Collection[str]) -> None:
+        """Record which of some tables have followed the log and were dropped, so that it does not bring them back."""
+        for stored in self.of(LOG_POSITION) if discarded else ():
+            position = json.loads(stored.digest)
+            ids = {**position["left"], **position["tables"]}
+            for table in sorted(ids.keys() & map(str.casefold, discarded)):
+                query = f"FROM {META}.receipts WHERE lower(source) = lower(?)"
+                if not self._cursor.rows(query, [WRITTEN_LOG.format(table)]):
+                    self.record(Receipt(DISCARDED_COPY, table, ids[table], replaces=True), [], 0)
 
     def forget_followed_fields(self, table: str) -> None:
         """Make a table that follows documents or entries copy them again, because they have values for new columns."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
@@ -154,9 +154,16 @@ class Snapshots:
 
     @contextmanager
     def publishing(
-        self, retained: tuple[int, ...], branches: Mapping[str, Branch], effects: Mapping[str, Effect]
+        self,
+        retained: tuple[int, ...],
+        branches: Mapping[str, Branch],
+        effects: Mapping[str, Effect],
+        renewed: Collection[str] = (),
     ) -> Iterator[None]:
-        """Announce a commit before the block runs it, and publish its versions and branches afterwards."""
+        """Announce a commit before the block runs it, and publish its versions and branches afterwards.
+
+        Earlier findings about the hidden rows of `renewed` branches are forgotten.
+        """
         before = self.changes
         first = self.newest + 1
         after = {
@@ -168,7 +175,9 @@ class Snapshots:
             yield
             self.retained = retained
             self.branches = branches
-            known = self._hidden_keys
+            known = self._hidden_keys | {
+                name: HiddenKeys(branch, is_new=False) for name, branch in branches.items() if name in renewed
+            }
             self._hidden_keys = {
                 name: known.get(name) or HiddenKeys(branch, is_new=True) for name, branch in branches.items()
             }
@@ -185,7 +194,8 @@ class Snapshots:
         retained = ledger.retained()
         # A commit that failed may have reached the disk all the same, and may have changed any table.
         unknown = dict.fromkeys(tables_with_history(cursor), Effect(1, 1)) if retained[-1] != self.newest else {}
-        with self.publishing(retained, ledger.branches(), unknown):
+        branches = ledger.branches()
+        with self.publishing(retained, branches, unknown, renewed=branches):
             pass
 
     def view(self, cursor: Cursor, version: int | None = None, branch: str = MASTER) -> DataView:

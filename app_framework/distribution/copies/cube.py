@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
@@ -74,7 +74,16 @@ class CopiedCube(CubeProxy):
         kwargs.pop(parameter, None)
         if method in _AWAITED and read is not None and read.fresh:
             return self._read_fresh(method, read, *args[1:], **kwargs)
+        if self._copies.list_unconfirmed(read) and self._copies.serves_here(read):
+            if method in _AWAITED:
+                return self._read_confirmed(method, read, *args[1:], **kwargs)
+            if method.endswith("_sync"):
+                self._copies.cluster.run_from_thread(self._copies.confirm(read))
         return self._route(method, read, *args[1:], **kwargs)
+
+    async def _read_confirmed(self, method: str, read: Read | None, /, *args: Any, **kwargs: Any) -> Any:
+        await self._copies.confirm(read)
+        return await getattr(self._local, method)(read, *args, **kwargs)
 
     async def _read_fresh(self, method: str, read: Read, /, *args: Any, **kwargs: Any) -> Any:
         """Answer a request with `fresh`. It may be the first to find that this node cannot reach the source."""
@@ -103,17 +112,21 @@ class CopiedCube(CubeProxy):
             return as_base(self._local).has_same_rows(keep_own_version(query, self._copies.node), old, new)
         return self._remote_base.has_same_rows(query, old, new)
 
-    def _catch_up(self, query: CubeQuery) -> Awaitable[None]:
+    async def _catch_up(self, query: CubeQuery) -> None:
         if self._copies.serves_here(query):
-            return as_base(self._local).catch_up(keep_own_version(query, self._copies.node))
-        return self._remote_base.catch_up(query)
+            await self._copies.confirm(query)
+            await as_base(self._local).catch_up(keep_own_version(query, self._copies.node))
+        else:
+            await self._remote_base.catch_up(query)
 
     def _open_batch(self, queries: Sequence[CubeQuery]) -> CubeBatch | None:
         return as_base(self._local).open_batch(queries) if all(map(self._reads_here, queries)) else None
 
     def _reads_here(self, query: Read | None) -> bool:
-        return self._copies.serves_here(query) and (
-            query is None or keep_own_version(query, self._copies.node) is query
+        return (
+            self._copies.serves_here(query)
+            and not self._copies.list_unconfirmed(query)
+            and (query is None or keep_own_version(query, self._copies.node) is query)
         )
 
     def __setattr__(self, name: str, value: object) -> None:

@@ -8,19 +8,25 @@ from hashlib import blake2b
 from pathlib import PureWindowsPath
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.recent import RecentValues
 from app_framework.database.database import core_of
+from app_framework.database.errors import StaleTableError
+from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import whole_copy_of
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.copies.messages import CubeStatus, NodeStatus, Read, Request
 from app_framework.distribution.errors import NoCopyError
 from app_framework.distribution.placement.copies import ABSENT, BEHIND, LOADING
 from app_framework.distribution.query_cube import QueryCube
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.freshness import read_state
 from app_framework.olap.interfaces import Queryable
 from app_framework.olap.manager import SEEN_MAX
 from app_framework.olap.model.cube_model import digest_model
 from app_framework.olap.protected_tables import tables_behind
+from app_framework.olap.query import CubeQuery
 from app_framework.security.cube_rules import WHOLE, CubeRules, ReadablePart
 
 if TYPE_CHECKING:
@@ -39,6 +45,8 @@ run, because the source does not respond. The results of both have a warning.
 """
 OTHER_RULES = "has another model and other `security.cube-rules`"
 FILES_SHOWN_MAX = 3
+FAILOVER_S = 10.0
+"""The time for which a reading of the log is retried. The node that has died may have served it."""
 _FAULTS = {"current": "", "behind": BEHIND, "old": BEHIND, "loading": LOADING}
 _UNLISTED = "is not among the `nodes` in its own configuration"
 
@@ -98,6 +106,7 @@ class CubeCopies:
         tables |= self._query_cube._looked_up & self.database.tables.keys() if self._query_cube else set()
         self._tables = sorted(tables)
         self.copied = {name: copy for name in self._tables if (copy := whole_copy_of(self.database.tables[name]))}
+        self._logged = [name for name, copy in self.copied.items() if copy.is_logged]
         self.nodes = list_common_nodes(table_copy.nodes for table_copy in self.copied.values())
         if self._query_cube is not None:
             self._query_cube._is_copied = bool(self.copied)
@@ -152,6 +161,23 @@ class CubeCopies:
                     state = "behind" if status.is_caught_up else "old"
         return state
 
+    async def confirm(self, read: Read | None) -> None:
+        """Wait until this node has the writes that other nodes have acknowledged before a request.
+
+        Raises:
+            StaleTableError: the log cannot be read.
+        """
+        if read is None or not (tables := self.list_unconfirmed(read)):
+            return None
+        timeout_s = as_base(self.local).with_timeout(read if isinstance(read, CubeQuery) else read.query).timeout_s
+        began_s = loop_time_s()
+        while True:
+            try:
+                return await refresh_tables(self.database, tables, began_s + timeout_s - loop_time_s())
+            except StaleTableError:
+                if loop_time_s() - began_s >= min(timeout_s, FAILOVER_S):
+                    raise
+
     def restrict(self, part: ReadablePart) -> Queryable:
         """Return a readable part of the local cube."""
         if part == WHOLE:
@@ -162,20 +188,39 @@ class CubeCopies:
         """Return whether a readable part of another node is valid here. Old rules would not hide a new measure."""
         return rules == self.rules or model == self.model
 
-    def list_allowed(self, read: Read | None) -> Collection[str]:
-        """Return the nodes that may answer a request. Each node numbers its own versions, so versions choose nodes."""
+    def list_allowed(self, read: Read | None, failed: Collection[str] = ()) -> Collection[str]:
+        """Return the nodes that may answer a request. Each node numbers its own versions, so versions choose nodes.
+
+        If the nodes in `min-version` cannot answer, any node can read the log instead; see `list_unconfirmed`.
+        """
         statuses = self.cluster.statuses
         if read:
             for versions in (read.version, read.min_version):
                 if versions and isinstance(versions, Mapping):
-                    has_copy = {*self.nodes, *(node for node, status in statuses.items() if self._can_serve(status))}
-                    if named := sorted(has_copy.intersection(versions)):
+                    serving = {node for node, status in statuses.items() if self._can_serve(status)}
+                    named = sorted({*self.nodes, *serving}.intersection(versions))
+                    is_replaceable = versions is read.min_version and self._logged
+                    if named and not (is_replaceable and serving.difference(failed).isdisjoint(named)):
                         return named
+            if read.branch != MASTER and (holders := self._list_holders(read.branch)):
+                return holders
         return (*self.nodes, *statuses)  # a new node answers before all others list it
+
+    def list_unconfirmed(self, read: Read | None) -> Sequence[str]:
+        """Return the tables whose log this node must read first, because `min-version` names only other nodes."""
+        is_foreign = read is not None and any(read.min_version.values()) and self.node not in read.min_version
+        return self._logged if is_foreign else ()
+
+    def _list_holders(self, branch: str) -> list[str]:
+        """Return the nodes with a branch of the cluster that this node lacks, as after an empty disk."""
+        comparison = core_of(self.database).sources.copies
+        if branch in self.database.branches or comparison is None or branch not in comparison.list_known_branches():
+            return []
+        return sorted(node for node, record in self.cluster.read_records().items() if branch in record.branches)
 
     def find_serving_node(self, read: Read | None = None, failed: Collection[str] = ()) -> NodeStatus | None:
         """Return the node for a forwarded request. It stays the same while it is healthy, so totals do not flicker."""
-        allowed = self.list_allowed(read)
+        allowed = self.list_allowed(read, failed)
         able = [
             status
             for node, status in self.cluster.statuses.items()
@@ -269,20 +314,19 @@ class CubeCopies:
         files = ", ".join([*names[:FILES_SHOWN_MAX], *(["…"] if len(names) > FILES_SHOWN_MAX else [])])
         return (
             f"Table {table!r} was loaded from different files ({files}) on {nodes}: restart the nodes that have the"
-            " old ones, with `reload: if-changed`."
+            " old ones, with `reload: if-changed`. That drops rows that were written to the table."
         )
 
     def describe(self) -> dict[str, object]:
         """Return the nodes with a copy, and those that have lost it."""
         faults = self.find_faults()
         warning = " ".join([*self.list_warnings().values(), *self.list_differences()])
-        logged = [name for name, copy in self.copied.items() if copy.is_logged]  # clients may retry writes to these
         return {
             "table": ", ".join(self.copied),
             "copies": "all",
             "nodes": [node for node in self.nodes if node not in faults],
             "lost": [*faults],
-            **({"logged": logged} if logged else {}),
+            **({"logged": self._logged} if self._logged else {}),  # clients may retry writes to these
             **({"warning": warning} if warning else {}),
         }
 

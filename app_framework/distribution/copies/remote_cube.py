@@ -118,7 +118,7 @@ class RemoteCube:
 
     async def _catch_up(self, query: CubeQuery) -> None:
         """Fetch the newest versions, because their announcement may arrive after a write was acknowledged."""
-        await self._send("status", query, {})
+        await self._send("status", query, {"min-version": dict(query.min_version)})
 
     def _read_condition(self) -> str:
         status = self.copies.find_serving_node()

@@ -52,6 +52,7 @@ async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[
             raise PartTooLargeError(limit, copies.node, "bytes")
 
     if request.kind == "status":
+        await copies.confirm(CubeQuery(["-"], min_version=request.document.get("min-version", {})))
         return [write_line(status=write_json(copies.cluster.read_status()).decode())]
     cube = copies.restrict(request.part)
     if request.kind == "members":
@@ -61,11 +62,13 @@ async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[
         cell, problems = await run_off_loop(lambda: read_drillthrough(request.document), if_long=is_long)
         if problems:
             raise QueryError.of(problems)
+        await copies.confirm(cell)
         with await cube.drillthrough(keep_own_version(cell, copies.node)) as rows:
             return await asyncio.to_thread(write_rows, rows, check_size)
     query = await run_off_loop(
         lambda: keep_own_version(CubeQuery.parse(request.document), copies.node), if_long=is_long
     )
+    await copies.confirm(query)
     if request.kind == "explain":
         return [write_line(explanation=await cube.explain(query))]
     if request.kind == "query":

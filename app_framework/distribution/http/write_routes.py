@@ -5,12 +5,11 @@ curl -X POST http://localhost:8080/cubes/world/tables/rates/rows -d '{"currency"
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from typing import Annotated, NotRequired
 
-from fastapi import APIRouter, Depends, Header, Path, Query
+from fastapi import APIRouter, Depends, Path, Query
 from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
@@ -25,12 +24,12 @@ from app_framework.database.http.routes import (
     BranchChoice,
     Delete,
     OnErrorChoice,
+    RequestId,
     TableName,
-    body_file,
-    check_file,
     delete_rows,
     find_unpacked_max,
     insert_rows,
+    read_whole_body,
 )
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution import Distribution
@@ -51,14 +50,6 @@ from app_framework.web.properties import ServerProperties
 CubeName = Annotated[str, Path(description="The name of a query cube, or of a cube that is not distributed.")]
 NewOwner = Annotated[str | None, Query(description="The node for facts without an owner, and for `local-tables`.")]
 OnlyNode = Annotated[str | None, Query(description="The only node on which rows are deleted.")]
-RequestId = Annotated[
-    str,
-    Header(
-        alias="Idempotency-Key",
-        description="For a table without a source that has `copies: all`: a write that is sent again with the same "
-        "text within five minutes counts once.",
-    ),
-]
 _CODES = ("UNKNOWN_CUBE", "CONFLICT", "MAYBE_WRITTEN", "PARTLY_WRITTEN")
 
 
@@ -103,7 +94,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         """
         if (writer := open_writer(cube)) is None:
             database = check_local_write(manager, cube, table, node).database
-            response = await insert_rows(table, request, database, properties, context, on_error, branch)
+            response = await insert_rows(table, request, database, properties, context, on_error, branch, request_id)
             core_of(database).note_cube_write(table, branch)
             return response
         content_type = request.headers.get("content-type", "")
@@ -114,9 +105,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
             raise InvalidBodyError(
                 f"a write to several nodes takes all rows or none; {write.path} can reject some", field="on-error"
             )
-        async with body_file(request, properties.max_body_size) as file:
-            await check_file(file, row_format, unpacked_max)
-            write = replace(write, body=await asyncio.to_thread(file.read_bytes), request_id=request_id)
+        write = replace(write, body=await read_whole_body(request, row_format, properties), request_id=request_id)
         return await _forward(request, writer, write, node)
 
     @router.post("/cubes/{cube}/tables/{table}/delete", dependencies=[Depends(_check_rights)])
@@ -138,7 +127,7 @@ def add_writes(router: APIRouter, find: Callable[[], Distribution | None]) -> No
         """
         if (writer := open_writer(cube)) is None:
             database = check_local_write(manager, cube, table, node).database
-            response = await delete_rows(table, body, request, database, context, branch)
+            response = await delete_rows(table, body, request, database, context, branch, request_id)
             core_of(database).note_cube_write(table, branch)
             return response
         check_deletion([manager], principal_of(request), access_of(request).may, table, body.where)

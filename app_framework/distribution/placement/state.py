@@ -34,7 +34,7 @@ class PlacementState:
     def list_lost_copies(self) -> list[str]:
         """Return a sentence for each placed table that has lost a copy, and for written rows that nodes lack."""
         by_table = {cube.copies.table: cube.copies.warning for cube in self.placed.values() if cube.copies.faults}
-        by_table |= self.shared.logs.list_warnings() if self.shared and self.shared.logs else {}
+        by_table |= self.shared.log.list_warnings() if self.shared and self.shared.log else {}
         for copies in self.copied.values():
             by_table |= copies.list_warnings()
         written = self.shared.comparison.list_warnings() if self.shared else ()
@@ -43,7 +43,11 @@ class PlacementState:
 
     def list_obstacles(self) -> list[tuple[str, str, str]]:
         """Return the node, the table and the reason for each copy that cannot follow its log without an operator."""
-        return [*self.shared.logs.list_obstacles()] if self.shared and self.shared.logs else []
+        return [*self.shared.log.list_obstacles()] if self.shared and self.shared.log else []
+
+    def list_unserved(self) -> list[str]:
+        """Return a sentence for each logged table that neither this node nor another one can serve."""
+        return self.shared.log.list_unserved() if self.shared and self.shared.log else []
 
     def list_differences(self) -> list[str]:
         """Return a sentence for each whole copy that may give other results."""

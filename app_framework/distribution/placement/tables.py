@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -14,12 +15,14 @@ from typing_extensions import override
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.files.formats import LAKES
 from app_framework.database.model.parts import Layout, TableParts, TablePlacer, WholeCopy
-from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table, with_whole_copy
+from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table, is_logged, with_whole_copy
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.properties import DatabaseProperties, SourceProperties
     from app_framework.distribution.properties import PlacementProperties
+
+_logger = logging.getLogger(__name__)
 
 SECTION = ("distribution", "placement")
 LOGGED = "log"
@@ -44,7 +47,14 @@ class DeclaredPlacement(TablePlacer):
     def place(self, tables: Sequence[Table]) -> Sequence[Table]:
         if problems := [*self.find_problems(tables)]:
             raise ModelError(problems)
-        return [self._place_table(table) if table.name in self.placement else table for table in tables]
+        placed = [self._place_table(table) if table.name in self.placement else table for table in tables]
+        lists = {table.name: {*self.placement[table.name].nodes} for table in placed if is_logged(table)}
+        nodes = tuple(sorted(set[str]().union(*lists.values())))
+        if shorter := [name for name, listed in lists.items() if len(listed) < len(nodes)]:
+            text = "the written tables share one log, so %s store all of them. List these nodes for %s too"
+            _logger.warning(text, ", ".join(nodes), ", ".join(shorter))
+        logged = WholeCopy(nodes, self.node in nodes, "its log", True, LOGGED, is_logged=True)
+        return [with_whole_copy(table, logged) if table.name in lists else table for table in placed]
 
     def find_problems(self, tables: Sequence[Table]) -> Iterator[ModelProblem]:
         """Yield the errors that can be found without reading rows."""
@@ -87,9 +97,6 @@ class DeclaredPlacement(TablePlacer):
                 "it has no source from which a node could copy its part again. Set `copies: all`, or keep its rows in a"
                 " relational database (`source.sql`) or in a keyed table (`source.table`)",
             )
-        elif table in self.database.tables and self.database.tables[table].keep:
-            reason = "with `keep`, each node would delete rows by its own clock. Remove it, and delete through a cube"
-            yield refuse_table(table, reason)
 
     def _is_whole(self, table: str) -> bool:
         return self.placement[table].copies == "all"

@@ -25,7 +25,7 @@ from app_framework.distribution.placement.tables import LOGGED
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.subjects import SubjectNames, token
 from app_framework.distribution.shared.digests import TableDigests, find_own_version
-from app_framework.distribution.shared.records import NodeRecord, compare_records
+from app_framework.distribution.shared.records import BranchRecord, NodeRecord, compare_records, list_lost_tables
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
@@ -87,6 +87,9 @@ class CopyComparison:
         self.listed = {name for schema in schemas if schema.parts for name in schema.parts.layout.nodes}
         self.listed |= {name for schema in schemas if (copy := whole_copy_of(schema)) for name in copy.nodes}
         self._stored = [schema.name for schema in schemas if not is_elsewhere(schema)]
+        self._unlogged = [name for name in self._stored if not is_logged(database.tables[name])]
+        self._core = core_of(database)
+        self._before: Mapping[str, BranchRecord] = {}  # the logged branches in the record of the last run, by id
         self._writable = [schema.name for schema in schemas if not placement_of(schema) and schema.name not in followed]
         self._unsourced = unsourced
         self._written_before = frozenset(core_of(database).written)
@@ -116,7 +119,9 @@ class CopyComparison:
         state = self.database.branches.get(branch)
         found = self._differences
         if is_local and self._own and self.is_doubtful(branch):
-            return ({"node": self.node, "members": {}, "reason": LOST},)
+            is_logged_branch = branch in self._core.writer.logged_branches
+            if not is_logged_branch or any(table in tables for table in self._list_lost(branch)):
+                return ({"node": self.node, "members": {}, "reason": LOST},)
         differences = {**(found.get(MASTER, {}) if state and state.follows else {}), **found.get(branch, {})}
         return tuple(
             {"node": node, "members": {}, "reason": DIFFERS, "table": table}
@@ -126,15 +131,49 @@ class CopyComparison:
 
     def is_doubtful(self, branch: str) -> bool:
         """Return whether a branch of this node is from an old disk, or has not been checked for that yet."""
+        if branch in self._core.writer.logged_branches:
+            return bool(self._list_lost(branch))
         if (state := self.database.branches.get(branch)) is None or (own := self._own) is None:
             return state is not None
-        return branch in own[1].branches and own[1].branches[branch].shows_loss(find_own_version(state))
+        known = own[1].branches.get(branch)
+        return known is not None and not known.id and known.shows_loss(find_own_version(state))
+
+    def list_known_branches(self) -> Collection[str]:
+        """Return the branches that other nodes of a cluster with a log have, and that this node may lack."""
+        log = self._core.log
+        others = self.read_others().values()
+        if log is None and not any({"0": LOGGED} in record.tables.values() for record in others):
+            return ()
+        is_current = log is not None and log.is_current  # then it has all logged branches that still exist
+        names = {name for record in others for name, own in record.branches.items() if not (own.id and is_current)}
+        return names - self._holds.keys()
+
+    def list_unaware(self, branch: str) -> list[str]:
+        """Return the nodes whose records lack a logged branch of this node."""
+        if (id_ := self._core.writer.logged_branches.get(branch)) is None:
+            return []
+        records = self.records
+        aware = {node for node, record in records.items() if (own := record.branches.get(branch)) and own.id == id_}
+        return sorted({self.node, *records} - aware)
+
+    def read_others(self) -> Mapping[str, NodeRecord]:
+        """Return the records of the other nodes."""
+        return {record.node: record for _, record in self._known.values() if record and record.node != self.node}
+
+    def _list_lost(self, branch: str) -> Collection[str]:
+        """Return the tables without a log in which this node lacks rows of a logged branch, or has not checked yet."""
+        id_ = self._core.writer.logged_branches.get(branch)
+        if (own := self._own) is None:
+            return self._unlogged
+        if (known := own[1].branches.get(branch)) is None or known.id != id_:
+            return self._unlogged if self._core.log and id_ in self._core.log.late_branches else ()
+        return list_lost_tables(self.read_others().values(), branch, known) if known.is_rebuilt else ()
 
     @property
     def records(self) -> Mapping[str, NodeRecord]:
         """The records by node. That of this node may be newer than the stored one."""
-        found = {record.node: record for _, record in self._known.values() if record and record.node != self.node}
-        return found | {self.node: own[1]} if (own := self._own) else found
+        found = self.read_others()
+        return {**found, self.node: own[1]} if (own := self._own) else found
 
     @property
     def is_ready(self) -> bool:
@@ -144,10 +183,13 @@ class CopyComparison:
     def list_incomplete_branches(self) -> dict[str, list[str]]:
         """Return the branches that nodes of a placement lack in whole or in part, each with these nodes."""
         records = self.records
-        names = {name for record in records.values() for name in record.branches} - self._holds.keys()
+        unlogged = {name for record in records.values() for name, own in record.branches.items() if not own.id}
         nodes = sorted(self.listed & records.keys())
-        lacking = {name: [node for node in nodes if not records[node].find_digests(name)] for name in sorted(names)}
-        return {name: absent for name, absent in lacking.items() if absent}
+        lacking = {name: [node for node in nodes if not records[node].find_digests(name)] for name in unlogged}
+        for name, id_ in self._core.writer.logged_branches.items():
+            found = {node: own for node in nodes if (own := records[node].branches.get(name)) and own.id == id_}
+            lacking[name] = [node for node, own in found.items() if list_lost_tables(records.values(), name, own)]
+        return {name: absent for name, absent in sorted(lacking.items()) if absent and name not in self._holds}
 
     def list_warnings(self) -> Iterator[str]:
         """Yield sentences for the status of the cluster. They name no branch, because some are closed to readers."""
@@ -158,7 +200,10 @@ class CopyComparison:
                 else:
                     yield f"Table {table!r} differs between nodes: write its rows again through a cube."
         if nodes := sorted({node for lacking in self.list_incomplete_branches().values() for node in lacking}):
-            yield f"Branches are missing or outdated on {', '.join(nodes)}: delete them, and create them again."
+            yield (
+                f"Branches are missing or outdated on {', '.join(nodes)}: export their rows, which deleting them drops,"
+                " and create them again."
+            )
 
     @property
     def _differences(self) -> Mapping[str, _Differences]:
@@ -166,7 +211,9 @@ class CopyComparison:
         database = self.database
         holds = self._holds
         cached_for, found = self._cached
-        if cached_for != (state := (database.version, dict(database.branches), self._known, self._own, holds)):
+        writer = self._core.writer
+        branches = dict(database.branches), writer.logged_branches, writer.own_writes
+        if cached_for != (state := (database.version, branches, self._known, self._own, holds)):
             names = {
                 MASTER,
                 *database.branches,
@@ -183,7 +230,10 @@ class CopyComparison:
 
     def _compare(self, branch: str) -> _Differences:
         found = dict.fromkeys(self._list_unconfirmed(branch), self.node)
-        for table, nodes in compare_records(self.records.values(), branch):
+        records = [*self.records.values()]
+        if id_ := self._core.writer.logged_branches.get(branch):  # a node may have a branch of its own with this name
+            records = [record for record in records if (own := record.branches.get(branch)) and own.id == id_]
+        for table, nodes in compare_records(records, branch):
             found.setdefault(table, self.node if self.node in nodes else nodes[0])
         return found
 
@@ -196,6 +246,9 @@ class CopyComparison:
         if branch != MASTER:
             state = self.database.branches.get(branch)
             known = own[1].branches.get(branch) if own else None
+            if id_ := self._core.writer.logged_branches.get(branch):
+                confirmed = known.version if known and known.id == id_ else 0
+                return () if own and confirmed == self._core.writer.own_writes.get(branch, 0) else self._unlogged
             return () if state is None or (known and known.version == find_own_version(state)) else self._stored
         if own is None:
             return sorted({*self._list_written(), *(name for name in self._writable if name in self._unsourced)})
@@ -288,20 +341,46 @@ class CopyComparison:
             return self._known[key][0]
 
     def _has_changed(self, version: int, record: NodeRecord) -> bool:
-        branches = {name: find_own_version(branch) for name, branch in self.database.branches.items()}
-        is_same = branches == {name: branch.version for name, branch in record.branches.items()}
+        is_same = self._list_branch_states() == {name: (own.id, own.version) for name, own in record.branches.items()}
         return not is_same or any(self._find_last_change(name) > version for name in self._writable)
+
+    def _list_branch_states(self) -> dict[str, tuple[str, int]]:
+        """Return the id and the version that the record of each branch must have."""
+        writer = self._core.writer
+        logged = writer.logged_branches
+        return {
+            name: (logged[name], writer.own_writes.get(name, 0)) if name in logged else ("", find_own_version(branch))
+            for name, branch in self.database.branches.items()
+        }
+
+    def _read_logged(self, cursor: Cursor, name: str, id_: str, known: BranchRecord | None) -> BranchRecord:
+        read = replace(self._digests.read_branch(cursor, name, self._unlogged), id=id_)
+        if known is not None and known.id == id_:
+            return replace(read, is_rebuilt=known.is_rebuilt, shrunk=known.shrunk)
+        if (before := self._before.get(id_)) is None:
+            is_late = self._core.log is not None and id_ in self._core.log.late_branches
+            return replace(read, is_rebuilt=is_late or self._own is None)
+        shrunk = {
+            *before.shrunk,
+            *(table for table in before.written if before.digests.get(table) != read.digests.get(table)),
+        }
+        return replace(read, is_rebuilt=before.is_rebuilt or before.digests != read.digests, shrunk=(*sorted(shrunk),))
 
     def _read(self, cursor: Cursor, stored: NodeRecord | None) -> tuple[int, NodeRecord]:
         version, tables = self._digests.read_master(cursor, self._writable)
         known = self._own[1].branches if self._own else {}
         before = stored.branches if stored else {}
+        if self._own is None:
+            self._before = {record.id: record for record in before.values() if record.id}
         branches = {}
-        for name, state in self.database.branches.items():
-            if name in known and known[name].version == find_own_version(state):
+        for name, (id_, own_version) in self._list_branch_states().items():
+            if name in known and (known[name].id, known[name].version) == (id_, own_version):
                 branches[name] = known[name]
                 continue
             with suppress(NoSuchBranchError):
+                if id_:
+                    branches[name] = replace(self._read_logged(cursor, name, id_, known.get(name)), version=own_version)
+                    continue
                 read = self._digests.read_branch(cursor, name, self._stored)
                 is_lost = self._own is None and name in before and before[name].shows_loss(read.version)
                 branches[name] = replace(read, is_lost=is_lost)

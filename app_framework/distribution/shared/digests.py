@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import literal, names, quote
+from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.distribution.checks.digests import write_fast_hash
@@ -76,7 +77,8 @@ class TableDigests:
                     rows = view.sources.get(table.name) or quote(table.name)
                     bases[key] = _add(_sum_rows(cursor, table, rows), changes, -1)
                 found[table.name] = _add(bases[key], changes)
-            return BranchRecord(find_own_version(branch), _write_digests(found)), bases
+            written = tuple(sorted(name for name in view._branch.own if not is_logged(self._database.tables[name])))
+            return BranchRecord(find_own_version(branch), _write_digests(found), written=written), bases
 
         record, self._bases = self._database.read(cursor, read, branch=name)
         return record

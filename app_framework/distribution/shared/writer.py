@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.shared.comparison import CopyComparison
     from app_framework.distribution.writing.guard import WriteGuard
     from app_framework.distribution.writing.table_write import Caller, TableWrite
-    from app_framework.distribution.written.cluster_logs import ClusterLogs
+    from app_framework.distribution.written.database_access import DatabaseAccess
     from app_framework.messaging import Call, Messenger
 
 _NAME = "#tables"
@@ -66,11 +66,12 @@ class SharedTables:
         comparison: CopyComparison,
         messenger: Messenger,
         guard: WriteGuard,
-        logs: ClusterLogs | None,
+        access: DatabaseAccess | None,
         local: Collection[str],
     ) -> None:
         self.comparison = comparison
-        self.logs = logs  # None unless a table without a source has `copies: all`
+        self.access = access  # this and the log are None unless a table without a source has `copies: all`
+        self.log = access.log if access else None
         self.local = local  # the tables in which each node has its own rows
         self._messenger = messenger
         self._guard = guard
@@ -92,9 +93,9 @@ class SharedTables:
             self._running.push_async_callback(service.unsubscribe)
         context = QueryCubeContext(_NAME, own.node, subjects, messenger, own.store, own.limits, AGGREGATIONS)
         self._client = DataCubeClient(context, lambda _: None)
-        if self.logs is not None:
-            self._running.push_async_callback(self.logs.close)
-            await self.logs.open(cluster, own.store)
+        if self.log is not None:
+            self._running.push_async_callback(self.log.close)
+            await self.log.open(cluster, own.store)
 
     async def close(self) -> None:
         """Stop."""
@@ -142,6 +143,18 @@ class SharedTables:
             yield client
         finally:
             await asyncio.shield(self._finish(client, held, step, watching))
+
+    async def await_branch(self, branch: str) -> None:
+        """Wait until the records of all nodes have a logged branch, so that none misses a write to its other tables.
+
+        Raises:
+            WriteUnavailableError: a node lacks it.
+        """
+        if self.comparison.list_unaware(branch):
+            async with self.changing(branch):  # its end lets all nodes write their records
+                pass
+            for node in self.comparison.list_unaware(branch):
+                raise WriteUnavailableError(node, f"it does not have branch {branch!r} yet")
 
     async def _watch(self, client: DataCubeClient, node: str, incarnation: int) -> None:
         """Let the requests to a node fail as soon as it is silent, or has started again and so forgotten them."""
@@ -213,14 +226,15 @@ class SharedWriter:
         if write.table not in own.tables:
             text = f"Table {write.table!r} belongs to a data cube. Write through its query cube."
             raise WriteRefusedError(text, "CONFLICT")
-        if write.branch == MASTER and (logs := self.shared.logs) and write.table in logs.tables:
+        if (access := self.shared.access) and access.takes([write.table], write.branch):
             if node is not None:
                 raise refuse_node(write.table)
-            return await logs.write(write)
+            return await access.write(write)
         if write.branch == MASTER or own.database.tables[write.table].parts:
             core_of(own.database).writer.check_writable([write.table], write.branch)
         if node is not None:
             raise refuse_node(write.table)
+        await self.shared.await_branch(write.branch)
         async with self.shared.changing(write.branch) as client:
             nodes = [name for name, record in own.records.items() if write.table in record.find_digests(write.branch)]
             if not nodes:
@@ -229,6 +243,8 @@ class SharedWriter:
 
     async def change_branch(self, change: BranchChange, caller: Caller | None) -> dict[str, int]:
         """Create or delete a branch, and return its version by node."""
+        if self.shared.access and (versions := await self.shared.access.change_branch(change, caller)):
+            return versions
         async with self.shared.changing(change.name) as client:
             steps = BranchSteps(client, change, caller, self.shared.list_frozen(self.tables))
             nodes = [DataCubeId(name, _NAME) for name in sorted(self.shared.comparison.records)]

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 from app_framework.client.cube_writes import BranchChange
 from app_framework.database.database import core_of
+from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.database.model.schema import is_elsewhere
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.writing.table_write import Caller
-from app_framework.olap.scenarios.local_branches import apply_change
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -77,7 +77,19 @@ class BranchService:
         changed = max((database.changes(name).last for name in frozen), default=0)
         if request.is_trial:
             return BranchReply(applies=True, version=newest, changed=changed)
-        if request.base is None:
-            return BranchReply(applies=True, version=await apply_change(database, change))
-        base = request.base if changed > request.base else newest  # which is retained for longer
-        return BranchReply(applies=True, version=(await database.create_branch(change.name, base).wait()).version)
+        if change.action == "delete":
+            return BranchReply(applies=True, version=await self._delete(change.name))
+        base = request.base
+        if base is not None and changed <= base:
+            base = newest  # which is retained for longer
+        created = await core_of(database).create_node_branch(change.name, base, follow=change.follow).wait()
+        return BranchReply(applies=True, version=created.version)
+
+    async def _delete(self, name: str) -> int:
+        is_logged = name in core_of(self.database).writer.logged_branches
+        try:
+            return (await self.database.delete_branch(name).wait()).version
+        except NoSuchBranchError:
+            if not is_logged:
+                raise
+            return self.database.version  # the request to another node has deleted it for all

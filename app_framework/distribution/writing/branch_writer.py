@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -56,12 +56,7 @@ class BranchWriter:
         if not cubes:
             raise NoSuchBranchError(name, near_matches(name, self.registry.view.newest.topology.branches))
         versions = await steps.commit(cubes)
-
-        def is_known() -> bool:
-            known = self.registry.view.newest.topology.contributions.values()
-            return all((name in contribution.branches) == is_new for contribution in known if contribution.id in cubes)
-
-        await self.registry.wait_until(is_known, self.registry.context.limits.announcement_s)
+        await await_announcements(self.registry, self.change, versions, cubes)
         return versions
 
     def _list_data_cubes(self) -> list[DataCubeId]:
@@ -77,6 +72,19 @@ class BranchWriter:
             if not self.registry.is_heard(id_):
                 raise WriteUnavailableError(cube.id.node, "it sends no heartbeat")
         return [cube.id for _, cube in cubes]
+
+
+async def await_announcements(
+    registry: DataCubeRegistry, change: BranchChange, nodes: Container[str], cubes: Container[DataCubeId] | None = None
+) -> None:
+    """Wait briefly until the queries of this node see a change on the data cubes of some nodes, or on some of these."""
+
+    def is_known() -> bool:
+        known = registry.view.newest.topology.contributions.values()
+        changed = (cube for cube in known if cube.id.node in nodes and (cubes is None or cube.id in cubes))
+        return all((change.name in cube.branches) == (change.action == "create") for cube in changed)
+
+    await registry.wait_until(is_known, registry.context.limits.announcement_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +120,7 @@ class BranchSteps:
         ]
         if not versions and not unknown:
             raise next(iter(errors.values()))
-        hint = f"Delete branch {self.change.name!r} when all nodes answer."
+        hint = f"Delete branch {self.change.name!r} when all nodes answer, which drops the rows written to it."
         raise PartlyWrittenError(versions, sorted(errors.keys() - unknown), sorted(unknown), hint)
 
     async def _find_bases(self, cubes: Sequence[DataCubeId]) -> dict[DataCubeId, int]:

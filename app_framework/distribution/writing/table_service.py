@@ -19,6 +19,7 @@ from app_framework.database.errors import InvalidRowsError, UnknownTableError
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
@@ -62,8 +63,9 @@ class TableService:
         # Without suggestions, because they could name a branch that is concealed, or closed to the sender.
         if write.branch in self.concealed_branches or write.branch not in (MASTER, *self.database.branches):
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
-        if write.branch == MASTER and write.step == "try":  # so that no other node commits it
-            core_of(self.database).writer.check_writable([write.table])
+        is_tried = write.branch == MASTER and write.step == "try"  # so that no other node commits it
+        if is_tried or (write.step in ("try", "commit") and is_logged(self.database.tables[write.table])):
+            core_of(self.database).writer.check_writable([write.table], write.branch)
         try:
             reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)
         except InvalidRowsError as error:
@@ -77,13 +79,15 @@ class TableService:
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
         is_copied = write.branch != MASTER and self.database.tables[write.table].parts
-        submit = core_of(self.database).submit_copy if is_copied else self.database.submit_commit
+        core = core_of(self.database)
+        submit = core.submit_copy if is_copied else core.submit_write
         timeout_s = min(timeout_s, self.database.limits.commit_timeout_s)
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
             change = await run_off_loop(lambda: stack.enter_context(read_change(self.database, write)), if_long=is_long)
-            commit = await submit([change], branch=write.branch, timeout_s=timeout_s).wait()
-        core_of(self.database).note_cube_write(write.table, write.branch)
+            key = await run_off_loop(write.identify, if_long=is_long)
+            commit = await submit([change], branch=write.branch, timeout_s=timeout_s, key=key).wait()
+        core.note_cube_write(write.table, write.branch)
         return WriteReply(commit.rows[0], commit.version)
 
     async def _try(self, write: TableWrite, timeout_s: float) -> WriteReply:
@@ -146,8 +150,8 @@ class TableService:
         return _find_movable_key(self.model, write.levels), body
 
 
-async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, limits: DistributionLimits) -> TableWrite:
-    """Return the write in a call, if the rules of this node allow it."""
+async def receive_pieces(call: Call, messenger: Messenger, limits: DistributionLimits) -> list[bytes]:
+    """Return the pieces of a write in a call, unless they are too large."""
     pieces = []
     size = 0
     async with aclosing(REPLIES.unpack(messenger, call.data, timeout_s=call.remaining_s)) as coming:
@@ -156,7 +160,12 @@ async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, lim
                 text = f"A write has at most {limits.bytes_max:,} bytes (`distribution.limits.part-size`)."
                 raise WriteRefusedError(text, "TOO_LARGE")
             pieces.append(piece)
-    write = read_message(TableWrite, pieces)
+    return pieces
+
+
+async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, limits: DistributionLimits) -> TableWrite:
+    """Return the write in a call, if the rules of this node allow it."""
+    write = read_message(TableWrite, await receive_pieces(call, messenger, limits))
     if write.caller is not None:
         guard.check(write.caller.principal, write.path, write.branch)
     return write

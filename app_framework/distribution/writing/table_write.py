@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework._internal.text.row_json import include_index, write_values
+from app_framework.database.commits.request_keys import RequestKey, digest_write, name_request
 from app_framework.database.errors import RowProblem
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.model.columns import is_arrow
@@ -63,7 +64,7 @@ class TableWrite:
     # With `levels`, it counts only rows whose key could be on another node, where the same filters would not find it.
     step: Literal["place", "find", "try", "commit"] = "commit"
     levels: tuple[str, ...] = ()  # for ``place`` and ``find``, the full names of the distributing levels
-    request_id: str = ""  # the idempotency key, with which a table with a log knows a repetition
+    request_id: str = ""  # the idempotency key, with which a node knows a repetition
 
     @staticmethod
     def of_rows(table: str, rows: Iterable[Mapping[str, object]] | ArrowStream, branch: str) -> TableWrite:
@@ -80,6 +81,13 @@ class TableWrite:
             for name, condition in where.items()
         }
         return TableWrite(table, branch, None, write_values(plain).encode())
+
+    def identify(self) -> RequestKey | None:
+        """Return the key by which the database of a node knows a repetition; None without a `request_id`."""
+        if not self.request_id:
+            return None
+        id_ = name_request(self.caller.name if self.caller else None, self.request_id)
+        return RequestKey(id_, self.table, digest_write(self.format, self.encoding, self.branch, self.body))
 
     @property
     def path(self) -> str:

@@ -1,116 +1,110 @@
-"""Checks writes against the newest rows, and appends them. Small inserts that are waiting share an entry."""
+"""Appends requests in their order. Small inserts that are waiting share an entry."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 from collections import deque
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
-from hashlib import sha256
 from typing import TYPE_CHECKING, cast
 
-from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.commits.request import CheckedRows, check_few_rows
-from app_framework.database.commits.staging import BATCH, ROW, find_unique_references, try_insert
+from app_framework.database.commits.request_keys import KeyReusedError, RequestKey
+from app_framework.database.database import core_of
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
-from app_framework.database.model.changes import Delete, IncomingRow, Insert
-from app_framework.database.model.quoting import names
+from app_framework.database.model.changes import Delete, Insert
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.writing.table_service import is_plain_json, read_change
-from app_framework.distribution.written.checks import describe_excess
-from app_framework.distribution.written.payloads import measure_rows, pack_delete, pack_rows, unpack_change
-from app_framework.distribution.written.peers import CATCH_UP, Peers, TableStatus
-from app_framework.distribution.written.row_log import Outcome
+from app_framework.distribution.written import row_log
+from app_framework.distribution.written.former_log import FormerLog
+from app_framework.distribution.written.payloads import pack_insert
+from app_framework.distribution.written.records import Head, Payload
+from app_framework.distribution.written.requests import LogReply, LogRequest
+from app_framework.distribution.written.resolver import PackedRows, ReadChange, Resolution, Resolver, merge_inserts
+from app_framework.distribution.written.row_log import Addition, Outcome, name_outcome
 from app_framework.errors import ServiceUnavailableError
-from app_framework.messaging.errors import MessengerError, RemoteError
+from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
 if TYPE_CHECKING:
+    from app_framework.database.commits.replay import Replay
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.writing.table_write import TableWrite
-    from app_framework.distribution.written.folder import LogCompactor
+    from app_framework.distribution.written.compactor import LogCompactor
     from app_framework.distribution.written.follower import LogFollower
-    from app_framework.distribution.written.records import Columns, Head, Payload
 
 WAITING_MAX = 1_024
 GROUP_MAX = 256
-CATCH_UP_S = 600.0
-"""The time limit of the call that lets another node catch up. The appending node usually stops waiting far earlier."""
 SMALL_BYTES = 16 << 10
 """The largest body that is checked in the event loop, and can share an entry."""
+LARGE_BYTES = 1 << 20
+"""Larger bodies are read one at a time, so that they leave threads for queries."""
+FORMER_CHECK_S = 60.0
+"""The interval at which a sealed log is checked for the end of its last request."""
+_SAME_RECEIPT = Outcome("the receipt", ())
 
 
 @dataclass(frozen=True, slots=True)
-class Appended:
-    """The result of a write."""
-
-    rows: int
-    versions: Mapping[str, int]  # of the nodes that have applied it
-
-
-@dataclass(frozen=True, slots=True)
-class _Request:
-    write: TableWrite
-    digest: str
-    checked: CheckedRows | None  # its rows, if they are few and valid whatever the table has
-    result: asyncio.Future[Appended]
-
-
-@dataclass(frozen=True, slots=True)
-class _Checked:
-    """Writes that fit the newest rows, as one entry."""
-
-    payload: Payload
-    counts: Sequence[int]  # the number of rows of each
-    deletes_by: Columns | None = None
+class _Waiting:
+    request: LogRequest
+    key: RequestKey
+    changes: Sequence[ReadChange]
+    result: asyncio.Future[LogReply]
 
 
 class Appender:
-    """Appends the writes to one table in their order.
+    """Appends the requests that reach this node.
 
     Args:
         follower: keeps the rows of this node equal to the log.
+        resolver: turns requests into steps.
         compactor: shortens the log.
-        peers: the running nodes.
-        limits: the largest size of the table, and the time for which a write waits for other nodes.
+        catch_up: lets this node apply the newest entries.
+        update_copies: lets all running nodes apply them, and returns the versions of those that have some requests.
     """
 
     def __init__(
-        self, follower: LogFollower, compactor: LogCompactor, peers: Peers, limits: DistributionLimits
+        self,
+        follower: LogFollower,
+        resolver: Resolver,
+        compactor: LogCompactor,
+        catch_up: Callable[[], Awaitable[None]],
+        update_copies: Callable[[Sequence[LogRequest]], Awaitable[Mapping[str, int]]],
     ) -> None:
         self._follower = follower
-        self._stored = follower.stored
+        self._copy = follower.copy
         self._log = follower.log
+        self._resolver = resolver
         self._compactor = compactor
-        self._peers = peers
-        self._bytes_max = limits.written_bytes_max
-        self._wait_s = limits.suspect_s
-        self._waiting: deque[_Request] = deque()
+        self._catch_up = catch_up
+        self._update_copies = update_copies
+        self._waiting: deque[_Waiting] = deque()
         self._arrived = asyncio.Event()
+        self._reading_large = asyncio.Lock()
+        self._former_until_s: dict[str, float | None] = {}  # by table; None when its sealed log knows no request
 
-    async def append(self, write: TableWrite) -> Appended:
-        """Carry out a write, unless one with the same `request_id` counts already.
+    async def append(self, request: LogRequest) -> LogReply:
+        """Carry out a request, unless one with the same id counts already.
 
         Raises:
-            ServiceUnavailableError: the write may count, and should be retried.
+            ServiceUnavailableError: the request may count, and should be retried.
             UserError: it is refused.
         """
-        if not self._follower.state.is_caught_up or self._follower.obstacle:
-            raise ServiceUnavailableError(f"it has no current copy of table {write.table!r}")
+        self._check_able(request)
         if len(self._waiting) >= WAITING_MAX:
             raise TooManyCommitsError(WAITING_MAX)
-        digest = sha256(f"{write.format} {write.encoding} ".encode() + write.body).hexdigest()[:16]
-        request = _Request(write, digest, self._check_alone(write), asyncio.get_running_loop().create_future())
-        self._waiting.append(request)
+        is_long = any(len(write.body) > LONG_BYTES for write in request.writes)
+        key = await run_off_loop(request.identify, if_long=is_long)
+        changes = [await self._read_write(write, request) for write in request.writes]
+        waiting = _Waiting(request, key, changes, asyncio.get_running_loop().create_future())
+        self._waiting.append(waiting)
         self._arrived.set()
-        return await request.result
+        return await waiting.result
 
     async def run(self) -> None:
-        """Append the waiting writes, until cancelled."""
-        group: list[_Request] = []
+        """Append the waiting requests, until cancelled."""
+        group: list[_Waiting] = []
         try:
             while True:
                 self._arrived.clear()
@@ -120,142 +114,167 @@ class Appender:
         finally:
             _fail([*group, *self._waiting], ServiceUnavailableError("it is stopping"))
 
-    def _check_alone(self, write: TableWrite) -> CheckedRows | None:
-        stored = self._stored
-        database = self._stored.database
-        if len(write.body) > SMALL_BYTES or not is_plain_json(write, stored.schema):
-            return None
-        if find_unique_references(stored.schema, database.references):
-            return None
-        with read_change(database, write) as change:
-            (checked,) = check_few_rows(database.tables, [change])
-        return checked if isinstance(checked, CheckedRows) else None
+    def _check_able(self, request: LogRequest) -> None:
+        follower = self._follower
+        if not follower.is_near_head or follower.stall:
+            raise ServiceUnavailableError("it has no current copy of the log")
+        for table in request.tables:
+            if table.casefold() in follower.obstacles or table not in self._copy.database.tables:
+                raise ServiceUnavailableError(f"it has no current copy of table {table!r}")
+            if table.casefold() not in self._copy.tables:
+                raise ServiceUnavailableError(f"it has no copy of table {table!r}")
 
-    def _take_group(self) -> list[_Request]:
-        """Take the first write, and those behind it that can share its entry."""
-        group: dict[str, _Request] = {}
-        can_share = not self._stored.has_constraints
+    async def _read_write(self, write: TableWrite, request: LogRequest) -> ReadChange:
+        """Read and check a write by itself. Other requests do not wait for that, however large it is."""
+        database = self._copy.database
+        table = database.tables[write.table]
+        is_small = len(write.body) <= SMALL_BYTES
+        if write.format is None or (is_small and request.action == "commit" and is_plain_json(write, table)):
+
+            def read_few() -> ReadChange | Insert:
+                with read_change(database, write) as change:
+                    return check_few_rows(database.tables, [change])[0]
+
+            if isinstance(change := await run_off_loop(read_few, if_long=not is_small), CheckedRows | Delete):
+                return change
+
+        def pack(cursor: Cursor) -> Payload:
+            with read_change(database, write) as insert:
+                return pack_insert(cursor, table, cast("Insert", insert))
+
+        async with self._reading_large if len(write.body) > LARGE_BYTES else nullcontext():
+            payload = await core_of(database).submit_job(pack, database.limits.commit_timeout_s).wait()
+        head = self._follower.head
+        if head is None or request.action != "commit" or len(payload.data) <= row_log.PIECE_BYTES:
+            return PackedRows(write.table, payload)
+        return PackedRows(write.table, payload, await self._log.store_blob(head.number, payload.data))
+
+    def _take_group(self) -> list[_Waiting]:
+        """Take the first request, and those behind it that can share its entry."""
+        group: dict[str, _Waiting] = {}
+        branch = None  # None unless others can join
         while self._waiting and len(group) < GROUP_MAX:
-            request = self._waiting[0]
-            if group and not (can_share and request.checked and request.write.request_id not in group):
+            waiting = self._waiting[0]
+            own = waiting.request.branch if self._can_share(waiting) else None
+            if group and (own is None or own != branch or waiting.key.name in group):
                 break
             if not self._waiting.popleft().result.done():  # otherwise, its sender has given up
-                group[request.write.request_id] = request
-                can_share = can_share and request.checked is not None
+                group[waiting.key.name] = waiting
+                branch = own
         return [*group.values()]
 
-    async def _append_and_resolve(self, group: Sequence[_Request]) -> None:
+    def _can_share(self, waiting: _Waiting) -> bool:
+        request = waiting.request
+        if not request.is_plain or not isinstance(change := waiting.changes[0], CheckedRows):
+            return False
+        return not self._resolver.needs_check(change.table, request.branch)
+
+    async def _append_and_resolve(self, group: Sequence[_Waiting]) -> None:
         try:
             outcomes = await self._append_once(group)
-            if not (versions := await self._update_copies()):
+            if not (versions := await self._update_copies([waiting.request for waiting in group])):
                 raise ServiceUnavailableError("it has stored the write, but no node has applied it yet")
         except Exception as error:
             if len(group) > 1 and isinstance(error, InvalidRowsError | WriteRefusedError):
-                for request in group:  # each gets its own outcome
-                    await self._append_and_resolve([request])
+                for waiting in group:  # each gets its own outcome
+                    await self._append_and_resolve([waiting])
             else:
                 _fail(group, error)
             return
-        for request in group:
-            outcome = outcomes[request.write.request_id]
-            if outcome.digest != request.digest:
-                _fail([request], WriteRefusedError("Another write has had this Idempotency-Key.", "CONFLICT"))
-            elif not request.result.done():
-                request.result.set_result(Appended(outcome.rows, versions))
+        for waiting in (waiting for waiting in group if not waiting.result.done()):
+            outcome = outcomes[waiting.key.name]
+            if outcome is _SAME_RECEIPT:
+                waiting.result.set_result(LogReply((0,) * len(waiting.changes), versions, is_repeated=True))
+            elif outcome.digest != waiting.key.digest:
+                waiting.result.set_exception(KeyReusedError())
+            else:
+                waiting.result.set_result(LogReply(outcome.rows, versions))
 
-    async def _update_copies(self) -> Mapping[str, int]:
-        """Let the running nodes apply the newest entries, and return the versions of those that do so in time."""
-        versions = {}
-
-        async def catch_up(node: str) -> None:
-            with suppress(MessengerError, RemoteError, DataCubeFailedError):
-                pieces = await self._peers.call(node, CATCH_UP, self._stored.name.encode(), CATCH_UP_S)
-                versions[node] = int(b"".join(pieces))
-
-        tasks = BackgroundTasks(f"the copies of {self._stored.name}")
-        others = [tasks.start(catch_up(node), node) for node in self._list_others()]
-        try:
-            with suppress(ServiceUnavailableError):
-                versions[self._peers.node] = await self._follower.catch_up()
-            if others:
-                await asyncio.wait(others, timeout=self._wait_s)
-        finally:
-            await tasks.stop()
-        return dict(sorted(versions.items()))
-
-    def _list_others(self) -> dict[str, TableStatus]:
-        statuses = self._peers.list_statuses(self._stored.name)
-        return {node: status for node, status in statuses.items() if node != self._peers.node}
-
-    async def _append_once(self, group: Sequence[_Request]) -> Mapping[str, Outcome]:
-        """Append the writes that do not count yet, and return the outcomes of all. Begin again if the head moves."""
+    async def _append_once(self, group: Sequence[_Waiting]) -> Mapping[str, Outcome]:
+        """Append the requests that do not count yet, and return the outcomes of all. Begin again if the head moves."""
         while True:
-            head, outcomes = await self._log.read_head([request.write.request_id for request in group])
-            if not (new := [request for request in group if request.write.request_id not in outcomes]):
+            head, outcomes = await self._log.read_head([waiting.key.name for waiting in group])
+            outcomes |= await self._read_former_outcomes(head, group) if head else {}
+            if not (new := [waiting for waiting in group if waiting.key.name not in outcomes]):
                 return outcomes
-            if all(request.result.done() for request in new):
+            if all(waiting.result.done() for waiting in new):
                 raise ServiceUnavailableError("nobody waits for the write any more")
-            if head is None:
-                await self._begin_log()
-            elif self._stored.position is None or self._stored.position.id != head.id:
-                await self._follower.catch_up()
-            elif (appended := await self._append_at(head, new)) is not None:
+            if (receipt := new[0].request.receipt) and await self._log.has_receipt(receipt):
+                return {new[0].key.name: _SAME_RECEIPT}
+            if await self._prepare(head, new) and (appended := await self._append_at(head or Head.begin(), new)):
                 return {**outcomes, **appended}
 
-    async def _begin_log(self) -> None:
-        await self._follower.catch_up()  # it fails if this node remembers a log
-        if any(status.state == "loading" or status.obstacle for status in self._list_others().values()):
-            raise ServiceUnavailableError("it waits for another node, which may have rows from before the log")
-        await self._follower.begin_log()
+    async def _prepare(self, head: Head | None, group: Sequence[_Waiting]) -> bool:
+        """Return whether this node is at a head that has the tables of some requests. Otherwise, work towards that."""
+        position = self._copy.state.position
+        tables = {table.casefold() for waiting in group for table in waiting.request.tables}
+        absent = sorted(tables - (head.tables.keys() if head else set()))
+        is_at_head = head and position and position.id == head.id and tables <= position.tables.keys()
+        if is_at_head:
+            return True
+        await self._catch_up()
+        for waiting in group:
+            self._check_able(waiting.request)
+        for table in absent:
+            await self._follower.begin_table(table)
+        if head is not None or absent or self._follower.head is not None:
+            return False
+        if self._follower.obstacles:
+            raise ServiceUnavailableError("it cannot begin a log now. Its health has the cause")
+        await self._follower.check_beginning()
+        return True
 
-    async def _append_at(self, head: Head, requests: Sequence[_Request]) -> Mapping[str, Outcome] | None:
-        checked = await self._stored.read(lambda cursor, rows: self._check(cursor, rows, head, requests))
-        payload = checked.payload if any(checked.counts) else None
-        if payload is not None and self._stored.has_constraints:
-            change = await asyncio.to_thread(unpack_change, self._stored.schema, payload.data, checked.deletes_by)
-            await self._stored.check_constraints(change)
-        counted = zip(requests, checked.counts, strict=True)
-        outcomes = {request.write.request_id: Outcome(request.digest, count) for request, count in counted}
-        if (new := await self._log.append(head, payload, checked.deletes_by, outcomes)) is None:
+    async def _append_at(self, head: Head, group: Sequence[_Waiting]) -> Mapping[str, Outcome] | None:
+        request = group[0].request
+        changes = group[0].changes
+        shared = [cast("CheckedRows", waiting.changes[0]) for waiting in group] if len(group) > 1 else []
+        if shared:
+            changes = merge_inserts(shared)
+        tables = {change.table.casefold() for change in changes}
+        state = self._copy.state
+
+        def resolve(replay: Replay) -> Resolution | None:
+            return self._resolver.resolve(replay, head, request, changes) if self._copy.state is state else None
+
+        position = state.position
+        if (head.text and not (position and position.id == head.id)) or not (
+            resolution := await self._copy.try_changes(tables, resolve)
+        ):
+            return None
+        counts: list[tuple[int, ...]] = [(len(checked.rows),) for checked in shared]
+        counts = counts or [tuple(resolution.counts)]
+        outcomes = {
+            waiting.key.name: Outcome(waiting.key.digest, own) for waiting, own in zip(group, counts, strict=True)
+        }
+        # As on one node, a commit that changes nothing leaves only a receipt that is a position.
+        receipt = request.receipt if request.receipt and (resolution.drafts or request.receipt.replaces) else None
+        if (
+            new := await self._log.append(head, Addition(resolution.drafts, outcomes, receipt, resolution.measured))
+        ) is None:
             return None
         self._compactor.note_append(new)
         return outcomes
 
-    def _check(self, cursor: Cursor, rows: str, head: Head, requests: Sequence[_Request]) -> _Checked:
-        if len(requests) > 1:
-            parts = [request.checked for request in requests if request.checked]
-            merged = Insert(self._stored.name, _merge_rows(parts))
-            return _Checked(self._check_insert(cursor, rows, head, merged)[0], [len(part.rows) for part in parts])
-        write = requests[0].write
-        with read_change(self._stored.database, write) as change:
-            if isinstance(change, Delete):
-                payload, count = pack_delete(cursor, self._stored.schema, rows, change, json.loads(write.body))
-                return _Checked(payload, [count], payload.columns)
-            payload, count = self._check_insert(cursor, rows, head, change)
-            return _Checked(payload, [count])
+    async def _read_former_outcomes(self, head: Head, group: Sequence[_Waiting]) -> dict[str, Outcome]:
+        """Return the outcomes that sealed logs of release 0.7 still know."""
+        outcomes: dict[str, Outcome] = {}
+        for table in sorted({waiting.key.table.casefold() for waiting in group} & head.tables.keys()):
+            if head.tables[table].is_migrated and await self._has_former_requests(table):
+                keys = {waiting.key.id: waiting.key for waiting in group if waiting.key.table.casefold() == table}
+                found = await FormerLog(self._log.store, table).read_outcomes([*keys])
+                outcomes |= {keys[id_].name: outcome for id_, outcome in found.items()}
+        return outcomes
 
-    def _check_insert(self, cursor: Cursor, rows: str, head: Head, insert: Insert) -> tuple[Payload, int]:
-        table = self._stored.schema
-        with try_insert(cursor, table, self._stored.database.references, rows, insert) as count:
-            payload = pack_rows(cursor, table, BATCH, f"ORDER BY {ROW}")
-            # The log is at least as large as the table, so the table is measured only near its limit.
-            if count and head.base.size + head.size + payload.size > self._bytes_max:
-                staying = f"(FROM {rows} AS t ANTI JOIN {BATCH} USING ({names(table.key)}))" if table.key else rows
-                if (size := measure_rows(cursor, table, staying) + payload.size) > self._bytes_max:
-                    text = f"Table {table.name!r} would have {describe_excess(size, self._bytes_max)}."
-                    raise WriteRefusedError(text, "TOO_LARGE")
-            return payload, count
+    async def _has_former_requests(self, table: str) -> bool:
+        until_s = self._former_until_s.get(table, 0.0)
+        if until_s is not None and loop_time_s() >= until_s:
+            store = self._log.store
+            has_any = await store.has_log(table) and await store.list_keys(table, name_outcome(""), 1)
+            until_s = self._former_until_s[table] = loop_time_s() + FORMER_CHECK_S if has_any else None
+        return until_s is not None
 
 
-def _merge_rows(inserts: Sequence[CheckedRows]) -> list[IncomingRow]:
-    """Return the rows of several inserts. A later row replaces the one with the same key."""
-    rows: dict[object, IncomingRow] = {}
-    for request in inserts:
-        rows.update(zip(request.rows, cast("list[IncomingRow]", request.insert.rows), strict=True))
-    return [*rows.values()]
-
-
-def _fail(requests: Sequence[_Request], error: Exception) -> None:
-    for request in requests:
-        if not request.result.done():
-            request.result.set_exception(error)
+def _fail(group: Sequence[_Waiting], error: Exception) -> None:
+    for waiting in group:
+        if not waiting.result.done():
+            waiting.result.set_exception(error)

@@ -9,16 +9,18 @@ from app_framework.distribution.placement.tables import refuse_table
 
 if TYPE_CHECKING:
     from app_framework.database.errors import ModelProblem
-    from app_framework.distribution.written.stored_table import StoredTable
+    from app_framework.distribution.written.local_copy import LocalCopy
 
 
-def check_stored_table(table: StoredTable, bytes_max: int) -> Iterator[ModelProblem]:
-    """Yield the reasons why the rows of a table could not begin a log."""
-    for name, column in table.schema.columns.items():
-        if column.type.family == "other":
-            yield refuse_table(table.name, f"a log cannot keep its column {name!r} of type {column.type.name}")
-    if table.position is None and (size := table.measure()) > bytes_max:
-        yield refuse_table(table.name, f"it has {describe_excess(size, bytes_max)}")
+def check_local_copy(copy: LocalCopy, bytes_max: int) -> Iterator[ModelProblem]:
+    """Yield the reasons why the rows of tables could not enter the log."""
+    for name, table in copy.declared.items():
+        for column in table.columns.values():
+            if column.type.family == "other":
+                reason = f"a log cannot keep its column {column.name!r} of type {column.type.name}"
+                yield refuse_table(table.name, reason)
+        if name in copy.tables and copy.find_position(name) is None and (size := copy.measure(name)) > bytes_max:
+            yield refuse_table(table.name, f"it has {describe_excess(size, bytes_max)}")
 
 
 def describe_excess(size: int, bytes_max: int) -> str:

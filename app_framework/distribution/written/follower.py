@@ -1,221 +1,231 @@
-"""The feed that keeps a written table equal to its log. It applies every entry exactly, or stays behind."""
+"""Keeps the logged tables and branches of this node equal to the log. It applies every entry, or stays behind."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from typing_extensions import override
-
-from app_framework._internal.concurrency.background import loop_time_s
-from app_framework.database.feeding.table_feed import TableFeed
-from app_framework.database.model.changes import Change, Condition, Delete
-from app_framework.database.model.schema import whole_copy_of
-from app_framework.distribution.written.payloads import unpack_change
-from app_framework.distribution.written.records import Base, Entry, Head, Position
-from app_framework.distribution.written.row_log import EntryGoneError, RowLog
-from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
+from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.recent import RecentValues
+from app_framework.database.errors import InvalidRowsError
+from app_framework.distribution.written.admission import Admission, Obstacle
+from app_framework.distribution.written.former_log import FormerHead, FormerLog
+from app_framework.distribution.written.local_copy import CopyState, LocalCopy, Update
+from app_framework.distribution.written.records import Entry, Head, Position, Step, TablePosition
+from app_framework.distribution.written.row_log import EntryGoneError, NewerLogError, RowLog
+from app_framework.distribution.written.table_history import read_history
+from app_framework.errors import UserError
 
 if TYPE_CHECKING:
-    from app_framework.distribution.written.stored_table import StoredTable
+    from app_framework.distribution.written.peers import Peers
 
-ALERT_S = 3.0
-"""The time for which the head is read every second after a sign of a change."""
-IDLE_S = 600.0
-"""The interval between two readings without such a sign. They would keep the store from quiescing."""
-_ATTEMPTS = 3
+_ATTEMPTS = 5
+_HEADS_RETAINED = 64
+_REFUSED_ROWS = (
+    "its model refuses rows of the log, and the node has logged why. Correct them through another node. If they are"
+    " valid beside newer rows of a table with a source, and that table is behind too, start the node with an empty"
+    " disk. That deletes what only this node has, such as its local tables"
+)
+"""The error itself may quote rows, and all readers of the cluster's status get this text."""
 
 
-class LogFollower(TableFeed):
-    """Follows the log of a table.
+class BranchClashError(UserError):
+    """Raised when this node has a branch of its own with the name of a logged one."""
+
+    def __str__(self) -> str:
+        return (
+            "it has a branch that is not logged, and the log has another one with that name. Compare GET"
+            " /database/branches with another node, export the rows that you need, and delete that branch on this node"
+        )
+
+
+class LogFollower:
+    """Follows the log.
 
     Attributes:
-        obstacle: why this node cannot follow the log until an operator acts, with a hint; empty if it can.
-        is_near_head: whether the table has reached the head once, so that a write can wait for it.
-        on_reading: called with each head that the table has reached.
+        head: the last head that was read; None while there is no log.
+        recent_heads: the last heads that were applied, by their id.
+        obstacles: the tables that do not follow the log until an operator acts.
+        stall: why no table can follow it until then; empty if they can.
+        is_near_head: whether the node has reached the head once, so that a write can wait for it.
+        is_current: whether the last reading has succeeded.
+        late_branches: see `CommitLog`.
     """
 
-    _every_s = 1.0
-    _is_pushed = True
-    _quiet_start_s = 10.0
-    _failures_tolerated = 1  # one reading may fail while another node takes over the store
-
-    def __init__(self, stored: StoredTable, log: RowLog) -> None:
-        super().__init__(stored.name, "the entries of its log", stored.source, stored.database)
-        self.stored = stored
+    def __init__(self, copy: LocalCopy, log: RowLog, peers: Peers) -> None:
+        self.copy = copy
         self.log = log
-        self.obstacle = ""
+        self.head: Head | None = None
+        self.recent_heads = RecentValues[str, Head](_HEADS_RETAINED)
+        self.obstacles: Mapping[str, Obstacle] = {}
+        self.stall = ""
         self.is_near_head = False
-        self.on_reading: Callable[[Head], None] = lambda _: None
-        self._alert_until_s = 0.0
-        self._digest: str | None = None  # that of the rows from before the log
+        self.is_current = False
+        self.late_branches: frozenset[str] = frozenset()
+        self._admission = Admission(copy, log, peers)
         self._applying = asyncio.Lock()
+        self._next: asyncio.Task[None] | None = None
+        self._tasks = BackgroundTasks("the log", expected=(Exception,))  # its callers report them
         self._context = copy_context()  # one without the deadline of a call
 
-    @property
-    @override
-    def is_possible(self) -> bool:
-        return self.log.store.is_alone
+    async def follow(self) -> None:
+        """Apply the entries that the log has now. Waiting callers share a reading, which goes on if they give up."""
+        if self._next is None:
+            self._next = self._tasks.start(self._read_log(), "following", self._context.copy())
+        await asyncio.shield(self._next)
 
-    @property
-    @override
-    def lag(self) -> None:
-        return None
-
-    @property
-    @override
-    def source_name(self) -> Mapping[str, str]:
-        return {}
-
-    def alert(self) -> None:
-        """Read the head soon, because the log may have changed, or be out of reach."""
-        if loop_time_s() >= self._alert_until_s and self.state.refreshes:
-            self.state.refreshes.request()
-        self._alert_until_s = loop_time_s() + ALERT_S
-
-    async def catch_up(self) -> int:
-        """Apply the entries that the log has now, and return a version with them. It goes on if the caller gives up.
-
-        Raises:
-            ServiceUnavailableError: the table stays behind.
-        """
-
-        async def apply() -> str:
-            try:
-                await self._read_source()
-            except Exception as error:
-                self._failures += 1
-                self._handle(error)
-                self.alert()
-                return f"it cannot follow the log of table {self.table!r} now. Its health has the cause"
-            return ""
-
-        if failure := await asyncio.shield(self._tasks.start(apply(), "catching up", self._context.copy())):
-            raise ServiceUnavailableError(failure)
-        return self._database.version
-
-    async def begin_log(self) -> None:
-        """Make the rows of this node the first base of an empty log, unless another node is quicker."""
-        _, rows = await self.stored.pack()
-        await self.log.begin(self.stored.key, rows, await self._read_digest())
-
-    @override
-    def _continue(self, position: Any) -> bool:
-        return self.stored.position is not None and self.stored.position.columns == self.stored.columns
-
-    @override
-    async def _pause(self) -> None:
-        is_alert = self._failures or loop_time_s() < self._alert_until_s
-        await self._refreshes.pause(self._every_s if is_alert else IDLE_S)
-
-    @override
-    def _handle(self, error: Exception) -> None:
-        if self.obstacle or not (self.state.is_caught_up and isinstance(error, ServiceUnavailableError)):
-            self._failures += self._failures_tolerated
-        super()._handle(error)
-
-    @override
-    async def _read_source(self) -> None:
+    async def begin_table(self, table: str) -> None:
+        """Give the log a table for its first write; see `Admission.begin_empty`."""
         async with self._applying:
-            with self._reading():
-                await self._apply_entries()
+            head, _ = await self.log.read_head()
+            if head is None or table not in head.tables:
+                await self._admission.begin_empty(table, head)
+
+    async def check_beginning(self) -> None:
+        """Check that an empty log may get its first entry now."""
+        async with self._applying:
+            await self._admission.check_beginning(None, self.copy.tables)
+
+    async def stop(self) -> None:
+        """Stop after the current transaction."""
+        await self._tasks.stop()
+
+    async def _read_log(self) -> None:
+        async with self._applying:
+            self._next = None
+            try:
+                await self._reach_head()
                 if not self.is_near_head:  # the writes so far have not waited for this node, so it reads once more
                     self.is_near_head = True
-                    await self._apply_entries()
-            self.state.is_caught_up = True
-            self.obstacle = ""
-            self._complete()
-            self._report("")
+                    await self._reach_head()
+            except Exception as error:
+                self.is_current = False
+                if isinstance(error, BranchClashError | NewerLogError | InvalidRowsError):
+                    self.stall = _REFUSED_ROWS if isinstance(error, InvalidRowsError) else str(error)
+                raise
+            self.is_current = True
+            self.stall = ""
 
-    async def _apply_entries(self) -> None:
-        for _ in range(_ATTEMPTS):
+    async def _reach_head(self) -> None:
+        for _ in range(_ATTEMPTS + 2 * len(self.copy.tables)):  # each table may have to enter the log
             with suppress(EntryGoneError):
                 if await self._try_to_apply():
                     return
         raise EntryGoneError
 
     async def _try_to_apply(self) -> bool:
-        """Bring the table to the head, and return whether that needs no further attempt."""
-        position = self.stored.position
-        head, _ = await self.log.read_head()
-        if head is None:
-            return await self._meet_empty_log(position)
-        await self._check_rows_belong(position, head)
-        is_usable = position is not None and position.columns == self.stored.columns
-        if position and is_usable and position.id == head.id:
-            return True
-        changes = await self._read_later_changes(position, head) if position and is_usable else None
-        if changes is None:
-            changes = await self._read_all_changes(head)
-        if (commit := await self.stored.commit(changes, position, head)) is None:
+        """Bring the database to the head, and return whether that needs no further attempt."""
+        head = self.head = (await self.log.read_head())[0]
+        if head and await self._admission.remove_discarded(head):
             return False
-        self._digest = None
-        self._count(commit)
-        self.on_reading(head)
+        verdicts = {}
+        for name in self.copy.tables:
+            verdicts[name] = await self._admission.judge(name, head)
+            if verdicts[name].has_appended:
+                return False
+        self.obstacles = {name: verdict.obstacle for name, verdict in verdicts.items() if verdict.obstacle}
+        for name, verdict in verdicts.items():
+            if verdict.former and not verdict.obstacle and not await self._follow_former(name, verdict.former):
+                return False
+        if head is None:
+            return True
+        state = self.copy.state
+        update = await self._plan(state, head, (self.copy.tables.keys() & head.tables.keys()) - self.obstacles.keys())
+        self.recent_heads.keep(head.id, head)
+        if update is not None and not await self.copy.apply(update, state):
+            return False
+        self._admission.unverified -= update.loads.keys() if update else set()
         return True
 
-    async def _meet_empty_log(self, position: Position | None) -> bool:
-        copy = whole_copy_of(self.stored.schema)
-        if position is not None and not (copy and copy.is_newly_logged):
-            self.obstacle = (
-                "its log is empty. Restore the log from a backup. Or start once without the placement of the table and"
-                " then with it, so that the rows of this node begin a new log"
-            )
-            raise ServiceUnavailableError(self.obstacle)
-        if not await self._read_digest():
+    async def _follow_former(self, name: str, head: FormerHead) -> bool:
+        state = self.copy.state
+        own = self._find_usable(name)
+        if own and own.id == head.id:
             return True
-        await self.begin_log()
-        return False
+        log = FormerLog(self.log.store, name)
+        if own and (steps := await log.read_steps(own.number, own.id, head)) is not None:
+            return await self.copy.apply(Update(None, {name: head.state}, steps), state)
+        rows = await (await log.read_history(head)).rebuild(self.copy.database)
+        return await self.copy.apply(Update(None, {name: head.state}, loads={name: rows}), state)
 
-    async def _check_rows_belong(self, position: Position | None, head: Head) -> None:
-        """Refuse to replace rows that the log has never had."""
-        if head.key != self.stored.key:
-            key = f"the key ({', '.join(head.key)})" if head.key else "no key"
-            self._refuse(f"its log has {key}. Declare that again, or write the rows to a table with another name")
-        is_from_log = position is not None and position.origin == head.origin
-        if not is_from_log and await self._read_digest() not in ("", head.first_rows):
-            self._refuse(
-                "it has rows that are not from the log, and keeps them. Start it without the placement of the table,"
-                f" and export them with a drillthrough. Then drop them with POST /database/tables/{self.table}/delete,"
-                " and start it with the placement"
-            )
-
-    def _refuse(self, obstacle: str) -> None:
-        self.obstacle = obstacle
-        self.state.refusal = f"this node cannot follow its log: {obstacle}"
-        raise UserError(obstacle)
-
-    async def _read_digest(self) -> str:
-        if self._digest is None:
-            self._digest = await self.stored.read_digest()
-        return self._digest
-
-    async def _read_later_changes(self, position: Position, head: Head) -> list[Change] | None:
-        """Return the changes after a position; None if the log lacks it, as after a compaction or a restore."""
-        if not head.base.number <= position.number < head.number:
+    async def _plan(self, state: CopyState, head: Head, followed: Collection[str]) -> Update | None:
+        """Return the work that brings some tables and the branches to a head; None if there is none."""
+        position = state.position if state.position and state.position.origin == head.origin else None
+        lacks_branch = position is not None and not position.branches.keys() <= self.copy.database.branches.keys()
+        known = {name: self._find_usable(name) for name in followed if name not in self._admission.unverified}
+        ids = {name: own.id for name, own in known.items() if own and not lacks_branch}
+        changed = {name: head.tables[name] for name in sorted(followed) if ids.get(name) != head.tables[name].id}
+        reached = self._describe_position(state, head, followed)
+        if not changed and not lacks_branch and self._is_as_good(position, reached):
             return None
-        entries = await self.log.read_entries(position.number, head.number)
-        if entries[0].after != position.id:
+        entries = await self._read_later_entries(position, head) if position and not lacks_branch else None
+        replayed = set()
+        if position and entries is not None:
+            replayed = {name for name in changed if name in ids and position.tables.get(name) == ids[name]}
+            replayed -= {step.table for entry in entries for step in entry.steps if self._needs_load(step)}
+            steps = await self.log.read_steps(entries, replayed)
+        else:
+            steps = [(step, b"") for step in self._compare_branches(position, head)]
+        if not self.is_near_head or (entries is None and self.copy.tables and position):
+            self.late_branches |= {step.id for step, _ in steps if step.action == "create"}
+        self.late_branches &= {branch.id for branch in head.branches.values()}
+        loads = {}
+        for name in sorted(changed.keys() - replayed):
+            loads[name] = await (await read_history(self.log, head, name)).rebuild(self.copy.database)
+        return Update(reached, changed, steps, loads)
+
+    def _describe_position(self, state: CopyState, head: Head, followed: Collection[str]) -> Position:
+        tables = {name: head.tables[name].id for name in sorted(followed)}
+        earlier = {**state.position.left, **state.position.tables} if state.position else {}
+        left = {name: id_ for name, id_ in earlier.items() if name not in self.copy.declared}
+        return Position(head.origin, head.number, head.id, head.branches, tables, left, head.has_receipts)
+
+    def _is_as_good(self, position: Position | None, reached: Position) -> bool:
+        """Return whether a position need not be replaced. A node without rows follows only the list of branches."""
+        if position is None or position.tables != reached.tables:
+            return False
+        if self.copy.tables:
+            return position.id == reached.id
+        own, wanted = ({branch.id for branch in point.branches.values()} for point in (position, reached))
+        return own == wanted and position.has_receipts == reached.has_receipts
+
+    async def _read_later_entries(self, position: Position, head: Head) -> list[Entry] | None:
+        """Return the entries after a position; None if the log lacks it, as after a compaction or a restore."""
+        if position.id == head.id:
+            return []
+        if not self.copy.tables or not head.removed <= position.number < head.number:
             return None
-        return [await self._read_change(entry) for entry in _check_chain(entries, position.id, head)]
+        entries = await self.log.read_entries(position.number, head)
+        created = [step.branch for entry in entries for step in entry.steps if step.action == "create"]
+        return entries if entries[0].after == position.id and not self._has_clash(position, created) else None
 
-    async def _read_all_changes(self, head: Head) -> list[Change]:
-        entries = _check_chain(await self.log.read_entries(head.base.number, head.number), head.base.after, head)
-        changes = [Delete(self.table, Condition("true")), await self._read_change(head.base)]
-        return [*changes, *[await self._read_change(entry) for entry in entries]]
+    def _compare_branches(self, position: Position | None, head: Head) -> list[Step]:
+        """Return the steps that give this node the branches of a head. Those of a lost log stay, as its own."""
+        if self._has_clash(position, head.branches):
+            raise BranchClashError
+        present = self.copy.database.branches
+        own = {name: state.id for name, state in position.branches.items() if name in present} if position else {}
+        wanted = {name: state.id for name, state in head.branches.items()}
+        dropped = [Step("drop", branch=name) for name, id_ in own.items() if wanted.get(name) != id_]
+        return dropped + [
+            Step("create", branch=name, id=state.id, follows=state.follows)
+            for name, state in head.branches.items()
+            if own.get(name) != state.id
+        ]
 
-    async def _read_change(self, stored: Entry | Base) -> Change:
-        data = await self.log.read_payload(stored)
-        by = stored.deletes_by if isinstance(stored, Entry) else None
-        return await run_off_loop(lambda: unpack_change(self.stored.schema, data, by), if_long=len(data) > LONG_BYTES)
+    def _has_clash(self, position: Position | None, names: Collection[str]) -> bool:
+        unlogged = self.copy.database.branches.keys() - (position.branches if position else ())
+        return not {name.casefold() for name in unlogged}.isdisjoint(name.casefold() for name in names)
 
+    def _needs_load(self, step: Step) -> bool:
+        """Return whether this node cannot apply a step to its own rows."""
+        compared = step.deletes_by or {}
+        return step.action in ("load", "remove") or not compared.keys() <= self.copy.columns.get(step.table, {}).keys()
 
-def _check_chain(entries: list[Entry], after: str, head: Head) -> list[Entry]:
-    """Return entries that lead from an id to a head. Others are from a log that was restored meanwhile."""
-    if [after, *(entry.id for entry in entries)] != [*(entry.after for entry in entries), head.id]:
-        raise EntryGoneError
-    return entries
+    def _find_usable(self, name: str) -> TablePosition | None:
+        """Return the position of a table, unless it may lack values because its columns have changed since."""
+        position = self.copy.find_position(name)
+        return position if position and position.columns == self.copy.columns[name] else None

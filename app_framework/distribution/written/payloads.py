@@ -4,11 +4,11 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow as pa
 
-from app_framework.database.commits.staging import explain_unreadable
+from app_framework.database.commits.staging import BATCH, ROW, explain_unreadable, try_insert
 from app_framework.database.errors import EngineError
 from app_framework.database.model.changes import Condition, Delete, Insert
 from app_framework.database.model.datatype import DataType
@@ -18,7 +18,7 @@ from app_framework.distribution.written.records import Columns, Payload
 from app_framework.errors import UserError
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
 
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.schema import TableSchema
@@ -33,7 +33,7 @@ def list_columns(table: TableSchema) -> Columns:
     return {name.casefold(): column.type.sql for name, column in table.columns.items()}
 
 
-def measure_rows(cursor: Cursor, table: TableSchema, rows: str) -> int:
+def measure_rows(cursor: Cursor, table: TableSchema, rows: str, parameters: Sequence[object] = ()) -> int:
     """Return the size of rows: 8 bytes for each value and each element of an array, and the bytes of texts."""
     sums = [f"count(*) * {VALUE_BYTES * len(table.columns)}"]
     for name, column in table.columns.items():
@@ -41,7 +41,7 @@ def measure_rows(cursor: Cursor, table: TableSchema, rows: str) -> int:
             sums.append(f"sum(len({quote(name)})) * {VALUE_BYTES}")
         elif column.type.family == "text":
             sums.append(f"sum(strlen(CAST({quote(name)} AS VARCHAR)))")
-    return cursor.count(f"SELECT CAST(list_sum([{', '.join(sums)}]) AS BIGINT) FROM {rows}")
+    return cursor.count(f"SELECT CAST(list_sum([{', '.join(sums)}]) AS BIGINT) FROM {rows}", parameters)
 
 
 def pack_rows(cursor: Cursor, table: TableSchema, rows: str, order: str = "") -> Payload:
@@ -61,23 +61,42 @@ def pack_rows(cursor: Cursor, table: TableSchema, rows: str, order: str = "") ->
             raise
         raise explain_unreadable(table.name, error) from error
     columns = {name: kind for name, kind in list_columns(table).items() if found[name].null_count < len(found)}
-    return Payload(_write_stream(found), columns, measure_rows(cursor, table, rows))
+    return Payload(_write_stream(found), columns, measure_rows(cursor, table, rows) if len(found) else 0, len(found))
+
+
+def pack_insert(cursor: Cursor, table: TableSchema, insert: Insert) -> Payload:
+    """Return the payload of an insert whose rows are valid by themselves.
+
+    Raises:
+        InvalidRowsError: they are not.
+    """
+    with try_insert(cursor, table, (), "", insert):
+        return pack_rows(cursor, table, BATCH, f"ORDER BY {ROW}")
+
+
+def fit_rows(table: TableSchema, data: bytes) -> bytes:
+    """Return the rows of a payload as the body of a write: only the columns of a table that have a value."""
+    rows = _read_stream(data)
+    filled = _select_filled(table, rows) or {next(iter(table.columns)): pa.nulls(len(rows))}
+    return _write_stream(pa.table(filled))
 
 
 def pack_delete(
-    cursor: Cursor, table: TableSchema, rows: str, delete: Delete, filtered: Collection[str]
-) -> tuple[Payload, int]:
-    """Return the payload of a delete that filters some columns, and the number of rows that it finds.
+    cursor: Cursor, table: TableSchema, rows: str, condition: Condition, filtered: Collection[str], *, is_measured: bool
+) -> Payload:
+    """Return the payload of a delete that filters some columns. If it `is_measured`, it has the size of its rows.
 
     It lists their keys. Without a key, it lists their values in the filtered columns, which no other row can have.
     """
     by = (table.key or tuple(filtered)) if filtered else ()
     texts = "".join(f"CAST({quote(name)} AS VARCHAR) AS {quote(name.casefold())}, " for name in by)
-    sql = f"SELECT {texts}count(*) AS {quote(_COUNT)} FROM {rows} AS {quote(table.name)} WHERE {delete.condition.sql}"
-    found = cast("pa.Table", cursor.arrow(f"{sql} GROUP BY ALL", delete.condition.parameters))
+    matching = f"FROM {rows} AS {quote(table.name)} WHERE {condition.sql}"
+    sql = f"SELECT {texts}count(*) AS {quote(_COUNT)} {matching} GROUP BY ALL"
+    found = cast("pa.Table", cursor.arrow(sql, condition.parameters))
     columns = {name.casefold(): table.columns[name].type.sql for name in by}
     listed = found.select([*columns])
-    return Payload(_write_stream(listed), columns, listed.nbytes), sum(found[_COUNT].to_pylist())
+    size = measure_rows(cursor, table, f"({matching})", condition.parameters) if is_measured else listed.nbytes
+    return Payload(_write_stream(listed), columns, size, sum(found[_COUNT].to_pylist()))
 
 
 def unpack_change(table: TableSchema, data: bytes, deletes_by: Columns | None) -> Insert | Delete:
@@ -86,17 +105,21 @@ def unpack_change(table: TableSchema, data: bytes, deletes_by: Columns | None) -
     Raises:
         UserError: a delete needs such a column.
     """
-    rows = pa.ipc.open_stream(data).read_all()
+    rows = _read_stream(data)
     own = {name.casefold(): name for name in table.columns}
     if deletes_by is None:
-        # A column without values may have any type on this node.
-        known = {own[name]: rows[name] for name in rows.column_names if name in own}
-        filled = {name: column for name, column in known.items() if column.null_count < len(rows)}
+        filled = _select_filled(table, rows)
         return Insert(table.name, pa.table(filled) if filled else [{}] * len(rows))
     if lacking := deletes_by.keys() - own.keys():
         raise UserError(f"a delete compares column {min(lacking)!r}, which this node lacks")
     types = {own[name]: DataType.of_engine(kind) for name, kind in deletes_by.items()}
     return Delete(table.name, _match_values(table, types, [rows[name].to_pylist() for name in deletes_by]))
+
+
+def _select_filled(table: TableSchema, rows: pa.Table) -> dict[str, Any]:
+    """Return the columns of a table that have a value in some rows. The others may have any type on this node."""
+    own = {name.casefold(): name for name in table.columns}
+    return {own[name]: rows[name] for name in rows.column_names if name in own and rows[name].null_count < len(rows)}
 
 
 def _match_values(table: TableSchema, types: dict[str, DataType], values: list[list[str | None]]) -> Condition:
@@ -119,6 +142,10 @@ def _match_values(table: TableSchema, types: dict[str, DataType], values: list[l
 def _find_packed_type(kind: DataType) -> DataType:
     """Return the type of a column in Arrow. The engine would turn large integers of 128 bits into other numbers."""
     return kind.answered if kind.name.startswith(("int128", "uint128")) else kind
+
+
+def _read_stream(data: bytes) -> pa.Table:
+    return pa.ipc.open_stream(data).read_all() if data else pa.table({})
 
 
 def _write_stream(rows: pa.Table) -> bytes:

@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
+from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, QueryCubeContext
 from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.written.records import FORMAT
 from app_framework.messaging.beacon import Beacon
 
 if TYPE_CHECKING:
     from app_framework.messaging.bus import Message
 
 SERVICE = "logs"
-APPEND = "append"
-CATCH_UP = "catch-up"
+APPEND = "commit"
+CATCH_UP = "follow"
+FORMER_APPEND = "append"
+"""This endpoint and the next one are those of release 0.7."""
+FORMER_CATCH_UP = "catch-up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +34,7 @@ class TableStatus:
     state: str  # `current`, `behind`, `loading` or `unlisted`
     columns: str  # a digest of the columns
     progress: str  # changes whenever the node learns of a change of the log
-    obstacle: str = ""  # see `LogFollower`
+    obstacle: str = ""  # see `LoggedTableFeed`
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +44,7 @@ class PeerStatus:
     node: str
     incarnation: str
     tables: Mapping[str, TableStatus]  # empty when the node stops
+    format: int = 0  # the newest format of the log that it knows; 0 for release 0.7
 
 
 class Peers:
@@ -46,6 +52,7 @@ class Peers:
 
     Args:
         context: this node, with its messenger and its limits.
+        listed: the nodes that store the tables.
         read_own: returns the status of each table on this node.
         on_change: called with a table whose state has changed on some node.
 
@@ -56,11 +63,13 @@ class Peers:
     def __init__(
         self,
         context: QueryCubeContext,
+        listed: Sequence[str],
         read_own: Callable[[], Mapping[str, TableStatus]],
         on_change: Callable[[str], None],
     ) -> None:
         self.node = context.node
         self.messenger = context.messenger
+        self.listed = listed
         self.statuses: Mapping[str, PeerStatus] = {}
         self._subject = context.subjects.announcements
         self._read_own = read_own
@@ -68,15 +77,66 @@ class Peers:
         self._client = DataCubeClient(context, lambda _: None)
         self._beacon = Beacon[str](context.messenger, context.limits.heartbeat_s, context.limits.suspect_s)
         self._incarnation = uuid4().hex
+        self._complete_s = loop_time_s() + context.limits.suspect_s
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether this node has heard all listed nodes, or has listened for so long that the others do not run."""
+        return {*self.listed} <= {self.node, *self.statuses} or loop_time_s() > self._complete_s
+
+    @property
+    def is_mostly_upgraded(self) -> bool:
+        """Whether most listed nodes are known to run a release with one log."""
+        upgraded = {self.node, *(node for node, status in self.statuses.items() if status.format and status.tables)}
+        return self.is_complete and 2 * len(upgraded.intersection(self.listed)) > len(self.listed)
 
     async def call(self, node: str, endpoint: str, data: bytes, timeout_s: float) -> list[bytes]:
         """Return the response of a node. It fails as soon as the node is silent, or has started again."""
         return await self._client.send(DataCubeId(node, SERVICE), endpoint, data, timeout_s)
 
-    def read_columns(self, table: str) -> str:
-        """Return the digest of a table's columns on this node; empty before its first heartbeat."""
-        own = self.statuses.get(self.node)
-        return own.tables[table].columns if own else ""
+    def list_former(self, table: str | None = None) -> list[str]:
+        """Return the running nodes of release 0.7 that store a table, or any table."""
+        return [
+            node
+            for node, status in self.statuses.items()
+            if not status.format
+            if any(own.state != "unlisted" for name, own in status.tables.items() if table in (None, name))
+        ]
+
+    def list_following(self, tables: Collection[str]) -> list[str]:
+        """Return the running nodes that follow the log and store some tables. All of them follow its branches."""
+        nodes = [node for node, status in sorted(self.statuses.items()) if status.format and status.tables]
+        return [node for node in nodes if all(node in self.list_statuses(table) for table in tables)]
+
+    def has_better_judge(self, node: str, tables: Collection[str]) -> bool:
+        """Return whether a node has other columns than this one, while a node with the same ones may soon append."""
+
+        def has_own_columns(other: str) -> bool:
+            found = [(statuses.get(other), self.statuses[self.node].tables.get(name)) for name, statuses in listed]
+            return all(
+                status and own and status.columns == own.columns and not status.obstacle for status, own in found
+            )
+
+        listed = [(name, self.list_statuses(name)) for name in tables]
+        return (
+            self.node in self.statuses
+            and not has_own_columns(node)
+            and any(map(has_own_columns, self.list_following(tables)))
+        )
+
+    def list_appending(self, tables: Collection[str], *, is_former: bool = False) -> list[str]:
+        """Return the nodes for a request, the preferred one first. In a rolling change, that has the same columns."""
+        own = self.statuses[self.node].tables if self.node in self.statuses else {}
+        ranks = {}
+        for node, status in self.statuses.items():
+            found = {name: status.tables.get(name) for name in tables or status.tables}
+            stored = {name: table for name, table in found.items() if table and table.state != "unlisted"}
+            if stored and len(stored) == len(found) and is_former != bool(status.format):
+                has_other_columns = any(
+                    name in own and table.columns != own[name].columns for name, table in stored.items()
+                )
+                ranks[node] = any(table.state != "current" for table in stored.values()), has_other_columns, node
+        return sorted(ranks, key=ranks.__getitem__)
 
     def list_statuses(self, table: str) -> dict[str, TableStatus]:
         """Return the status of a table on the running nodes that store it."""
@@ -89,7 +149,7 @@ class Peers:
 
     async def leave(self) -> None:
         """Notify the other nodes that this one is stopping."""
-        await self._beacon.send(self._subject, write_json(PeerStatus(self.node, self._incarnation, {})))
+        await self._beacon.send(self._subject, write_json(PeerStatus(self.node, self._incarnation, {}, FORMAT)))
 
     async def receive(self, message: Message) -> None:
         """Take the heartbeat of another node."""
@@ -99,7 +159,7 @@ class Peers:
                 await self._announce()  # a node that starts need not wait for the next heartbeat
 
     async def _announce(self) -> None:
-        self._note(status := PeerStatus(self.node, self._incarnation, self._read_own()))
+        self._note(status := PeerStatus(self.node, self._incarnation, self._read_own(), FORMAT))
         for node in filter(self._beacon.is_silent, [*self._beacon.heard_s]):
             self._beacon.forget(node)
             self._replace(node, None)

@@ -1,15 +1,23 @@
-"""The records of a log, and the position of a table in it. They are stored, so the names of their fields stay."""
+"""The records of the log, and the position of a database in it. They are stored, so the names of their fields stay.
+
+Tables and columns have their names in lower case, because the database ignores case.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import secrets
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from typing import Literal
 
 from app_framework.database.loading.conversions import is_widening
 from app_framework.database.model.datatype import DataType
+from app_framework.database.versions.branches import MASTER
 
+FORMAT = 1
+"""The format of the log. Increase it for a new kind of step, and use that only when all running nodes announce it."""
 Columns = Mapping[str, str]
-"""Types in SQL, by the name of their column in lower case. The names of types in results would lose nanoseconds."""
+"""Types in SQL, by the name of their column. The names of types in results would lose nanoseconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,57 +27,173 @@ class Payload:
     data: bytes
     columns: Columns  # those with a value
     size: int  # the bytes that count for the limit of the table
+    count: int  # the number of rows that it inserts or deletes
+
+
+@dataclass(frozen=True, slots=True)
+class Blob:
+    """Bytes in the store: a few in the record itself, or many in pieces."""
+
+    inline: str = ""  # in base64
+    number: int = 0  # that of the last entry when the pieces were stored
+    id: str = ""
+    pieces: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One change in an entry. It has typed values, never SQL, times, versions or row ids.
+
+    `change` inserts or deletes rows in a branch. `create` and `drop` concern a branch. `load` gives a table all its
+    rows, in master and in the branches, and `remove` takes it out of the log.
+    """
+
+    action: Literal["change", "create", "drop", "load", "remove"]
+    table: str = ""
+    branch: str = MASTER
+    deletes_by: Columns | None = None  # the columns that a delete compares, which are none for all rows
+    id: str = ""  # that of a new branch, because names return
+    follows: bool = False
+    blob: Blob | None = None  # its payload, unless that is in the blob of the entry
+    start: int = 0
+    end: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """An insert, or the delete of the rows with certain values. Its key is its number."""
+    """Steps that every node applies in one transaction. Its key is its number."""
 
     number: int
     id: str
     after: str  # the id of the entry before it
-    deletes_by: Columns | None = None  # the columns that a delete compares, which are none for all rows
-    data: str = ""  # a small payload, in base64
-    pieces: int = 0  # the number of pieces of a large one
+    steps: tuple[Step, ...]
+    blob: Blob = Blob()
 
 
 @dataclass(frozen=True, slots=True)
-class Base:
-    """All rows after some entry. The log no longer has that entry, or any before it."""
+class TableState:
+    """A table in the log."""
 
-    number: int
-    id: str  # names its pieces
-    after: str  # the id of that entry
-    pieces: int
+    origin: str  # distinguishes it from another table with the same name
+    first_rows: str  # the digest of the rows that a node brought in; empty without any
+    key: tuple[str, ...]
+    columns: Columns  # all that ever had a value, each with its widest type
+    size: int  # at least that of its rows in master and in the branches
+    id: str = ""  # this and the number are those of the last entry that changed it
+    number: int = 0
+    is_migrated: bool = False  # whether it had a log of release 0.7, which may know recent requests
+
+
+@dataclass(frozen=True, slots=True)
+class BranchState:
+    """A logged branch."""
+
+    id: str
+    follows: bool
+    master: int  # the last entry that had changed master when it was created
+    changed: str  # the id of the last entry that changed it
+    tables: tuple[str, ...] = ()  # those to which it has written
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """The rows of one table in a snapshot; see `TableRows`."""
+
+    blob: Blob
     size: int
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
-    """The state of a log. Every change of the log replaces it with a compare-and-set."""
+class Snapshot:
+    """The state after some entry."""
 
-    origin: str  # distinguishes the log from another one of the same table
-    first_rows: str  # the digest of the rows with which it began; empty without any
-    key: tuple[str, ...]
-    base: Base
-    number: int  # that of the last entry
-    id: str
-    size: int = 0  # that of the entries after the base
-    columns: Columns = field(default_factory=dict)  # all that ever had a value, each with its widest type
-
-    def add(self, entry: Entry, payload: Payload) -> Head:
-        """Return the head after an entry."""
-        columns = dict(self.columns)
-        if entry.deletes_by is None:
-            for name, kind in payload.columns.items():
-                if name not in columns or holds(kind, columns[name]):
-                    columns[name] = kind
-        return replace(self, number=entry.number, id=entry.id, size=self.size + payload.size, columns=columns)
+    number: int = 0
+    parts: Mapping[str, Part] = field(default_factory=dict)
+    branches: Mapping[str, BranchState] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
-class Position:
-    """The last entry that a table has. It is stored in the same commit."""
+class Draft:
+    """A step that is not stored yet."""
+
+    step: Step
+    payload: Payload | None = None
+    state: TableState | None = None  # that of a loaded table
+
+
+@dataclass(frozen=True, slots=True)
+class Head:
+    """The state of the log. Every change of the log replaces it with a compare-and-set."""
+
+    origin: str  # distinguishes the log from an earlier one that was lost
+    id: str  # this and the number are those of the last entry
+    number: int = 0
+    format: int = FORMAT
+    tables: Mapping[str, TableState] = field(default_factory=dict)
+    branches: Mapping[str, BranchState] = field(default_factory=dict)
+    snapshot: Snapshot = Snapshot()
+    removed: int = 0  # the log no longer has the entries up to this number
+    size: int = 0  # that of the entries after the snapshot
+    master: int = 0  # the last entry that changed master
+    discarded: tuple[str, ...] = ()  # the tables that were removed, so that no log of release 0.7 brings them back
+    has_receipts: bool = False
+    text: str = field(default="", compare=False)  # as it is stored, with the fields of later releases; never written
+
+    @staticmethod
+    def begin() -> Head:
+        """Return the head of a new log, which is not stored yet."""
+        origin = create_id()
+        return Head(origin, origin)
+
+    def add(self, id_: str, drafts: Iterable[Draft], measured: Mapping[str, int]) -> Head:
+        """Return the head after an entry. The sizes of some tables after it were `measured`."""
+        head = replace(self, number=self.number + 1, id=id_)
+        for draft in drafts:
+            head = head._add_step(draft)
+        sizes = {name: replace(head.tables[name], size=size) for name, size in measured.items()}
+        return replace(head, tables={**head.tables, **sizes})
+
+    def estimate_growth(self, step: Step, payload: Payload) -> int:
+        """Return about the most by which a change lets a table grow. Branches also store the rows that they lack."""
+        if step.branch != MASTER:
+            return 2 * payload.size
+        frozen = sum(not branch.follows for branch in self.branches.values())
+        return payload.size * (1 + 2 * frozen if step.deletes_by is None else frozen)
+
+    def _add_step(self, draft: Draft) -> Head:
+        step = draft.step
+        if step.action == "create":
+            created = BranchState(step.id, step.follows, self.master, self.id)
+            return replace(self, branches={**self.branches, step.branch: created})
+        if step.action == "drop":
+            return replace(self, branches={name: state for name, state in self.branches.items() if name != step.branch})
+        if step.action == "remove":
+            tables = {name: state for name, state in self.tables.items() if name != step.table}
+            return replace(self, tables=tables, discarded=(*sorted({*self.discarded, step.table}),), master=self.number)
+        assert draft.payload is not None
+        state = draft.state or self._change_table(step, draft.payload)
+        tables = {**self.tables, step.table: replace(state, number=self.number, id=state.id or self.id)}
+        head = replace(self, tables=tables, size=self.size + draft.payload.size)
+        if step.branch != MASTER:
+            branch = self.branches[step.branch]
+            changed = replace(branch, changed=self.id, tables=(*sorted({*branch.tables, step.table}),))
+            return replace(head, branches={**self.branches, step.branch: changed})
+        is_empty_beginning = step.table not in self.tables and not draft.payload.size
+        return head if is_empty_beginning else replace(head, master=self.number)
+
+    def _change_table(self, step: Step, payload: Payload) -> TableState:
+        state = self.tables[step.table]
+        columns = dict(state.columns)
+        if step.deletes_by is None:
+            for name, kind in payload.columns.items():
+                if name not in columns or holds(kind, columns[name]):
+                    columns[name] = kind
+        return replace(state, id="", columns=columns, size=state.size + self.estimate_growth(step, payload))
+
+
+@dataclass(frozen=True, slots=True)
+class TablePosition:
+    """The last entry that changed a table of a database. It is stored in the same transaction."""
 
     origin: str
     number: int
@@ -79,6 +203,24 @@ class Position:
     rows: int
 
 
+@dataclass(frozen=True, slots=True)
+class Position:
+    """The last entry that a database has. It is stored in the same transaction."""
+
+    origin: str
+    number: int
+    id: str
+    branches: Mapping[str, BranchState]
+    tables: Mapping[str, str]  # for each table that has followed the log up to here, the id of its last change
+    left: Mapping[str, str]  # the same for tables that it has followed until they lost their placement
+    has_receipts: bool
+
+
+def create_id() -> str:
+    """Return a new id for a log, an entry, a branch or a blob."""
+    return secrets.token_hex(8)
+
+
 def holds(kind: str, other: str) -> bool:
     """Return whether a type has all values of another one.
 
@@ -86,3 +228,8 @@ def holds(kind: str, other: str) -> bool:
     (True, False)
     """
     return kind == other or is_widening(DataType.of_engine(other), DataType.of_engine(kind))
+
+
+def list_lacking(own: Columns, wanted: Columns) -> list[str]:
+    """Return the wanted columns of which a table cannot have all values."""
+    return [name for name, kind in wanted.items() if name not in own or not holds(own[name], kind)]

@@ -1,153 +1,236 @@
-"""The log of one table in its store.
+"""The log in its store.
 
-Its keys are `head`, the numbers of entries, `NUMBER/ID/PIECE` for large payloads, and `request/ID` for recent writes.
+Its keys are `head`, the numbers of entries, `NUMBER/ID/PIECE` for large payloads, `request/ID` for recent writes, and
+`receipt/SOURCE/ITEM/DIGEST`.
 """
 
 from __future__ import annotations
 
-import secrets
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
-from app_framework.distribution.protocol.json_documents import read_json, write_json
-from app_framework.distribution.written.records import Base, Columns, Entry, Head, Payload
-from app_framework.errors import ServiceUnavailableError
+from app_framework.database.commits.request_keys import RETAINED_S
+from app_framework.database.feeding.log_store import ALL_TABLES
+from app_framework.database.versions.receipt import Receipt
+from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
+from app_framework.distribution.written.records import FORMAT, Blob, Draft, Entry, Head, Snapshot, Step, create_id
+from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
-    from app_framework.database.feeding.log_store import LogStore
+    from app_framework.database.feeding.log_store import LogReader, LogStore
 
 PIECE_BYTES = 512 << 10
 INLINE_BYTES = 16 << 10
-REQUESTS_RETAINED_S = 300
-_HEAD = "head"
+RECEIPTS_MAX = 1_000_000
+"""The most receipts of one source that can be listed."""
+HEAD = "head"
 _KEYS_AT_ONCE = 64
 _REMOVED_MAX = 100_000
 
 
 class EntryGoneError(ServiceUnavailableError):
-    """Raised when a new base has replaced entries while they were read."""
+    """Raised when a snapshot has replaced entries while they were read."""
 
     def __str__(self) -> str:
-        return "its log was folded while it was read"
+        return "its log was compacted while it was read"
+
+
+class NewerLogError(UserError):
+    """Raised when the log has a format that this release does not know."""
+
+    def __str__(self) -> str:
+        return "its log has the format of a later release. Upgrade this node"
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The result of a write, which its repetitions get again."""
+    """The result of a request, which its repetitions get again."""
 
     digest: str  # that of its body
-    rows: int
+    rows: tuple[int, ...]  # for each change
 
 
 @dataclass(frozen=True, slots=True)
-class RowLog:
-    """Reads and changes a log. The methods that change it return False if its head is no longer the given one.
+class Addition:
+    """Everything that one compare-and-set adds to the log."""
 
-    All raise `ServiceUnavailableError` if the store does not respond.
-    """
+    drafts: Sequence[Draft] = ()
+    outcomes: Mapping[str, Outcome] = field(default_factory=dict)  # by the name of their request
+    receipt: Receipt | None = None
+    measured: Mapping[str, int] = field(default_factory=dict)  # the sizes of some tables afterwards
 
-    table: str
-    store: LogStore
+
+@dataclass(frozen=True)
+class LogView:
+    """Reads a log, in the store or in a backup. All raise `ServiceUnavailableError` if the store does not respond."""
+
+    store: LogReader
+    name: str = ALL_TABLES
 
     async def read_head(self, requests: Sequence[str] = ()) -> tuple[Head | None, dict[str, Outcome]]:
         """Return the head, which an empty log lacks, and the outcomes of those requests that count already."""
-        head, *found = await self.store.read(self.table, [_HEAD, *map(_name_request, requests)])
-        outcomes = {id_: Outcome(*stored) for id_, stored in zip(requests, found, strict=True) if stored}
-        return head and read_json(Head, head, "the head of a log"), outcomes
+        text, *found = await self.store.read(self.name, [HEAD, *map(name_outcome, requests)])
+        outcomes = {id_: Outcome(row[0], tuple(row[1])) for id_, row in zip(requests, found, strict=True) if row}
+        if text is None:
+            return None, outcomes
+        head = read_json(Head, text, "the head of the log")
+        if head.format > FORMAT:
+            raise NewerLogError
+        return replace(head, text=text), outcomes
 
-    async def read_entries(self, after: int, last: int) -> list[Entry]:
-        """Return the entries after a number, up to another one."""
-        keys = [_name_entry(number) for number in range(after + 1, last + 1)]
+    async def read_entries(self, after: int, head: Head) -> list[Entry]:
+        """Return the entries after a number, up to a head."""
+        texts = await self.read_values([name_entry(number) for number in range(after + 1, head.number + 1)])
+        entries = [read_json(Entry, text, "an entry of the log") for text in texts]
+        if entries and [entry.id for entry in entries] != [*(entry.after for entry in entries[1:]), head.id]:
+            raise EntryGoneError  # the log was restored meanwhile
+        return entries
+
+    async def read_steps(self, entries: Sequence[Entry], tables: Collection[str]) -> list[tuple[Step, bytes]]:
+        """Return the steps of entries that concern branches or some tables, each with its payload."""
+        steps = []
+        for entry in entries:
+            wanted = [step for step in entry.steps if not step.table or step.table in tables]
+            shared = await self.read_blob(entry.blob) if any(step.end for step in wanted) else b""
+            for step in wanted:
+                data = await self.read_blob(step.blob) if step.blob else shared[step.start : step.end]
+                steps.append((step, data))
+        return steps
+
+    async def read_blob(self, blob: Blob) -> bytes:
+        """Return stored bytes."""
+        if not blob.pieces:
+            return b64decode(blob.inline)
+        keys = (f"{_name_blob(blob)}{piece}" for piece in range(blob.pieces))
+        return b"".join([b64decode((await self.read_values([key]))[0]) for key in keys])
+
+    async def read_values(self, keys: Sequence[str]) -> list[str]:
+        """Return the values of keys that a head has named."""
         texts = []
         for at in range(0, len(keys), _KEYS_AT_ONCE):
-            texts += await self._read_all(keys[at : at + _KEYS_AT_ONCE])
-        return [read_json(Entry, text, "an entry of a log") for text in texts]
-
-    async def read_payload(self, stored: Entry | Base) -> bytes:
-        """Return the rows of an entry or a base."""
-        if isinstance(stored, Entry) and not stored.pieces:
-            return b64decode(stored.data)
-        keys = (_name_piece(stored.number, stored.id, piece) for piece in range(stored.pieces))
-        return b"".join([b64decode((await self._read_all([key]))[0]) for key in keys])
-
-    async def begin(self, key: tuple[str, ...], rows: Payload, digest: str) -> bool:
-        """Give an empty log its first base, whose rows have a digest."""
-        origin = secrets.token_hex(8)
-        base = await self.store_base(0, origin, rows)
-        return await self._swap(None, Head(origin, digest, key, base, 0, origin, columns=rows.columns))
-
-    async def append(
-        self, head: Head, payload: Payload | None, deletes_by: Columns | None, outcomes: Mapping[str, Outcome]
-    ) -> Head | None:
-        """Record the outcomes of requests, with an entry unless they change nothing. Return the new head, or None."""
-        operations: list[dict[str, Any]] = [
-            {
-                "do": "insert",
-                "key": _name_request(id_),
-                "value": [outcome.digest, outcome.rows],
-                "expiresIn": REQUESTS_RETAINED_S,
-            }
-            for id_, outcome in outcomes.items()
-        ]
-        new = head
-        if payload is not None:
-            entry = Entry(head.number + 1, secrets.token_hex(8), head.id, deletes_by)
-            if len(payload.data) <= INLINE_BYTES:
-                entry = replace(entry, data=b64encode(payload.data).decode())
-            else:
-                entry = replace(entry, pieces=await self._store_pieces(entry.number, entry.id, payload.data))
-            operations.append({"do": "put", "key": _name_entry(entry.number), "value": write_json(entry).decode()})
-            new = head.add(entry, payload)
-        return new if await self._swap(head, new, operations) else None
-
-    async def store_base(self, number: int, after: str, rows: Payload) -> Base:
-        """Store all rows after an entry. They do not count before `set_base`."""
-        id_ = secrets.token_hex(8)
-        return Base(number, id_, after, await self._store_pieces(number, id_, rows.data), rows.size)
-
-    async def set_base(self, head: Head, base: Base, size: int) -> bool:
-        """Make a stored base that of the log. The entries after it have at most some size."""
-        return await self._swap(head, replace(head, base=base, size=size))
-
-    async def remove_before(self, base: Base) -> None:
-        """Remove all that a base replaces, also the pieces of appends and compactions that have failed."""
-        end = _name_entry(base.number + 1)
-        own = _name_piece(base.number, base.id, "")
-        listed = await self.store.list_keys(self.table, "0", _REMOVED_MAX)
-        keys = [key for key in listed if key < end and not key.startswith(own)]
-        entries = [key for key in keys if "/" not in key]
-        # The store responds with the removed values, so large ones go one by one.
-        groups = [entries[at : at + _KEYS_AT_ONCE] for at in range(0, len(entries), _KEYS_AT_ONCE)]
-        for group in (*groups, *([key] for key in keys if "/" in key)):
-            await self.store.change(self.table, [{"do": "remove", "key": key} for key in group])
-
-    async def _read_all(self, keys: Sequence[str]) -> list[str]:
-        if None in (texts := await self.store.read(self.table, keys)):
-            raise EntryGoneError
+            texts += await self.store.read(self.name, keys[at : at + _KEYS_AT_ONCE])
+            if None in texts[at:]:
+                raise EntryGoneError
         return texts
 
-    async def _store_pieces(self, number: int, id_: str, data: bytes) -> int:
+
+@dataclass(frozen=True)
+class RowLog(LogView):
+    """Also changes the log. Those methods return None or False if its head is no longer the given one."""
+
+    store: LogStore
+
+    async def append(self, head: Head, addition: Addition) -> Head | None:
+        """Record the outcomes of requests, with an entry unless they change nothing. Return the new head."""
+        operations: list[dict[str, Any]] = [
+            {"do": "insert", "key": name_outcome(id_), "value": [outcome.digest, outcome.rows], "expiresIn": RETAINED_S}
+            for id_, outcome in addition.outcomes.items()
+        ]
+        new = head
+        if addition.drafts:
+            entry = await self._store_payloads(head, addition.drafts)
+            operations.append({"do": "put", "key": name_entry(entry.number), "value": write_json(entry).decode()})
+            new = head.add(entry.id, addition.drafts, addition.measured)
+        if addition.receipt is not None:
+            operations += await self._write_receipt(addition.receipt, new.number)
+            new = replace(new, has_receipts=True)
+        return await self._swap(head, new, operations)
+
+    async def store_blob(self, number: int, data: bytes) -> Blob:
+        """Store bytes in pieces while the log has a number of entries. They do not count before a head names them."""
         starts = range(0, len(data), PIECE_BYTES)
+        blob = Blob(number=number, id=create_id(), pieces=len(starts))
         for piece, at in enumerate(starts):
             text = b64encode(data[at : at + PIECE_BYTES]).decode()
-            await self.store.change(self.table, [{"do": "put", "key": _name_piece(number, id_, piece), "value": text}])
-        return len(starts)
+            await self.store.change(self.name, [{"do": "put", "key": f"{_name_blob(blob)}{piece}", "value": text}])
+        return blob
 
-    async def _swap(self, old: Head | None, new: Head, operations: Sequence[Mapping[str, Any]] = ()) -> bool:
-        swap = {"do": "cas", "expected": write_json(old).decode()} if old else {"do": "insert"}
-        head = {**swap, "key": _HEAD, "value": write_json(new).decode()}
-        return await self.store.change(self.table, [head, *operations])
+    async def set_snapshot(self, head: Head, snapshot: Snapshot, removed: int, size: int) -> Head | None:
+        """Make a stored snapshot that of the log, and give up the entries up to a number. Later ones have a size."""
+        return await self._swap(head, replace(head, snapshot=snapshot, removed=removed, size=size))
+
+    async def remove_unused(self, head: Head) -> None:
+        """Remove what a head has given up, and the pieces of appends and compactions that have failed."""
+        entries = await self.read_entries(head.removed, head)
+        blobs = [part.blob for part in head.snapshot.parts.values()]
+        blobs += [blob for entry in entries for blob in (entry.blob, *(step.blob for step in entry.steps)) if blob]
+        used = {_name_blob(blob) for blob in blobs}
+        end = name_entry(head.removed)
+        keys = [key for key in await self.store.list_keys(self.name, "0", _REMOVED_MAX) if key <= end]
+        numbers = [key for key in keys if "/" not in key]
+        pieces = [key for key in keys if "/" in key and f"{key.rpartition('/')[0]}/" not in used]
+        # The store responds with the removed values, so large ones go one by one.
+        groups = [numbers[at : at + _KEYS_AT_ONCE] for at in range(0, len(numbers), _KEYS_AT_ONCE)]
+        for group in (*groups, *([key] for key in pieces)):
+            await self.store.change(self.name, [{"do": "remove", "key": key} for key in group])
+
+    async def has_receipt(self, receipt: Receipt) -> bool:
+        """Return whether a commit had an equal receipt."""
+        return await self.store.read(self.name, [_name_receipt(receipt)]) != [None]
+
+    async def list_receipts(self, source: str) -> list[Receipt]:
+        """Return the receipts of a source, oldest first."""
+        keys = await self.store.list_keys(self.name, f"receipt/{_hash_text(source)}/", RECEIPTS_MAX + 1)
+        if len(keys) > RECEIPTS_MAX:
+            raise UserError(f"Source {source!r} has more than {RECEIPTS_MAX:,} receipts. Use `replaces=True`.")
+        try:
+            rows: list[Any] = await self.read_values(keys)
+        except EntryGoneError:  # a commit has replaced one
+            return await self.list_receipts(source)
+        return [Receipt(source, *row[1:]) for row in sorted(rows)]
+
+    async def _write_receipt(self, receipt: Receipt, number: int) -> list[dict[str, Any]]:
+        key = _name_receipt(receipt)
+        value = [number, receipt.item, receipt.digest, receipt.size, receipt.changed_ns]
+        prefix = f"{key.rpartition('/')[0]}/"
+        replaced = await self.store.list_keys(self.name, prefix, _KEYS_AT_ONCE) if receipt.replaces else []
+        return [{"do": "insert", "key": key, "value": value}, *({"do": "remove", "key": old} for old in replaced)]
+
+    async def _store_payloads(self, head: Head, drafts: Sequence[Draft]) -> Entry:
+        """Return the next entry. Its blob has the payloads of all steps without one that is still safe from removal."""
+        steps = []
+        data = bytearray()
+        for draft in drafts:
+            step = draft.step
+            if draft.payload is not None and (step.blob is None or step.blob.number < head.removed):
+                step = replace(step, blob=None, start=len(data), end=len(data) + len(draft.payload.data))
+                data += draft.payload.data
+            steps.append(step)
+        is_small = len(data) <= INLINE_BYTES
+        blob = Blob(b64encode(data).decode()) if is_small else await self.store_blob(head.number, bytes(data))
+        return Entry(head.number + 1, create_id(), head.id, tuple(steps), blob)
+
+    async def _swap(self, old: Head, new: Head, operations: Sequence[Mapping[str, Any]] = ()) -> Head | None:
+        text = write_json({name: value for name, value in fields_of(new).items() if name != "text"}).decode()
+        is_swapped = await self.store.change(self.name, [write_swap(old.text, text), *operations])
+        return replace(new, text=text) if is_swapped else None
 
 
-def _name_entry(number: int) -> str:
+def write_swap(old: str, new: str) -> dict[str, Any]:
+    """Return the operation that replaces the text of a head. That of an empty log is empty."""
+    return {**({"do": "cas", "expected": old} if old else {"do": "insert"}), "key": HEAD, "value": new}
+
+
+def name_entry(number: int) -> str:
+    """Return the key of an entry."""
     return f"{number:015}"
 
 
-def _name_piece(number: int, id_: str, piece: int | str) -> str:
-    return f"{_name_entry(number)}/{id_}/{piece}"
+def name_outcome(request: str) -> str:
+    """Return the key of a request's outcome."""
+    return f"request/{request}"
 
 
-def _name_request(id_: str) -> str:
-    return f"request/{id_}"
+def _name_blob(blob: Blob) -> str:
+    return f"{name_entry(blob.number)}/{blob.id}/"
+
+
+def _name_receipt(receipt: Receipt) -> str:
+    return "/".join(["receipt", *map(_hash_text, (receipt.source, receipt.item, receipt.digest))])
+
+
+def _hash_text(text: str) -> str:
+    return sha256(text.encode()).hexdigest()[:24]

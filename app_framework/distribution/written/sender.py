@@ -1,87 +1,98 @@
-"""Sends a write to the node that appends it, and retries it on other nodes until it has an outcome."""
+"""Sends a request to the node that appends it, and retries it on other nodes until it has an outcome."""
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from hashlib import sha256
 from typing import TYPE_CHECKING
-from uuid import uuid4
 
 from app_framework._internal.concurrency.background import loop_time_s
-from app_framework.client.cube_writes import CubeCommit
-from app_framework.database.errors import InvalidRowsError
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
-from app_framework.distribution.writing.table_write import TableWrite, WriteReply, read_message, write_message
-from app_framework.distribution.written.peers import APPEND
+from app_framework.distribution.protocol.json_documents import read_json
+from app_framework.distribution.writing.table_write import WriteReply, read_message, write_message
+from app_framework.distribution.written.peers import APPEND, FORMER_APPEND
+from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
-from app_framework.olap.errors import QueryError
 
 if TYPE_CHECKING:
     from app_framework.distribution.written.peers import Peers
 
 OUTCOME_TIMEOUT_S = 15.0
-"""The time after which a write without an outcome is given up."""
+"""The time after which a request without an outcome is given up."""
 ATTEMPT_S = 8.0
 """The time after which it is sent to the next node, although the first one is alive."""
 BYTES_PER_S = 256 << 10
-"""Both times grow by a second for each so many bytes of the body."""
+"""Both times grow by a second for each so many bytes of the bodies."""
+WHOLE_TABLES_S = 105.0
+"""They grow by this for a request whose work depends on the size of tables."""
 RETRY_S = 0.2
 _PASSING = ("OVERLOADED", "SERVICE_UNAVAILABLE", "UNAVAILABLE", "NO_QUORUM", "UNSTABLE", "TIMEOUT", "INTERNAL")
-"""The codes of errors that say nothing about the write. It may count, and another node may accept it."""
+"""The codes of errors that say nothing about the request. It may count, and another node may accept it."""
 
 
 @dataclass(frozen=True, slots=True)
-class WriteSender:
-    """Carries out the writes that this node receives."""
+class RequestSender:
+    """Carries out the requests that begin on this node."""
 
     peers: Peers
-    append_here: Callable[[TableWrite], Awaitable[WriteReply]]
+    append_here: Callable[[LogRequest], Awaitable[LogReply]]
+    is_upgrading: Callable[[], Awaitable[bool]]  # whether nodes of release 0.7 still append to their own logs
 
-    async def send(self, write: TableWrite, first_listed: str) -> CubeCommit:
-        """Carry out a write to master once, on the first node that can append it.
+    async def send(self, request: LogRequest, timeout_s: float = math.inf) -> LogReply:
+        """Carry out a request once, on the first node that can append it.
 
         Raises:
-            WriteUnavailableError: no node with the table runs.
-            UnclearWriteError: the write may count.
+            WriteUnavailableError: no node with its tables runs.
+            UnclearWriteError: it may count.
             UserError: it is refused.
         """
-        sender = write.caller and write.caller.name, write.request_id or uuid4().hex  # each user has keys of their own
-        write = replace(write, request_id=sha256(repr(sender).encode()).hexdigest()[:32])
-        extra_s = len(write.body) / BYTES_PER_S
-        end_s = loop_time_s() + OUTCOME_TIMEOUT_S + extra_s
-        failure: ServiceUnavailableError = WriteUnavailableError(first_listed, "no node with the table answers")
+        extra_s = sum(len(write.body) for write in request.writes) / BYTES_PER_S
+        extra_s += WHOLE_TABLES_S if request.action in ("replace", "fast-forward") else 0
+        end_s = loop_time_s() + min(OUTCOME_TIMEOUT_S + extra_s, timeout_s)
+        failure: ServiceUnavailableError = WriteUnavailableError(
+            self.peers.listed[0], "no node with the table responds"
+        )
         while True:
-            for node in self._list_appending(write.table):
-                if (left_s := end_s - loop_time_s()) < RETRY_S:
+            is_former = await self.is_upgrading()
+            if is_former and not (request.is_plain and request.branch == MASTER):
+                text = "This needs release 0.8 on all nodes. Until then, write to one table of master at a time."
+                raise WriteRefusedError(text, "CONFLICT")
+            for node in self.peers.list_appending(request.tables, is_former=is_former):
+                if (left_s := end_s - loop_time_s()) <= 0:
                     break
                 try:
-                    return _read_reply(write, await self._send_to(node, write, min(ATTEMPT_S + extra_s, left_s)))
+                    reply = await self._send_to(node, request, min(ATTEMPT_S + extra_s, left_s), is_former=is_former)
                 except NoRespondersError:
                     continue
                 except UnclearWriteError as error:
                     failure = error
-            if loop_time_s() >= end_s:
+                else:
+                    is_invalid = bool(reply.invalid_rows or reply.invalid_filters)
+                    is_early = not is_former and loop_time_s() < end_s - ATTEMPT_S
+                    if is_invalid and is_early and self.peers.has_better_judge(node, request.tables):
+                        continue
+                    reply.check(request.branch)
+                    return reply
+            if loop_time_s() + RETRY_S >= end_s:
                 raise failure
             await asyncio.sleep(RETRY_S)
 
-    def _list_appending(self, table: str) -> list[str]:
-        """Return the nodes for a write, the preferred one first. In a rolling change, that has the same columns."""
-        statuses = self.peers.list_statuses(table)
-        own = self.peers.read_columns(table)
-        return sorted(statuses, key=lambda node: (statuses[node].state != "current", statuses[node].columns != own))
-
-    async def _send_to(self, node: str, write: TableWrite, timeout_s: float) -> WriteReply:
+    async def _send_to(self, node: str, request: LogRequest, timeout_s: float, *, is_former: bool) -> LogReply:
         try:
             async with asyncio.timeout(timeout_s):
                 if node == self.peers.node:
-                    return await self.append_here(write)
-                message = await REPLIES.pack(self.peers.messenger, write_message(write))
-                return read_message(WriteReply, await self.peers.call(node, APPEND, message, timeout_s))
+                    return await self.append_here(request)
+                if is_former:
+                    return await self._send_to_former(node, request, timeout_s)
+                message = await REPLIES.pack(self.peers.messenger, request.write())
+                pieces = await self.peers.call(node, APPEND, message, timeout_s)
+                return read_json(LogReply, b"".join(pieces), "the reply of the appending node")
         except NoRespondersError:
             raise
         except RemoteError as error:
@@ -89,16 +100,20 @@ class WriteSender:
                 raise UnclearWriteError(node, error.detail) from error
             raise WriteRefusedError(error.detail, error.code) from error
         except (MessengerError, DataCubeFailedError, TimeoutError) as error:
-            raise UnclearWriteError(node, "it does not answer") from error
+            raise UnclearWriteError(node, "it does not respond") from error
         except (UserError, FrameworkError) as error:
             if getattr(error, "code", "INTERNAL") in _PASSING:
                 raise UnclearWriteError(node, str(error)) from error
             raise
 
-
-def _read_reply(write: TableWrite, reply: WriteReply) -> CubeCommit:
-    if reply.invalid_filters:
-        raise QueryError.of(reply.invalid_filters)
-    if reply.invalid_rows:
-        raise InvalidRowsError(write.table, reply.invalid_rows)
-    return CubeCommit(write.table, reply.rows, reply.versions)
+    async def _send_to_former(self, node: str, request: LogRequest, timeout_s: float) -> LogReply:
+        write = replace(request.writes[0], request_id=request.id)
+        message = await REPLIES.pack(self.peers.messenger, write_message(write))
+        reply = read_message(WriteReply, await self.peers.call(node, FORMER_APPEND, message, timeout_s))
+        return LogReply(
+            (reply.rows,),
+            reply.versions,
+            subject=write.table,
+            invalid_rows=reply.invalid_rows,
+            invalid_filters=reply.invalid_filters,
+        )

@@ -230,7 +230,7 @@ class TableTasks(TaskSource):
         if not is_ours and (followed := self._tables().get(target.table)):
             return f"{name} follows {followed} already"
         if is_logged(schema):
-            return f"{name} has `copies: all`, so only writes through its cubes change it; declare its source instead"
+            return f"{name} has `copies: all`, so only its log changes it; declare its source instead"
         if target.table in self._database.published:
             return (
                 f"{name} belongs to a data cube; declare its source in application.yml, so that other nodes check who "

@@ -61,9 +61,10 @@ def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
     parameters = tuple(writer.parameters)
     keys = _list_keys(table, listed)
     if keys is None:
-        return Delete(table.name, Condition(sql, parameters))
+        return Delete(table.name, Condition(sql, parameters, _where={**where}))
     is_exact = len(where) == len(table.key)
-    return Delete(table.name, KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact))
+    condition = KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact, _where={**where})
+    return Delete(table.name, condition)
 
 
 def _list_keys(table: TableSchema, listed: Mapping[str, In]) -> list[tuple[object, ...]] | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, NotRequired
 
 from fastapi import APIRouter, Path
 from pydantic import Field
@@ -11,17 +11,19 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework.client.cube_writes import BranchChange
-from app_framework.olap import Manager
+from app_framework.database import Database
+from app_framework.olap.manager import Manager
 from app_framework.olap.query import NAME_CHARS_MAX
-from app_framework.olap.scenarios.local_branches import change_local_branch
+from app_framework.olap.scenarios.local_branches import change_local_branch, describe_logging
 from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.api_docs.openapi import JSON, about, answers
-from app_framework.web.autowired import Autowired
+from app_framework.web.autowired import Autowired, Resolver
 from app_framework.web.content.encoding import dumps
 from app_framework.web.content.request_body import JsonBody, RequestBody
 
 CubeName = Annotated[str, Path(description="The name of a query cube, or of a cube that is not distributed.")]
 BranchName = Annotated[str, Path(description="The name of a branch.")]
+_find_database = Resolver(Database | None)
 _CODES = ("UNKNOWN_CUBE", "CONFLICT", "PARTLY_WRITTEN")
 
 
@@ -37,6 +39,7 @@ class CubeBranch(TypedDict):
 
     name: str
     versions: Annotated[dict[str, int], about("Its version on each node.")]
+    logged: NotRequired[Annotated[bool, about("With replicated tables: whether it survives the loss of a node.")]]
 
 
 def add_branches(router: APIRouter) -> None:
@@ -64,9 +67,13 @@ async def _change_branch(request: Request, manager: Manager, cube: str, change: 
     method, path = change.route
     access.check_route(method, path)
     access.check_branch(change.name, method)
+    database = await _find_database(request)
+    logging = describe_logging(database, change.name) if database else {}
     if forwarder := manager._find_forwarder(cube):
         versions = await forwarder.forward_branch_request(change, principal_of(request))
     else:
         versions = await change_local_branch(manager, cube, change)
+    if database and change.action == "create":
+        logging = describe_logging(database, change.name)
     note_write(request, branch=change.name, nodes=",".join(versions))
-    return Response(dumps({"name": change.name, "versions": versions}), media_type=JSON)
+    return Response(dumps({"name": change.name, "versions": versions, **logging}), media_type=JSON)

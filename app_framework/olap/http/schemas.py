@@ -281,6 +281,7 @@ class Cube(Described):
     dimensions: list[Dimension]
     measures: list[Measure]
     aggregations: NotRequired[AggregationTraits]
+    idempotent: NotRequired[Annotated[bool, about("True if every write through it honours `Idempotency-Key`.")]]
     time_zone: NotRequired[Annotated[str, about("Time zone of queries that name none, if it is not UTC.")]]
     application: NotRequired[Annotated[str, about("Of a data cube.")]]
     state: NotRequired[Annotated[str, about("Of a data cube: `joined` or `stopped`.")]]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from app_framework.database.database import core_of
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import WriteRefusedError
 
@@ -22,6 +23,12 @@ async def change_local_branch(manager: Manager, cube: str, change: BranchChange)
         text = f"Cube {cube!r} is a data cube. Change branches through its query cube, which reaches all nodes."
         raise WriteRefusedError(text, "CONFLICT")
     return {found.node: await apply_change(found.database, change)}
+
+
+def describe_logging(database: Database, branch: str) -> dict[str, bool]:
+    """Return the field of a response that says whether a branch is in the log; nothing for a database without one."""
+    log = core_of(database).log
+    return {} if log is None else {"logged": log.may_be_logged(branch)}
 
 
 async def apply_change(database: Database, change: BranchChange) -> int:

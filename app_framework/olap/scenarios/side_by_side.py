@@ -12,9 +12,10 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from app_framework._internal.concurrency.background import loop_time_s
+from app_framework._internal.result_warnings import LOST, ResultWarning
 from app_framework.database.database import core_of
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
@@ -28,13 +29,14 @@ from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryErro
 from app_framework.olap.execution.arrow import cell_stream
 from app_framework.olap.execution.cellstream import CellStream
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-from app_framework.olap.freshness import catch_up, read_state
+from app_framework.olap.freshness import attach_warnings, catch_up, read_state
 from app_framework.olap.interfaces import Queryable
 from app_framework.olap.long_queries import is_long, read_ahead
-from app_framework.olap.query import CubeQuery, In
+from app_framework.olap.query import CubeQuery, In, NotIn
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX, uses_branch_level
 from app_framework.olap.scenarios.splitting import (
     FILTER_FIELD,
+    filter_names,
     join_versions,
     locate_problem,
     narrow_query,
@@ -68,7 +70,7 @@ class SideBySide(FrameworkCube):
     @property
     def fingerprint(self) -> str:
         """The state of the cube, with the branches that the user sees."""
-        return f"{read_state(self.cube)} {self.list_branches()}"
+        return f"{read_state(self.cube)} {self.list_branches()} {self._list_warnings() or ''}"
 
     def list_branches(self) -> list[str]:
         """Return the members of the level, master first."""
@@ -89,7 +91,8 @@ class SideBySide(FrameworkCube):
             raise refuse("limit", f"`limit` is a whole number from 0 to {MEMBERS_MAX:,}.")
         if version is not None:
             raise refuse("version", "the list of branches has no versions. Leave out `version`.")
-        return tuple(name for name in self.list_branches() if name.startswith(prefix or ""))[:limit]
+        names = [name for name in self.list_branches() if name.startswith(prefix or "")]
+        return attach_warnings(names[:limit], self._list_warnings())
 
     def versions(self, query: CubeQuery | None = None) -> Mapping[str, int]:
         """Return the versions that a query would read now."""
@@ -128,6 +131,9 @@ class SideBySide(FrameworkCube):
         if any(cells.columns != template.columns for cells in results.values()):
             raise ServiceUnavailableError("The model changed while the branches were read. Repeat the query.")
         stacked = stack_answers(query, results, template)
+        if not query.version and (warnings := self._list_warnings(query)):
+            stacked.missing = (*stacked.missing, *warnings)
+            stacked.partial = True
         stacked.elapsed_ms = milliseconds_since(started)
         return stacked
 
@@ -192,6 +198,21 @@ class SideBySide(FrameworkCube):
 
     def _list_branches(self) -> list[str]:
         return self.list_branches()[1:]
+
+    def _list_warnings(self, query: CubeQuery | None = None) -> tuple[ResultWarning, ...]:
+        """Return a warning if other nodes have branches that belong into a result, and the cube lacks them."""
+        copies = core_of(self.cube.database).sources.copies if isinstance(self.cube, Cube) else None
+        if copies is None or not self.closed.may_list:
+            return ()
+        lacking = sorted(
+            name for name in {*copies.list_known_branches()} - {*self.list_branches()} if name not in self.closed.names
+        )
+        if query is not None and lacking:
+            wanted = query.filters.get(BRANCH_LEVEL, NotIn(()))
+            # A branch that the filter names is read on another node, or refused.
+            lacking = [] if isinstance(wanted, In) else sorted(filter_names(wanted, lacking))
+        node = cast("Cube", self.cube).node
+        return ({"node": node, "members": {BRANCH_LEVEL: lacking}, "reason": LOST},) if lacking else ()
 
     def _narrow_cell(self, cell: Drillthrough) -> Drillthrough:
         query = cell.query

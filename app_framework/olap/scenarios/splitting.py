@@ -24,7 +24,7 @@ def select_branches(query: CubeQuery, listed: Iterable[str]) -> list[str]:
         raise refuse("any", f"alternatives cannot choose branches. Filter {BRANCH_LEVEL!r} in `where`.")
     if query.branch != MASTER:
         raise refuse("branch", f"{BRANCH_LEVEL!r} chooses the branches. Name {query.branch!r} in `{FILTER_FIELD}`.")
-    names = _filter_names(query.filters.get(BRANCH_LEVEL, NotIn(())), listed)
+    names = filter_names(query.filters.get(BRANCH_LEVEL, NotIn(())), listed)
     if BRANCH_LEVEL not in query.levels and len(names) != 1:
         text = f"branches are never added up. Choose exactly one, or group by {BRANCH_LEVEL!r}."
         raise refuse(FILTER_FIELD, text)
@@ -32,7 +32,8 @@ def select_branches(query: CubeQuery, listed: Iterable[str]) -> list[str]:
     return sorted(names, key=lambda name: (name != MASTER, name), reverse=is_descending)
 
 
-def _filter_names(wanted: Filter, listed: Iterable[str]) -> set[str]:
+def filter_names(wanted: Filter, listed: Iterable[str]) -> set[str]:
+    """Return the branches that a filter names, or the listed ones that pass it."""
     match wanted:
         case In(members) if all(isinstance(member, str) for member in members):
             return {*map(str, members)}
@@ -43,7 +44,7 @@ def _filter_names(wanted: Filter, listed: Iterable[str]) -> set[str]:
         case Between(str() | None, str() | None):
             return {*filter(wanted.contains, listed)}
         case AtPath(paths) if all(len(path) == 1 for path in paths):
-            return _filter_names(In(tuple(path[0] for path in paths)), listed)
+            return filter_names(In(tuple(path[0] for path in paths)), listed)
     raise refuse(FILTER_FIELD, 'the members are names of branches, such as ["master", "plan"].')
 
 

@@ -10,12 +10,17 @@ from app_framework.backup.source import BackupSource
 from app_framework.boot import auto_configuration, bean, on_component
 
 if TYPE_CHECKING:
+    from app_framework.database.feeding.log_store import LogStore
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.tables.keyed_tables import KeyedTables
 
 lazy_exports(
     globals(),
-    {"app_framework.documents.databases": ["DocumentDatabases"], "app_framework.tables.keyed_tables": ["KeyedTables"]},
+    {
+        "app_framework.database.feeding.log_store": ["LogStore"],
+        "app_framework.documents.databases": ["DocumentDatabases"],
+        "app_framework.tables.keyed_tables": ["KeyedTables"],
+    },
 )
 
 
@@ -35,8 +40,10 @@ class TableBackupAutoConfiguration:
         return DocumentBackupsWithTables(databases, tables)
 
     @bean(late=UNSCHEDULED)
-    def table_backups(self, databases: DocumentDatabases, tables: KeyedTables) -> BackupSource:
+    def table_backups(
+        self, databases: DocumentDatabases, tables: KeyedTables, log_store: LogStore | None
+    ) -> BackupSource:
         """Adds the keyed tables to backups."""
         from app_framework.tables.backup.source import TableBackups
 
-        return TableBackups(databases, tables)
+        return TableBackups(databases, tables, log_store)

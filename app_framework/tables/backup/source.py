@@ -8,11 +8,12 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from typing_extensions import override
 
 from app_framework._internal.files.damage import check_pages, find_damage
+from app_framework._internal.log_names import SHARED_LOG, LogName, is_log
 from app_framework.backup.errors import (
     DamagedSourceError,
     RestoreTargetError,
@@ -29,8 +30,10 @@ from app_framework.storage.deletion import list_deleted_ids
 from app_framework.tables.available_table import database_of
 from app_framework.tables.backup.content import is_free, merge_entries, read_entries, write_entries
 from app_framework.tables.keyed_tables import KeyedTables
-from app_framework.tables.log_names import LogName, is_log
 from app_framework.tables.record import TableSettings
+
+if TYPE_CHECKING:
+    from app_framework.database.feeding.log_store import LogStore
 
 STALL_S = 3.0
 """The time that the backup of a table waits for its next entries while the cluster has no majority."""
@@ -41,8 +44,9 @@ class TableBackups(BackupSource):
 
     kind = "tables"
 
-    def __init__(self, databases: DocumentDatabases, tables: KeyedTables) -> None:
+    def __init__(self, databases: DocumentDatabases, tables: KeyedTables, log_store: LogStore | None = None) -> None:
         self._databases = databases
+        self._log_store = log_store
         self._tables = tables
 
     @override
@@ -79,10 +83,25 @@ class TableBackups(BackupSource):
         return await is_free(self._tables, _permit(name))
 
     @override
-    async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> None:
+    async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> Sequence[str] | None:
         if is_log(name) != facts.get("isLog", False):  # under another name, its rows would escape the cube rules
             raise RestoreTargetError(name, "the log of a written table keeps its name, and no other table can get it")
         await read_entries(self._tables, _permit(name), files, facts["settings"])
+        if is_log(name) and name != SHARED_LOG and not await is_free(self._tables, SHARED_LOG):
+            return [f"{name} is from release 0.7, and counts only if {SHARED_LOG} lacks its table. See --replace."]
+        return None
+
+    @override
+    async def _replace_rows(self, name: str, files: Sequence[Path], table: str) -> Sequence[str]:
+        if not is_log(name):
+            return await super()._replace_rows(name, files, table)
+        if self._log_store is None or self._log_store.restore_rows is None:
+            raise RestoreTargetError(name, "this application has no table with `copies: all` and no source")
+        from app_framework.database.feeding.log_store import ALL_TABLES
+        from app_framework.tables.backup.stored_log import StoredLog
+
+        await asyncio.to_thread(merge_entries, files)
+        return await self._log_store.restore_rows(StoredLog(name, files[0]), ALL_TABLES if table == "*" else table)
 
     @classmethod
     @override

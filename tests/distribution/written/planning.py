@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import yaml
 
 from app_framework import Application
-from app_framework.distribution.written import folder, row_log
+from app_framework.distribution.written import compactor, row_log
 from app_framework.testing import ContextRunner
 from app_framework.testing.application.client import Client
 
@@ -50,7 +50,7 @@ def run_node(folder, settings, *sources):
 
 def shorten_logs(monkeypatch, entries):
     """Let logs be compacted after a few entries, and store small payloads in pieces too."""
-    monkeypatch.setattr(folder, "COMPACT_ENTRIES", entries)
+    monkeypatch.setattr(compactor, "COMPACT_ENTRIES", entries)
     monkeypatch.setattr(row_log, "INLINE_BYTES", 650)
     monkeypatch.setattr(row_log, "PIECE_BYTES", 650)
 

@@ -14,7 +14,7 @@ from app_framework.tables import KeyedTables
 from tests.distribution.written.planning import configure, prepare_node, read_total, write
 
 pytestmark = pytest.mark.slow
-LOG = "_rows-plans"
+LOG = "_rows--all"
 
 
 @pytest.fixture(scope="module")
@@ -50,11 +50,11 @@ def test_every_route_of_keyed_tables_treats_it_as_unknown(node):
         body = bodies.get(path.rpartition("/")[2]) if method in ("post", "put") else None
         hidden, unknown = (http.request(method, path.format(table=name), json=body) for name in (LOG, "_rows-other"))
         assert (hidden.status_code, hidden.json()["code"]) == (404, "UNKNOWN_TABLE"), (method, path, hidden.text)
-        assert hidden.json()["detail"] == unknown.json()["detail"].replace("other", "plans")
+        assert hidden.json()["detail"] == unknown.json()["detail"].replace("other", "-all")
     assert http.post("/tables", json={"name": "_rows-other"}).is_client_error
     for path in (
         "/tables",
-        "/tables/rows-plan",
+        "/tables/rows--al",
         "/studio/tables?format=json",
         "/actuator/documents",
         "/actuator/health",

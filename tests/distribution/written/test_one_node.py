@@ -93,8 +93,10 @@ def test_a_retried_write_counts_once_and_waiting_writes_keep_their_order(tmp_pat
         assert ({each.rows for each in commits}, refusal.code) == ({1}, "INVALID_ROWS")
         assert len({each.versions["a"] for each in commits}) < 10
         assert (read_total(http), read_total(http, "events")) == (27 + 28 + 29 + 100, 7)
-        with pytest.raises(UserError, match="would count each time"):
-            context[Cubes]["plans"].insert("plans", [{"id": 1}], branch="trial", idempotency_key="k")
+        context[Cubes]["events"].create_branch("trial")
+        for _ in range(2):
+            context[Cubes]["events"].insert("events", [{"amount": 20}], branch="trial", idempotency_key="b")
+        assert read_total(http, "events", branch="trial") == 27
 
 
 def test_writes_are_checked_against_references_and_the_model(tmp_path):
@@ -111,14 +113,14 @@ def test_writes_are_checked_against_references_and_the_model(tmp_path):
         assert send(http, {"where": {"tog": "x"}}).json()["errors"][0]["near"] == ["tag"]
         for parameters in ({"node": "a"}, {"on-error": "reject"}):
             assert send(http, [{"id": 3}], params=parameters).status_code == 400
-        direct = http.post("/database/tables/events/rows", json=[{"id": 3}])
-        assert (direct.status_code, "POST /cubes/events/tables/events/rows" in direct.text) == (409, True)
-        with pytest.raises(UserError, match="Write through a cube"):
-            context[Database].commit([Insert("plans", [{"id": 3}])])
+        assert http.post("/database/tables/plans/rows?on-error=reject", json=[{"id": 3}]).status_code == 400
+        with pytest.raises(UserError, match="needs at most one row"):
+            context[Database].commit([Insert("events", [{"amount": 1}]), Insert("plans", [{"id": 3, "tag": "x"}])])
+        assert read_total(http, "events") is None
         http.post("/cubes/plans/branches", json={"name": "trial"}).raise_for_status()
-        write(http, [{"id": 4, "tag": "w", "amount": 20}], params={"branch": "trial"})
-        assert (read_total(http), read_total(http, branch="trial")) == (1, 21)
-        assert http.post("/database/branches/trial/fast-forward", json={}).status_code == 409
+        write(http, [{"id": 4, "tag": "w", "amount": 1}], params={"branch": "trial"})
+        assert (read_total(http), read_total(http, branch="trial")) == (1, 2)
+        assert http.post("/database/branches/trial/fast-forward", json={}).json()["code"] == "INVALID_ROWS"
 
 
 def test_a_table_cannot_grow_beyond_its_limit(tmp_path):
@@ -154,18 +156,23 @@ def test_rows_stay_when_the_placement_is_added_or_removed(tmp_path):
     assert "would drop the written rows" in refuse_start(tmp_path, from_file)
 
 
-@pytest.mark.parametrize("change", [[{"id": 1, "amount": 9}], {"where": {"id": 1}}])
-def test_rows_that_were_changed_without_the_log_are_kept_but_not_served(tmp_path, change):
+@pytest.mark.parametrize(
+    ("change", "total"), [([{"id": 1, "amount": 9}], 29), ({"where": {"id": 1}}, 20), ({"where": {}}, None)]
+)
+def test_rows_that_were_changed_without_the_placement_replace_those_of_a_log_that_has_not_moved(
+    tmp_path, change, total
+):
     settings = configure("a", ["plans"])
     with run_node(tmp_path, settings) as (_, http):
         write(http, [{"id": 1, "amount": 1}, {"id": 2, "amount": 20}])
-    with run_node(tmp_path, without_log(settings)) as (context, http):
+    with run_node(tmp_path, without_log(settings)) as (_, http):
         write(http, change)
-        rows = context[Database].query("FROM plans ORDER BY id")
-    settings["distribution"]["join-timeout"] = "100ms"
-    with run_node(tmp_path, settings) as (context, http):
-        assert http.post("/cubes/plans/query", json={"measures": ["n"], "fresh": True}).status_code == 503
-        assert context[Database].query("FROM plans ORDER BY id") == rows
+    with run_node(tmp_path, settings) as (_, http):
+        assert read_total(http) == total
+        write(http, [{"id": 3, "amount": 300}])
+    settings["database"]["tables"]["plans"]["columns"]["new"] = "int"
+    with run_node(tmp_path, settings) as (_, http):  # with another column, it reads the whole log again
+        assert read_total(http) == (total or 0) + 300
 
 
 def test_a_node_keeps_its_rows_without_its_log_and_can_begin_another(tmp_path):
@@ -199,16 +206,13 @@ def test_a_table_may_be_declared_in_code_and_have_any_name(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("table", "placement", "more", "reason"),
+    ("placement", "more", "reason"),
     [
-        ({"keep": {"day": "last 3 days"}}, {}, {}, "with `keep`"),
-        ({}, {"copies": 1}, {}, "Set `copies: all`"),
-        ({}, {}, {"feeds": {"in": {"table": "plans", "subject": "plans"}}}, "Write through a cube"),
+        ({"copies": 1}, {}, "Set `copies: all`"),
+        ({}, {"feeds": {"in": {"table": "plans", "subject": "plans"}}}, "Write through a cube"),
     ],
 )
-def test_settings_that_would_bypass_the_log_are_refused(tmp_path, table, placement, more, reason):
+def test_settings_that_would_bypass_the_log_are_refused(tmp_path, placement, more, reason):
     settings = configure("a", ["plans"]) | more
-    settings["database"]["tables"]["plans"]["columns"]["day"] = "date"
-    settings["database"]["tables"]["plans"] |= table
     settings["distribution"]["placement"]["plans"] |= placement
     assert reason in refuse_start(tmp_path, settings)

@@ -107,6 +107,30 @@ def test_existing_rows_begin_the_log_and_a_node_with_others_keeps_them(start, re
     assert [*c.client.post("/cubes/plans/query", json={"measures": ["n"]}).json()["versions"]] == ["c"]
 
 
+@pytest.mark.acceptance
+def test_a_type_changes_node_by_node_and_a_placement_returns_without_an_outage(start, restart, distribution, tmp_path):
+    settings = configure(tables=["plans"])
+    a, b, c = nodes = start(settings)
+    write(a.client, [{"id": 1, "tag": "x", "amount": 1}, {"id": 2, "tag": "7", "amount": 20}])
+    settings["database"]["tables"]["plans"]["columns"]["tag"] = "int"
+    settings["database"]["discard"] = "plans.tag"
+    for at, node in enumerate((b, a, c)):
+        restart(settings, node)
+        write(node.client, [{"id": 3 + at, "tag": 7, "amount": 100}])
+        distribution.advance("2s")
+        assert read_totals(nodes) == [121 + 100 * at] * 3
+    assert read_total(a.client, where={"tag": 7}) == 320
+    del settings["database"]["discard"]
+    save(tmp_path, {name: section for name, section in settings.items() if name != "distribution"})
+    distribution.stop()
+    distribution.start()
+    write(b.client, {"where": {"id": 1}})
+    save(tmp_path, settings)
+    distribution.stop()
+    distribution.start()
+    distribution.until(lambda: read_totals(nodes) == [320] * 3, "10s")
+
+
 @pytest.mark.parametrize("has_log", [True, False])
 def test_the_client_retries_a_write_without_a_response_only_if_it_counts_once(tmp_path, has_log):
     settings = configure("a", ["events"])

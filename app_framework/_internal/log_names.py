@@ -19,8 +19,12 @@ class LogName(str):
     __slots__ = ()
 
 
+SHARED_LOG = LogName(f"{_PREFIX}-all")
+"""The log of all written tables. That of a single table never had two hyphens in this place."""
+
+
 def name_log(table: str) -> LogName:
-    """Return the name of a table's log. Like the database, it ignores case.
+    """Return the name of the log that a table had in release 0.7. Like the database, it ignores case.
 
     >>> name_log("Plans"), name_log("plans für 2030")
     ('_rows-plans', '_rows-plans_f_r_2030-134751dc0fd7916e')

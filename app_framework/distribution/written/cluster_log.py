@@ -1,0 +1,339 @@
+"""The log of a cluster, as one node sees it. It runs the follower and the appender, and responds to other nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
+from app_framework.database.errors import ModelError
+from app_framework.database.feeding.log_store import ALL_TABLES
+from app_framework.database.feeding.table_feed import TableFeed
+from app_framework.database.loading.stored_parts import hash_document
+from app_framework.database.model.schema import whole_copy_of
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, QueryCubeContext
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
+from app_framework.distribution.protocol.json_documents import write_json
+from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.writing.table_service import receive_pieces, receive_write
+from app_framework.distribution.writing.table_write import WriteReply, write_message
+from app_framework.distribution.written.appender import WAITING_MAX, Appender
+from app_framework.distribution.written.checks import check_local_copy
+from app_framework.distribution.written.compactor import LogCompactor
+from app_framework.distribution.written.follower import LogFollower
+from app_framework.distribution.written.local_copy import LocalCopy
+from app_framework.distribution.written.peers import (
+    APPEND,
+    CATCH_UP,
+    FORMER_APPEND,
+    FORMER_CATCH_UP,
+    SERVICE,
+    Peers,
+    TableStatus,
+)
+from app_framework.distribution.written.requests import LogReply, LogRequest, Refusal
+from app_framework.distribution.written.resolver import Resolver
+from app_framework.distribution.written.restore import restore_rows
+from app_framework.distribution.written.row_log import RowLog
+from app_framework.distribution.written.sender import RequestSender
+from app_framework.distribution.written.table_feed import IDLE_S, LoggedTableFeed
+from app_framework.errors import ServiceUnavailableError
+from app_framework.messaging.errors import MessengerError, RemoteError
+from app_framework.olap.execution.row_formats import RowFormatError
+from app_framework.olap.model.aggregation import AGGREGATIONS
+
+if TYPE_CHECKING:
+    from app_framework.cluster.store.interface import ConsensusStore
+    from app_framework.database import Database
+    from app_framework.database.feeding.log_store import LogStore
+    from app_framework.distribution.limits import DistributionLimits
+    from app_framework.distribution.shared.records import NodeRecord
+    from app_framework.distribution.writing.guard import WriteGuard
+    from app_framework.messaging import Call, Messenger
+
+CATCH_UP_S = 600.0
+"""The time limit of the call that lets another node catch up. The appending node usually stops waiting far earlier."""
+RETRY_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """The parts that exist while the node is in a cluster."""
+
+    loop: asyncio.AbstractEventLoop
+    peers: Peers
+    follower: LogFollower
+    feeds: Mapping[str, LoggedTableFeed]
+    appender: Appender
+    sender: RequestSender
+    tasks: BackgroundTasks  # for the requests of components
+
+
+class ClusterLog:
+    """Follows the log of this node's written tables, and carries out requests to it.
+
+    Raises:
+        ModelError: the rows of a table cannot enter the log.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        database: Database,
+        store: LogStore,
+        messenger: Messenger,
+        guard: WriteGuard,
+        limits: DistributionLimits,
+        read_records: Callable[[], Mapping[str, NodeRecord]],
+    ) -> None:
+        self.node = node
+        self.copy = LocalCopy(database)
+        self.tables = {table.name: table for table in self.copy.declared.values()}
+        self.membership: Membership | None = None
+        self.read_records = read_records
+        self._store = store
+        self._messenger = messenger
+        self._guard = guard
+        self._limits = limits
+        self._digests = {name: hash_document(self.copy.columns[name.casefold()])[:8] for name in self.tables}
+        self._changed = asyncio.Event()
+        self._running = AsyncExitStack()
+        if problems := [*check_local_copy(self.copy, limits.written_bytes_max)]:
+            raise ModelError(problems)
+        store.restore_rows = partial(restore_rows, self.copy, self._send)
+
+    @property
+    def joined(self) -> Membership:
+        """The running parts.
+
+        Raises:
+            WriteUnavailableError: the node is in no cluster.
+        """
+        if self.membership is None:
+            raise WriteUnavailableError(self.node, "it has not joined its cluster yet")
+        return self.membership
+
+    async def open(self, cluster: str, consensus: ConsensusStore) -> None:
+        """Begin to follow the log, and to accept requests."""
+        subjects = SubjectNames(f"{cluster}/{SERVICE}")
+        messenger = self._messenger
+        context = QueryCubeContext(SERVICE, self.node, subjects, messenger, consensus, self._limits, AGGREGATIONS)
+        placed = whole_copy_of(next(iter(self.tables.values())))
+        assert placed is not None
+        peers = Peers(context, placed.nodes, self._read_statuses, self._alert)
+        follower = LogFollower(self.copy, RowLog(self._store), peers)
+        compactor = LogCompactor(follower)
+        resolver = Resolver(
+            self.copy, self._guard, self._limits.written_bytes_max, self.read_records, lambda: follower.obstacles
+        )
+        appender = Appender(follower, resolver, compactor, self.catch_up, self._update_copies)
+        feeds = {name: LoggedTableFeed(name, follower) for name in self.tables}
+        sender = RequestSender(peers, self._append, self.is_upgrading)
+        requests = BackgroundTasks("requests to the log", expected=(Exception,))
+        running = self._running
+        running.push_async_callback(follower.stop)
+        for feed in feeds.values():
+            await feed.start()
+            running.push_async_callback(feed.stop)
+        self.membership = Membership(asyncio.get_running_loop(), peers, follower, feeds, appender, sender, requests)
+        for endpoint, handler in (
+            (APPEND, self._handle_append),
+            (CATCH_UP, self._handle_catch_up),
+            (FORMER_APPEND, self._handle_former_append),
+            (FORMER_CATCH_UP, self._handle_former_catch_up),
+        ):
+            subject = subjects.of_data(self.node, SERVICE, endpoint)
+            service = await messenger.serve(subject, handler, concurrency_max=WAITING_MAX)
+            running.push_async_callback(service.unsubscribe)
+            running.push_async_callback(service.stop)
+        running.push_async_callback(peers.leave)
+        running.push_async_callback((await messenger.subscribe(subjects.announcements, peers.receive)).unsubscribe)
+        running.push_async_callback(requests.stop)
+        tasks = BackgroundTasks("written tables")
+        running.push_async_callback(tasks.stop)
+        if self.copy.tables:
+            tasks.start(appender.run(), "appending")
+            tasks.start(compactor.run(), "compacting")
+        else:
+            tasks.start(self._follow_branches(follower), "following the branches")
+        tasks.start(peers.run(), "heartbeat")
+
+    async def close(self) -> None:
+        """Stop. The senders of running requests retry them on another node."""
+        self.membership = None
+        await self._running.aclose()
+
+    async def catch_up(self) -> None:
+        """Apply the entries that the log has now.
+
+        Raises:
+            ServiceUnavailableError: this node stays behind.
+        """
+        joined = self.joined
+        failure = None
+        try:
+            await joined.follower.follow()
+        except Exception as error:
+            failure = error
+        for feed in joined.feeds.values() if self.copy.tables else ():
+            feed.note_reading(failure)
+        if failure is not None:  # it may quote rows
+            raise ServiceUnavailableError("it cannot follow the log now. Its health has the cause") from failure
+
+    async def is_upgrading(self) -> bool:
+        """Return whether nodes of release 0.7 still append to their own logs."""
+        joined = self.joined
+        if joined.follower.head is None and joined.peers.list_former():
+            with suppress(ServiceUnavailableError):
+                await self.catch_up()
+            return joined.follower.head is None
+        return False
+
+    def list_obstacles(self) -> Iterator[tuple[str, str, str]]:
+        """Yield the node, the table and the reason for each copy that cannot follow the log without an operator."""
+        for table in self.tables if self.membership else ():
+            for node, status in self.joined.peers.list_statuses(table).items():
+                if status.obstacle:
+                    yield node, table, status.obstacle
+            if not self.copy.tables and (stall := self.joined.follower.stall):  # it follows only the branches
+                yield self.node, table, stall
+
+    def list_unserved(self) -> list[str]:
+        """Return a sentence for each table that this node cannot serve, if no other node stands in for it."""
+        if (joined := self.membership) is None:
+            return []
+        return [
+            f"Table {table!r} cannot be read: {feed.obstacle}."
+            for table, feed in joined.feeds.items()
+            if feed.obstacle and feed.state.refusal is not None
+            if all(status.obstacle for status in joined.peers.list_statuses(table).values())
+        ]
+
+    def list_warnings(self) -> dict[str, str]:
+        """Return a sentence for each table whose log lacks a copy, so that the next failure could lose writes."""
+        is_upgrading = self.membership and self.membership.follower.head is None and self.membership.peers.list_former()
+        counts = {name: self._store.count_copies(name if is_upgrading else ALL_TABLES) for name in self.tables}
+        return {
+            name: f"The log of table {name!r} has {complete} of {wanted} copies."
+            for name, (complete, wanted) in counts.items()
+            if complete < wanted
+        }
+
+    async def _send(self, request: LogRequest) -> LogReply:
+        return await self.joined.sender.send(request)
+
+    async def _follow_branches(self, follower: LogFollower) -> None:
+        """Follow the log on a node without its tables, which has no feed that would."""
+        while True:
+            self._changed.clear()
+            with suppress(*TableFeed.expected):
+                await follower.follow()
+            await asyncio.sleep(RETRY_S)
+            if follower.is_current:
+                await wait_briefly(self._changed, IDLE_S)
+
+    async def _update_copies(self, requests: Sequence[LogRequest]) -> Mapping[str, int]:
+        """Let the running nodes apply the newest entries, and return the versions of those that do so in time."""
+        peers = self.joined.peers
+        branch = requests[0].branch
+        tables = sorted({table for request in requests for table in request.tables})
+        wanted = json.dumps([branch, tables]).encode()
+        versions = {}
+
+        async def update(node: str) -> None:
+            with suppress(MessengerError, RemoteError, DataCubeFailedError):
+                versions[node] = int(b"".join(await peers.call(node, CATCH_UP, wanted, CATCH_UP_S)))
+
+        tasks = BackgroundTasks("the copies of the log")
+        others = [tasks.start(update(node), node) for node in peers.list_following(tables) if node != self.node]
+        try:
+            with suppress(ServiceUnavailableError):
+                versions[self.node] = await self.reach_version(branch, tables)
+            if others:
+                await asyncio.wait(others, timeout=self._limits.suspect_s)
+        finally:
+            await tasks.stop()
+        return dict(sorted(versions.items()))
+
+    async def reach_version(self, branch: str, tables: Sequence[str]) -> int:
+        """Apply the newest entries, and return a version of a branch in which some tables have them."""
+        follower = self.joined.follower
+        if follower.is_near_head:
+            await self.catch_up()
+        followed = self.copy.tables.keys() - follower.obstacles.keys()
+        if not follower.is_near_head or not followed.issuperset(map(str.casefold, tables)):
+            raise ServiceUnavailableError("it has no current copy of these tables")
+        database = self.copy.database
+        return found.version if (found := database.branches.get(branch)) else database.version
+
+    async def _append(self, request: LogRequest) -> LogReply:
+        if not self.copy.tables:
+            raise ServiceUnavailableError("it has no copy of the written tables")
+        try:
+            return await self.joined.appender.append(request)
+        except RowFormatError as error:
+            raise WriteRefusedError(f"The body {error.reason}.") from error
+        except Exception as error:
+            if isinstance(error, Refusal):
+                return LogReply.of_refusal(error)
+            raise
+
+    async def _handle_append(self, call: Call) -> bytes:
+        request = LogRequest.read(await receive_pieces(call, self._messenger, self._limits))
+        if request.caller is not None:
+            for method, path in request.list_routes():
+                self._guard.check(request.caller.principal, path, request.branch, method)
+        return await REPLIES.pack(self._messenger, [write_json(await self._append(request))])
+
+    async def _handle_catch_up(self, call: Call) -> bytes:
+        return await REPLIES.pack(self._messenger, [b"%d" % await self.reach_version(*json.loads(call.data))])
+
+    async def _handle_former_append(self, call: Call) -> bytes:
+        """Take the write of a node of release 0.7, once its logs are sealed."""
+        write = await receive_write(call, self._messenger, self._guard, self._limits)
+        if self.joined.follower.head is None:
+            raise ServiceUnavailableError("it does not append to the logs of release 0.7")
+        reply = await self._append(LogRequest("commit", write.request_id, writes=(write,)))
+        former = WriteReply(
+            sum(reply.rows),
+            invalid_rows=reply.invalid_rows,
+            invalid_filters=reply.invalid_filters,
+            versions=reply.versions,
+        )
+        return await REPLIES.pack(self._messenger, write_message(former))
+
+    async def _handle_former_catch_up(self, call: Call) -> bytes:
+        return await REPLIES.pack(self._messenger, [b"%d" % await self.reach_version(MASTER, [call.data.decode()])])
+
+    def _read_statuses(self) -> dict[str, TableStatus]:
+        if (joined := self.membership) is None:
+            return {}
+        state = self.copy.state
+        head = joined.follower.head
+        shared = f"{state.position.id if state.position else ''} {self._store.describe_copy(ALL_TABLES)}"
+        tables = {}
+        for name, feed in joined.feeds.items():
+            if not self.copy.tables:
+                condition = "unlisted"
+            elif feed.state.is_caught_up:
+                condition = "behind" if feed.state.error else "current"
+            else:
+                condition = "loading"
+            progress = shared
+            if head is None or name.casefold() not in head.tables:  # it may have a log of release 0.7
+                own = state.tables.get(name.casefold())
+                progress += f" {own.id if own else ''} {self._store.describe_copy(name)}"
+            tables[name] = TableStatus(condition, self._digests[name], progress, feed.obstacle)
+        return tables
+
+    def _alert(self, table: str) -> None:
+        self._changed.set()
+        if self.membership and (feed := self.membership.feeds.get(table)):
+            feed.alert()

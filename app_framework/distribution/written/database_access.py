@@ -1,0 +1,343 @@
+"""The log as the database, its routes and the cubes of this node use it."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from concurrent.futures import CancelledError, Future
+from contextlib import suppress
+from contextvars import Context, copy_context
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from typing_extensions import override
+
+from app_framework._internal.concurrency.background import loop_time_s
+from app_framework.client.cube_writes import BranchChange, CubeCommit
+from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
+from app_framework.database.commits.request_keys import name_request
+from app_framework.database.database import core_of
+from app_framework.database.engine.query_pool import PendingResult
+from app_framework.database.errors import BranchConflictError, NoSuchBranchError, TooManyCommitsError
+from app_framework.database.model.changes import Change, Commit, Delete, Insert
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.version import Branch
+from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.writing.table_write import Caller, TableWrite
+from app_framework.distribution.written.payloads import fit_rows, pack_insert
+from app_framework.distribution.written.records import create_id
+from app_framework.distribution.written.requests import LogReply, LogRequest
+from app_framework.distribution.written.sender import OUTCOME_TIMEOUT_S, RETRY_S
+from app_framework.errors import ServiceUnavailableError, UserError, near_matches
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.versions.receipt import Receipt
+    from app_framework.distribution.written.cluster_log import ClusterLog, Membership
+
+T = TypeVar("T")
+CHANGES_MAX = 1_000
+"""The most changes in one commit. An entry lists its steps in one value of the store."""
+WAIT_S = 1.0
+
+
+class BlockingCallError(UserError):
+    """Raised when a call would block the event loop that has to carry it out."""
+
+    def __str__(self) -> str:
+        return (
+            "This call needs the log of the cluster, and would block the event loop of the node. Await the result"
+            " instead, as in `await database.submit_commit(changes).wait()`, or call it in a thread."
+        )
+
+
+class _LogResult(PendingResult[T]):
+    """The result of work in the event loop of the node. `instead` serves a caller that blocks this loop."""
+
+    def __init__(
+        self,
+        joined: Membership,
+        work: Callable[[], Awaitable[T]],
+        context: Context,
+        instead: Callable[[], PendingResult[T]] | None,
+    ) -> None:
+        super().__init__(math.inf)  # the sender bounds the time
+        self._loop = joined.loop
+        self._instead = instead
+        self._has_begun = False
+
+        async def run() -> T:
+            if self._stopped:
+                raise asyncio.CancelledError
+            self._has_begun = True
+            return await work()
+
+        async def start() -> T:
+            return await joined.tasks.start(run(), "a request", context)
+
+        self.future = asyncio.run_coroutine_threadsafe(start(), joined.loop)
+
+    @override
+    def result(self) -> T:
+        if asyncio._get_running_loop() is self._loop and not self.future.done():
+            if not self._has_begun:
+                self.cancel()
+                if self._instead is not None:
+                    return self._instead().result()
+            raise BlockingCallError
+        try:
+            return self.future.result()
+        except CancelledError:
+            raise ServiceUnavailableError("The node stopped before the outcome was known.") from None
+
+    @override
+    async def wait(self) -> T:
+        return await asyncio.wrap_future(self.future)
+
+
+class DatabaseAccess(CommitLog):
+    """Decides what goes to the log, and turns it into requests.
+
+    Args:
+        log: the log.
+        can_freeze: whether a node could rebuild a frozen branch, because no table has a past that only it knows.
+    """
+
+    def __init__(self, log: ClusterLog, *, can_freeze: bool) -> None:
+        self.log = log
+        self._can_freeze = can_freeze
+        self._database = log.copy.database
+        self._core = core_of(self._database)
+        self._turn = asyncio.Lock()  # the commits of components keep their order, as in the writer's queue
+        self._waiting: set[Future[Any]] = set()
+        self._context = copy_context()  # one without the deadline of a call
+
+    @property
+    @override
+    def is_current(self) -> bool:
+        return self.log.membership is not None and self.log.membership.follower.is_current
+
+    @property
+    @override
+    def late_branches(self) -> Collection[str]:
+        return self.log.membership.follower.late_branches if self.log.membership else ()
+
+    @override
+    def takes(self, tables: Collection[str], branch: str) -> bool:
+        logged = self.log.tables.keys() & tables
+        if not logged or not (branch == MASTER or self.may_be_logged(branch)):
+            return False
+        if others := {*tables} - logged:
+            raise WriteRefusedError(
+                f"One commit cannot change both table {min(logged)!r}, which is replicated through a log, and table"
+                f" {min(others)!r}, which is not. Commit them separately, or give both `copies: all` and no source.",
+                "CONFLICT",
+            )
+        return True
+
+    @override
+    def may_be_logged(self, branch: str) -> bool:
+        if branch in self._core.writer.logged_branches:
+            return True
+        joined = self.log.membership
+        if branch in self._database.branches or joined is None:
+            return False
+        ids = [record.branches[branch].id for record in self.log.read_records().values() if branch in record.branches]
+        return any(ids) or (not ids and joined.follower.head is not None)
+
+    async def will_log(self, *, follow: bool) -> bool:
+        """Return whether a new branch will be logged."""
+        return (follow or self._can_freeze) and not await self.log.is_upgrading()
+
+    async def write(self, write: TableWrite) -> CubeCommit:
+        """Carry out an insert or a delete once."""
+        id_ = name_request(write.caller.name if write.caller else None, write.request_id or create_id())
+        reply = await self._send(LogRequest("commit", id_, write.branch, (write,), write.caller))
+        return CubeCommit(write.table, reply.rows[0], reply.versions)
+
+    async def change_branch(self, change: BranchChange, caller: Caller | None) -> dict[str, int] | None:
+        """Create or delete a branch, and return its version by node; None if it is not one for the log."""
+        is_new = change.action == "create"
+        if not (await self.will_log(follow=change.follow) if is_new else self.may_be_logged(change.name)):
+            return None
+        request = LogRequest(change.action, create_id(), change.name, caller=caller, follow=change.follow)
+        return dict((await self._send(request)).versions)
+
+    @override
+    async def send_body(self, body: WrittenBody, sender: Sender) -> tuple[int, Mapping[str, int]]:
+        write = TableWrite(body.table, body.branch, body.format, body.content, body.encoding, body.unpacked_max)
+        commit = await self.write(replace(write, caller=Caller.of(sender.principal), request_id=body.key))
+        return commit.rows, commit.versions
+
+    @override
+    def submit_commit(
+        self, changes: Sequence[Change], branch: str, receipt: Receipt | None, *, new_version: bool, timeout_s: float
+    ) -> PendingResult[Commit]:
+        if len(changes) > CHANGES_MAX:
+            text = (
+                f"A commit to replicated tables has at most {CHANGES_MAX:,} changes. Put many rows into one `Insert`."
+            )
+            raise WriteRefusedError(text, "TOO_LARGE")
+        for change in changes:
+            if isinstance(change, Delete) and change.condition._where is None:
+                raise WriteRefusedError(
+                    f"Table {change.table!r} is replicated, and nodes do not exchange SQL. Write the delete with"
+                    " `app_framework.olap.delete_where` instead of a `Condition`."
+                )
+
+        async def commit() -> Commit:
+            writes = await self._core.submit_job(partial(self._read_changes, changes, branch), timeout_s).wait()
+            request = LogRequest("commit", create_id(), branch, writes, receipt=receipt, new_version=new_version)
+            reply = await self._send(request, timeout_s)
+            return Commit(self._choose_version(reply), reply.rows, repeated=reply.is_repeated)
+
+        return self._submit(commit)
+
+    @override
+    def create_branch(
+        self, name: str, sender: Sender | None, here: Callable[[], PendingResult[Branch]], *, follow: bool
+    ) -> PendingResult[Branch]:
+        if self.log.membership is None or not (follow or self._can_freeze):
+            return here()
+
+        async def create() -> Branch:
+            if not await self.will_log(follow=follow):
+                return await here().wait()
+            request = LogRequest("create", create_id(), name, caller=_find_caller(sender), follow=follow)
+            return self._describe_branch(name, await self._send(request), follow=follow)
+
+        return self._submit(create, here)
+
+    @override
+    def delete_branch(
+        self, name: str, sender: Sender | None, here: Callable[[], PendingResult[Branch]]
+    ) -> PendingResult[Branch]:
+        if self.log.membership is None or not self.may_be_logged(name):
+            return here()
+
+        async def delete() -> Branch:
+            known = self._database.branches.get(name)
+            reply = await self._send(LogRequest("delete", create_id(), name, caller=_find_caller(sender)))
+            return known or self._describe_branch(name, reply)
+
+        return self._submit(delete, None if name in self._database.branches else here)
+
+    @override
+    def fast_forward(
+        self, name: str, expected: int | None, sender: Sender | None, here: Callable[[], PendingResult[Branch]]
+    ) -> PendingResult[Branch]:
+        if self.log.membership is None or not self.may_be_logged(name):
+            return here()
+
+        async def forward() -> Branch:
+            await self._catch_up()
+            version, changed, written = await self.log.copy.read_branch(name)
+            head = self.log.joined.follower.head
+            state = head.branches.get(name) if head else None
+            if state and not state.tables and self.log.tables.keys().isdisjoint(written) and written:
+                return await here().wait()
+            if expected is not None and (not self.log.copy.tables or self.log.joined.follower.obstacles):
+                raise BranchConflictError(name, "this node lacks its rows; send `version` to the node that issued it")
+            if expected not in (None, version):
+                raise BranchConflictError(name, f"it is at version {version} on this node, not at {expected}")
+            request = LogRequest("fast-forward", create_id(), name, caller=_find_caller(sender))
+            return self._describe_branch(name, await self._send(replace(request, expected=changed if expected else "")))
+
+        return self._submit(forward)
+
+    @override
+    def read_receipts(
+        self, source: str, here: Callable[[], PendingResult[list[Receipt]]]
+    ) -> PendingResult[list[Receipt]]:
+        joined = self.log.membership
+        known = (joined and joined.follower.head) or self.log.copy.state.position
+        instead = None if known and known.has_receipts else here
+        if joined is None and instead:
+            return instead()
+
+        async def read() -> list[Receipt]:
+            own = await here().wait()
+            try:
+                return own + await self.log.joined.follower.log.list_receipts(source)
+            except ServiceUnavailableError:
+                if instead is None:
+                    raise
+                return own
+
+        return _LogResult(self._find_running(), read, self._context.copy(), instead)
+
+    @override
+    async def is_preferred(self, table: str) -> bool:
+        while not (self.is_current and self.log.joined.peers.is_complete):  # noqa: ASYNC110 - once after the start
+            await asyncio.sleep(WAIT_S)
+        return (
+            self.log.joined.peers.list_appending([table])[:1] == [self.log.node] and not await self.log.is_upgrading()
+        )
+
+    def _submit(
+        self, work: Callable[[], Awaitable[T]], instead: Callable[[], PendingResult[T]] | None = None
+    ) -> PendingResult[T]:
+        if len(self._waiting) > (capacity := self._database.limits.commit_queue_size):
+            raise TooManyCommitsError(capacity + 1)
+
+        async def work_in_turn() -> T:
+            async with self._turn:
+                return await work()
+
+        pending = _LogResult(self._find_running(), work_in_turn, self._context.copy(), instead)
+        self._waiting.add(pending.future)
+        pending.future.add_done_callback(self._waiting.discard)
+        return pending
+
+    async def _catch_up(self) -> None:
+        """Apply the newest entries, with the patience of a write, because the store may be failing over."""
+        end_s = loop_time_s() + OUTCOME_TIMEOUT_S
+        while loop_time_s() < end_s:
+            with suppress(ServiceUnavailableError):
+                return await self.log.catch_up()
+            await asyncio.sleep(RETRY_S)
+        raise WriteUnavailableError(self.log.node, "it cannot read the log now")
+
+    def _find_running(self) -> Membership:
+        joined = self.log.joined
+        if not joined.loop.is_running():
+            raise ServiceUnavailableError("The event loop of the node does not run now.")
+        return joined
+
+    async def _send(self, request: LogRequest, timeout_s: float = math.inf) -> LogReply:
+        try:
+            reply = await self.log.joined.sender.send(request, timeout_s)
+        except NoSuchBranchError:
+            near = near_matches(request.branch, [MASTER, *self._database.branches.keys() - {request.branch}])
+            raise NoSuchBranchError(request.branch, near) from None
+        if self.log.node not in reply.versions and self.log.copy.tables and self.is_current:
+            with suppress(ServiceUnavailableError):  # the appender has stopped waiting, but the caller reads here next
+                version = await self.log.reach_version(request.branch, request.tables)
+                return replace(reply, versions={**reply.versions, self.log.node: version})
+        return reply
+
+    def _read_changes(self, changes: Sequence[Change], branch: str, cursor: Cursor) -> tuple[TableWrite, ...]:
+        """Read the rows of inserts, which may be possible only once."""
+        writes = []
+        for change in changes:
+            table = self.log.tables[change.table]
+            if isinstance(change, Insert):
+                body = fit_rows(table, pack_insert(cursor, table, change).data)
+                writes.append(TableWrite(table.name, branch, "arrow", body))
+            else:
+                writes.append(TableWrite.of_filters(table.name, change.condition._where or {}, branch))
+        return tuple(writes)
+
+    def _choose_version(self, reply: LogReply) -> int:
+        """Return the version of this node, or that of another one if this node does not have the change."""
+        return reply.versions.get(self.log.node) or next(iter(reply.versions.values()))
+
+    def _describe_branch(self, name: str, reply: LogReply, *, follow: bool = False) -> Branch:
+        version = self._choose_version(reply)
+        return self._database.branches.get(name) or Branch(name, version, version, version if follow else 0)
+
+
+def _find_caller(sender: Sender | None) -> Caller | None:
+    return Caller.of(sender.principal) if sender else None

@@ -1,0 +1,120 @@
+"""A request to the appending node, and its reply. A request is a line of JSON, followed by the bodies of its writes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from itertools import accumulate, pairwise
+from typing import Literal
+
+from app_framework.database.commits.request_keys import RequestKey, digest_write
+from app_framework.database.errors import (
+    BranchConflictError,
+    BranchExistsError,
+    InvalidRowsError,
+    NoSuchBranchError,
+    RowProblem,
+)
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.receipt import Receipt
+from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
+from app_framework.distribution.writing.table_write import Caller, TableWrite
+from app_framework.olap.errors import QueryError, QueryProblem
+from app_framework.olap.partial.query import CHUNK_BYTES
+
+Refusal = InvalidRowsError | QueryError | BranchConflictError | NoSuchBranchError
+"""The errors that callers get with their class and their details, also from another node."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogRequest:
+    """A commit, or a change of a branch. With `replace`, tables of master get exactly the rows of the writes."""
+
+    action: Literal["commit", "replace", "create", "delete", "fast-forward"]
+    id: str  # with it, the request counts once however often it is sent
+    branch: str = MASTER
+    writes: tuple[TableWrite, ...] = ()
+    caller: Caller | None = None  # None for a component, which may change everything
+    receipt: Receipt | None = None
+    new_version: bool = False
+    follow: bool = False
+    expected: str = ""  # for a fast-forward, the last entry of the branch that the caller has seen
+    lengths: tuple[int, ...] = ()  # those of the bodies, while it is sent
+
+    @property
+    def tables(self) -> list[str]:
+        """The names of the tables that it writes to."""
+        return sorted({write.table for write in self.writes})
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether it is one insert or delete and nothing else, as those of HTTP requests are."""
+        return self.action == "commit" and len(self.writes) == 1 and self.receipt is None and not self.new_version
+
+    def identify(self) -> RequestKey:
+        """Return the key of its outcome. Only plain writes have ids that users choose."""
+        if not self.is_plain:
+            return RequestKey(self.id, "", "")
+        (write,) = self.writes
+        return RequestKey(self.id, write.table, digest_write(write.format, write.encoding, self.branch, write.body))
+
+    def list_routes(self) -> list[tuple[str, str]]:
+        """Return the method and the path of each request to a single node whose rights it needs."""
+        branches = "/database/branches"
+        own = {
+            "create": [("POST", branches)],
+            "delete": [("DELETE", f"{branches}/{self.branch}")],
+            "fast-forward": [("POST", f"{branches}/{self.branch}/fast-forward")],
+        }
+        return own.get(self.action) or [("POST", write.path) for write in self.writes]
+
+    def write(self) -> Iterator[bytes]:
+        """Yield the request in pieces."""
+        writes = [{name: value for name, value in fields_of(write).items() if name != "body"} for write in self.writes]
+        lengths = [len(write.body) for write in self.writes]
+        yield write_json({**fields_of(self), "writes": writes, "lengths": lengths}) + b"\n"
+        for write in self.writes:
+            yield from (write.body[at : at + CHUNK_BYTES] for at in range(0, len(write.body), CHUNK_BYTES))
+
+    @staticmethod
+    def read(pieces: Iterable[bytes]) -> LogRequest:
+        """Return a received request."""
+        header, _, bodies = b"".join(pieces).partition(b"\n")
+        request = read_json(LogRequest, header, "a request to the log")
+        spans = zip(request.writes, pairwise(accumulate(request.lengths, initial=0)), strict=True)
+        return replace(request, writes=tuple(replace(write, body=bodies[low:high]) for write, (low, high) in spans))
+
+
+@dataclass(frozen=True, slots=True)
+class LogReply:
+    """The result of a request, or its refusal."""
+
+    rows: tuple[int, ...] = ()  # for each write
+    versions: Mapping[str, int] = field(default_factory=dict)  # of the nodes that have applied it
+    is_repeated: bool = False  # whether an earlier commit has the same receipt
+    code: str = ""  # that of a refusal that concerns the branch
+    subject: str = ""  # the table with invalid rows, or the reason of a conflict
+    invalid_rows: tuple[RowProblem, ...] = ()
+    invalid_filters: tuple[QueryProblem, ...] = ()
+
+    @staticmethod
+    def of_refusal(error: Refusal) -> LogReply:
+        """Return the reply that refuses a request."""
+        if isinstance(error, InvalidRowsError):
+            return LogReply(subject=error.table, invalid_rows=error.problems)
+        if isinstance(error, QueryError):
+            return LogReply(invalid_filters=error.problems)
+        return LogReply(code=error.code, subject=error.reason if isinstance(error, BranchConflictError) else "")
+
+    def check(self, branch: str) -> None:
+        """Raise the refusal, if it is one."""
+        if self.invalid_rows:
+            raise InvalidRowsError(self.subject, self.invalid_rows)
+        if self.invalid_filters:
+            raise QueryError.of(self.invalid_filters)
+        if self.code == NoSuchBranchError.code:
+            raise NoSuchBranchError(branch)
+        if self.code == BranchExistsError.code:
+            raise BranchExistsError(branch)
+        if self.code:
+            raise BranchConflictError(branch, self.subject)

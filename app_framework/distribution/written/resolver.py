@@ -1,0 +1,254 @@
+"""Turns a request into the steps of an entry, in a transaction at the head of the log that is rolled back."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, cast
+
+from app_framework.database.commits.replay import Replay, split_difference, stage_rows
+from app_framework.database.commits.request import CheckedRows
+from app_framework.database.commits.staging import find_unique_references
+from app_framework.database.database import core_of
+from app_framework.database.errors import BranchConflictError, BranchExistsError, NoSuchBranchError
+from app_framework.database.model.changes import Condition, Delete, IncomingRow, Insert
+from app_framework.database.model.quoting import quote
+from app_framework.database.versions.branch_differences import Difference, compare_rows, find_difference
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.errors import WriteRefusedError
+from app_framework.distribution.written.checks import describe_excess
+from app_framework.distribution.written.payloads import measure_rows, pack_delete, pack_insert, pack_rows, unpack_change
+from app_framework.distribution.written.records import (
+    Blob,
+    BranchState,
+    Draft,
+    Head,
+    Payload,
+    Step,
+    create_id,
+)
+from app_framework.distribution.written.table_rows import measure_table
+from app_framework.errors import ServiceUnavailableError, UserError
+
+if TYPE_CHECKING:
+    from app_framework.database.model.schema import TableSchema
+    from app_framework.distribution.shared.records import NodeRecord
+    from app_framework.distribution.writing.guard import WriteGuard
+    from app_framework.distribution.written.local_copy import LocalCopy
+    from app_framework.distribution.written.requests import LogRequest
+
+
+@dataclass(frozen=True, slots=True)
+class PackedRows:
+    """Rows that are valid by themselves. Many rows were read and stored before their request waited for its turn."""
+
+    table: str
+    payload: Payload
+    blob: Blob | None = None
+
+
+ReadChange = CheckedRows | PackedRows | Delete
+
+
+@dataclass(slots=True)
+class Resolution:
+    """The steps of a request."""
+
+    drafts: list[Draft] = field(default_factory=list)
+    counts: list[int] = field(default_factory=list)  # the number of rows of each change
+    measured: dict[str, int] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Resolver:
+    """Resolves requests with the rows of this node."""
+
+    copy: LocalCopy
+    guard: WriteGuard
+    bytes_max: int  # the largest size of a table
+    read_records: Callable[[], Mapping[str, NodeRecord]]  # those of the other nodes
+    obstacles: Callable[[], Collection[str]]  # returns the tables that do not follow the log
+
+    def needs_check(self, table: str, branch: str) -> bool:
+        """Return whether other rows can refuse those of an insert, or the model can refuse a delete."""
+        database = self.copy.database
+        is_constrained = branch == MASTER and core_of(database).writer.constraints.covers(table)
+        return is_constrained or bool(find_unique_references(database.tables[table], database.references))
+
+    def resolve(self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]) -> Resolution:
+        """Return the steps of a request whose writes were read as some changes.
+
+        Raises:
+            UserError: it is refused.
+        """
+        name = request.branch
+        if request.action == "create":
+            self._check_new_branch(replay, name)
+            return Resolution([_create_branch(name, follows=request.follow)])
+        if name != MASTER and name not in head.branches:
+            raise NoSuchBranchError(name)
+        if request.action == "delete":
+            return Resolution([Draft(Step("drop", branch=name))])
+        if request.action == "fast-forward":
+            return self._fast_forward(replay, head, request)
+        if request.action == "replace":
+            return self._replace(replay, head, cast("Sequence[PackedRows]", changes))
+        return self._commit(replay, head, request, changes)
+
+    def _commit(self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]) -> Resolution:
+        branch = request.branch
+        inserted = {change.table for change in changes if not isinstance(change, Delete)}
+        if branch != MASTER and head.branches[branch].follows:
+            core_of(self.copy.database).writer.check_followable(branch, inserted)
+        is_checked = any(self.needs_check(change.table, branch) for change in changes)
+        resolution = Resolution()
+        waiting: list[Draft] = []  # they are applied only if something needs to see them
+        for change in changes:
+            if isinstance(change, Delete) and any(draft.step.table == change.table.casefold() for draft in waiting):
+                self._apply(replay, waiting)
+            step, payload = self._pack(replay, head, branch, change)
+            resolution.counts.append(payload.count)
+            if payload.count:
+                resolution.drafts.append(Draft(step, payload))
+                waiting.append(resolution.drafts[-1])
+        if request.new_version and not resolution.drafts:
+            resolution.drafts = [
+                Draft(Step("change", table.casefold(), branch), Payload(b"", {}, 0, 0)) for table in request.tables
+            ]
+        # The estimate only grows, so a table is measured only near its limit.
+        estimated = head.add("", resolution.drafts, {}).tables
+        large = [name for name in map(str.casefold, inserted) if estimated[name].size > self.bytes_max]
+        if is_checked or large:
+            self._apply(replay, waiting)
+        resolution.measured = {name: self._check_size(replay, head, request, self.copy.tables[name]) for name in large}
+        return resolution
+
+    def _pack(self, replay: Replay, head: Head, branch: str, change: ReadChange) -> tuple[Step, Payload]:
+        name = change.table.casefold()
+        table = self.copy.tables[name]
+        if isinstance(change, PackedRows):
+            return Step("change", name, branch, blob=change.blob), change.payload
+        if isinstance(change, CheckedRows):
+            return Step("change", name, branch), pack_insert(replay.cursor, table, change.insert)
+        rows = replay.select_rows(branch, table)
+        filtered = [*(change.condition._where or ())]
+        payload = pack_delete(replay.cursor, table, rows, change.condition, filtered, is_measured=bool(head.branches))
+        return Step("change", name, branch, payload.columns), payload
+
+    def _apply(self, replay: Replay, drafts: list[Draft]) -> None:
+        """Apply steps as followers will, and empty their list."""
+        for draft in drafts:
+            assert draft.payload is not None
+            step = draft.step
+            replay.apply(step.branch, unpack_change(self.copy.tables[step.table], draft.payload.data, step.deletes_by))
+        drafts.clear()
+
+    def _check_size(self, replay: Replay, head: Head, request: LogRequest, table: TableSchema) -> int:
+        overlays = {name: replay.open_overlay(name) for name in head.branches}
+        of_branches = {name: size for name, size in measure_table(replay.cursor, table, overlays).items() if size}
+        size = measure_rows(replay.cursor, table, quote(table.name)) + sum(of_branches.values())
+        if size <= self.bytes_max:
+            return size
+        text = f"Table {table.name!r} would have {describe_excess(size, self.bytes_max)}."
+        if shares := ", ".join(
+            f"{name} ({share:,})" for name, share in of_branches.items() if self._may_name(request, name)
+        ):
+            text += f" Or delete branches with their rows. They count where they differ from master: {shares}."
+        raise WriteRefusedError(text, "TOO_LARGE")
+
+    def _may_name(self, request: LogRequest, branch: str) -> bool:
+        """Return whether the caller may learn of a branch. Some are closed to users."""
+        if request.caller is not None:
+            try:
+                self.guard.check(request.caller.principal, request.writes[0].path, branch)
+            except UserError:
+                return False
+        return True
+
+    def _check_new_branch(self, replay: Replay, name: str) -> None:
+        core_of(self.copy.database).writer.check_new_branch(name, replay.ledger.branches())
+        for record in self.read_records().values():
+            if any(other.casefold() == name.casefold() and not found.id for other, found in record.branches.items()):
+                raise BranchExistsError(name)
+
+    def _fast_forward(self, replay: Replay, head: Head, request: LogRequest) -> Resolution:
+        name = request.branch
+        state = head.branches[name]
+        overlay = replay.open_overlay(name)
+        if reason := self._find_conflict(head, request, state, overlay.written_tables):
+            raise BranchConflictError(name, reason)
+        if not state.tables:
+            return Resolution()
+        drafts = []
+        for table in (self._find_complete(head, written) for written in state.tables):
+            if difference := find_difference(overlay, table):
+                drafts += self._write_difference(replay, head, table, difference, overlay.source(table))
+        self._check_master(replay, drafts)
+        return Resolution([*drafts, Draft(Step("drop", branch=name)), _create_branch(name, follows=False)])
+
+    def _find_conflict(self, head: Head, request: LogRequest, state: BranchState, written: Collection[str]) -> str:
+        if state.follows:
+            return "it follows master and cannot be applied; write its rows to master"
+        if state.master != head.master:
+            return "master was changed since the branch was created; create a new branch, and write to it again"
+        if request.expected not in ("", state.changed):
+            return "it was changed since that version"
+        records = (record.branches.get(request.branch) for record in self.read_records().values())
+        elsewhere = {table for record in records if record and record.id == state.id for table in record.written}
+        if unlogged := sorted(table for table in {*written, *elsewhere} if table.casefold() not in head.tables):
+            return (
+                f"it has also changed table {unlogged[0]!r}, which has no log, so no commit can apply it on all nodes."
+                " Export its rows with a drillthrough, and write them to master"
+            )
+        return ""
+
+    def _replace(self, replay: Replay, head: Head, changes: Sequence[PackedRows]) -> Resolution:
+        resolution = Resolution(counts=[change.payload.count for change in changes])
+        for change in changes:
+            table = self._find_complete(head, change.table.casefold())
+            insert = cast("Insert", unpack_change(table, change.payload.data, None))
+            with stage_rows(replay.cursor, table, insert, "##wanted") as wanted:
+                difference = compare_rows(table, [wanted], [quote(table.name)])
+                resolution.drafts += self._write_difference(replay, head, table, difference, wanted)
+        self._check_master(replay, resolution.drafts)
+        return resolution
+
+    def _write_difference(
+        self, replay: Replay, head: Head, table: TableSchema, difference: Difference, wanted: str
+    ) -> list[Draft]:
+        """Return the steps that turn a table of master into the wanted rows."""
+        name = table.name.casefold()
+        compared = [column for column in table.columns if column.casefold() in head.tables[name].columns]
+        with split_difference(replay.cursor, table, difference, wanted) as split:
+            removed = pack_delete(replay.cursor, table, split.removed, Condition("true"), compared, is_measured=True)
+            added = pack_rows(replay.cursor, table, split.added)
+        steps = ((Step("change", name, deletes_by=removed.columns), removed), (Step("change", name), added))
+        return [Draft(step, payload) for step, payload in steps if payload.count]
+
+    def _check_master(self, replay: Replay, drafts: Sequence[Draft]) -> None:
+        if any(self.needs_check(self.copy.tables[draft.step.table].name, MASTER) for draft in drafts):
+            self._apply(replay, [*drafts])
+
+    def _find_complete(self, head: Head, name: str) -> TableSchema:
+        """Return a table of which this node has all values."""
+        if name not in self.copy.tables or name not in head.tables or name in self.obstacles():
+            raise ServiceUnavailableError(f"it has no current copy of table {name!r}")
+        for column in sorted(head.tables[name].columns.keys() - self.copy.columns[name].keys()):
+            raise ServiceUnavailableError(
+                f"it lacks column {column!r} of table {name!r}, whose values would be lost. Declare it, or delete its"
+                " values with `database.discard`"
+            )
+        return self.copy.tables[name]
+
+
+def merge_inserts(inserts: Sequence[CheckedRows]) -> list[CheckedRows]:
+    """Return one insert for each table. A later row replaces the one with the same key."""
+    by_table: dict[str, dict[object, IncomingRow]] = {}
+    for checked in inserts:
+        rows = cast("list[IncomingRow]", checked.insert.rows)
+        by_table.setdefault(checked.table, {}).update(zip(checked.rows, rows, strict=True))
+    return [CheckedRows(table, Insert(table, [*rows.values()]), {}) for table, rows in by_table.items()]
+
+
+def _create_branch(name: str, *, follows: bool) -> Draft:
+    return Draft(Step("create", branch=name, id=create_id(), follows=follows))
