@@ -116,6 +116,7 @@ def pytest_configure(config: pytest.Config) -> None:
         providers._get_local_constants = lambda: providers._local_constants
     cache, patch = TemporaryDirectory(prefix="cache-", ignore_cleanup_errors=True), pytest.MonkeyPatch()
     patch.setenv("XDG_CACHE_HOME", cache.name)
+    patch.setenv("XDG_STATE_HOME", str(Path(cache.name, "state")))  # `af open` stores corrections there
     if tools.MODE == "hidden":
         patch.setattr("app_framework.testing.application.sql._DEBIAN_FOLDER", Path(cache.name, "postgresql"))
         patch.delenv("APP_TEST_SQL_URL", raising=False)
