@@ -53,6 +53,7 @@ from benchmarks.trials import Figure, Tell
 from benchmarks.vectors import compare_with_numpy
 from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.shop import LAYOUTS, Layout
+from benchmarks.written_loads import written_loads
 from benchmarks.written_rows import written_rows
 
 
@@ -292,7 +293,8 @@ cube in the measuring process. The reference is a cube in that process with all 
 joins is timed until its rows appear in the answers of the query cube. Processor time is that of two data nodes and the
 query cube together, all in one process. A placed table has two copies on three nodes. Whole copies are on three
 simulated nodes, and their reference is a fourth one without placement. A written table is on three real nodes, whose
-processor time includes their NATS servers.""",
+processor time includes their NATS servers. The load is one Arrow request with a million rows, for which
+`server.max-body-size` is raised. Each of the ten frozen scenarios has changed 1,000 of them.""",
         {
             "distributed": Comparison(two_nodes, 40),
             "query-cubes": Comparison(processor_time),
@@ -301,6 +303,7 @@ processor time includes their NATS servers.""",
             "whole-copies": Comparison(whole_copies),
             "copied-nodes": Experiment(copied_nodes, 3),
             "written-rows": _without_facts(written_rows, 1),
+            "written-loads": _without_facts(written_loads, 1),
             "late-node": Experiment(late_nodes, 2),
         },
     ),

@@ -29,7 +29,7 @@ COUNT = post("/cubes/plans0/query", {"measures": ["plans"]})
 
 
 def written_rows(trials: int, tell: Tell) -> Sequence[Figure]:
-    """Compare clusters in which none, one or all of 20 tables have a log, and a single node."""
+    """Compare clusters in which none, one or all of 20 tables are logged, and a single node."""
     return merge_trials([_try_once(tell) for _ in range(trials)])
 
 
@@ -37,11 +37,11 @@ def _try_once(tell: Tell) -> list[Figure]:
     idle = {}
     ids = count()
     with TemporaryDirectory() as folder:
-        Path(folder, "application.yml").write_text(json.dumps(_configure(0)))
+        Path(folder, "application.yml").write_text(json.dumps(configure(0)))
         with served(af("run", "--server.port={port}", *SETTINGS), READY, Path(folder)) as one:
             single_s = _measure_row([one.port], count(), lambda: read_processor_time_s(one.pid))
     for logs in (0, TABLES, 1):
-        with _start_cluster(logs) as trio:
+        with start_cluster(configure(logs)) as trio:
             nodes = [*trio.nodes.values()]
             idle[logs] = _measure_idle(nodes)
             tell(f"with {logs} logs, an idle node takes {idle[logs]:.2f} % of a core")
@@ -60,8 +60,8 @@ def _try_once(tell: Tell) -> list[Figure]:
     ]
 
 
-def _configure(logs: int) -> dict[str, Any]:
-    """Return the settings for 20 tables with a cube each, of which the first ones have a log."""
+def configure(logs: int) -> dict[str, Any]:
+    """Return the settings for 20 tables with a cube each, of which the first ones are logged."""
     names = [f"plans{number}" for number in range(TABLES)]
     table = {"key": "id", "columns": {"id": "bigint", "region": "text", "amount": "bigint"}}
     cube = {"dimensions": {"Region": ["region"]}, "measures": {"plans": {"count": "*"}}}
@@ -74,10 +74,11 @@ def _configure(logs: int) -> dict[str, Any]:
 
 
 @contextmanager
-def _start_cluster(logs: int) -> Iterator[Trio]:
+def start_cluster(settings: dict[str, Any]) -> Iterator[Trio]:
+    """Run three nodes with some settings, from the moment at which their cluster is healthy."""
     trio = Trio()
     for node in trio.nodes.values():
-        (node.folder / "application.yml").write_text(json.dumps(_configure(logs)))
+        (node.folder / "application.yml").write_text(json.dumps(settings))
     with trio:
         _await_health(trio)
         yield trio

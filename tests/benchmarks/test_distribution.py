@@ -35,6 +35,7 @@ def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
         "whole-copies",
         "copied-nodes",
         "written-rows",
+        "written-loads",
         "late-node",
     ]
 
