@@ -34,7 +34,9 @@ def written_loads(trials: int, tell: Tell) -> Sequence[Figure]:
 def _try_once(tell: Tell) -> list[Figure]:
     text = "substr(repeat(md5(range::VARCHAR), 3), 1, 76)"
     query = f"SELECT range AS id, {text} AS region, 1::BIGINT AS amount FROM range({ROWS})"
-    rows = duckdb.connect().execute(query).to_arrow_table()
+    relation = duckdb.sql(query)
+    assert relation is not None
+    rows = relation.to_arrow_table()
     settings = {**configure(TABLES), "server": {"max-body-size": "256MB"}, "logging": {"level": {COMPACTOR: "DEBUG"}}}
     with start_cluster(settings) as trio, ThreadPoolExecutor(1) as thread:
         nodes = [*trio.nodes.values()]

@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
+LARGE_BYTES = 64 << 10
+"""Larger updates are not bound by `database.commit-timeout`, because a node must get through them to follow the log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +142,8 @@ class LocalCopy:
             self._is_unsure = False
             return True
 
-        return await self._core.submit_commit_job(commit, WORK_S).wait()
+        is_large = update.loads or sum(len(data) for _, data in update.steps) > LARGE_BYTES
+        return await self._core.submit_commit_job(commit, WORK_S if is_large else None).wait()
 
     async def try_changes(self, tables: Collection[str], work: Callable[[Replay], T]) -> T:
         """Run a function in a transaction of the writer that is rolled back."""
