@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import threading
 import time
@@ -52,7 +53,7 @@ from app_framework.database.reading.load_progress import LoadProgress
 from app_framework.database.reading.parquet_query import SourceQuery, convert_columns, parquet_query
 from app_framework.database.versions.history import PREFIX, load_rows, tables_of
 from app_framework.database.versions.load_record import READER, LoadRecord
-from app_framework.database.versions.receipt import Receipts
+from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.database.versions.savepoint import Savepoint, has_values
 from app_framework.database.versions.version import META, NOTHING, Branch, Ledger, milliseconds
@@ -69,6 +70,8 @@ UTC_TIMES = DataType.parse("timestamptz")
 MISFITS_SHOWN = 5
 WARNED_TABLE = "warned_table"
 """The attribute of log records about doubtful rows or columns that has the name of their table."""
+_ROW_WARNINGS = "#row warnings"
+"""The source of the receipts with the doubts about the rows of a table's files, for starts that do not parse them."""
 PROGRESS_S = 10.0
 """The interval in which a long load is logged."""
 
@@ -502,6 +505,8 @@ class TableLoader:
                 elif last.reader == READER and count_bytes(files) <= COMPARED_BYTES_MAX:
                     is_same = self._comparison.compare_unloaded(table, record, read)
                 self._warn_if_outdated(table, source, last, is_same=is_same)
+            if is_current:
+                self._repeat_row_warnings(table, record)
             return
         try:
             self._load_files(table, source, types, files, record)
@@ -509,6 +514,13 @@ class TableLoader:
             self._refuse_file(table, source, error)
         except PermissionError as error:
             self._refuse_file(table, source, FileRefusedError("this user may not open it", file=str(error.filename)))
+
+    def _repeat_row_warnings(self, table: Table, record: LoadRecord) -> None:
+        """Log the doubts of the last load, whose cause remains as long as the files are the same."""
+        for receipt in self._receipts.of(_ROW_WARNINGS):
+            if receipt.item == table.name:
+                for warning in json.loads(receipt.digest).get(record.files, ()):
+                    _warn(table.name, warning)
 
     def _should_read_again(self, table: Table, types: Mapping[str, DataType]) -> bool:
         """Return whether new types should be read from the source, which has 007 where the table has only 7."""
@@ -543,7 +555,7 @@ class TableLoader:
             if source.format == "parquet":
                 is_loaded = self._fill_typed(table, source, parquet_query(self._cursor, local, types), bar)
             else:
-                is_loaded = self._fill_parsed(table, source, types, local, bar)
+                is_loaded = self._fill_parsed(table, source, types, local, record, bar)
             if not is_loaded:
                 return
             if placement_of(table) is not None:
@@ -603,6 +615,7 @@ class TableLoader:
         source: Source,
         types: Mapping[str, DataType],
         files: Sequence[SourceFile],
+        record: LoadRecord,
         bar: LoadProgress,
     ) -> bool:
         """Load files of other formats than Parquet, and return whether there were no problems."""
@@ -620,10 +633,13 @@ class TableLoader:
                 return False
             with bar.loading(self._cursor):
                 count = self._replace_rows(table, f"({select})")
-        if table.name not in self._reloaded:
-            return True
-        self.reports.append(f"table {table.name}: {rows.report(count)}")
-        for warning in rows.warnings:
+        if rows.row_warnings and source.reload == "if-changed":
+            by_fingerprint = json.dumps({record.files: rows.row_warnings})
+            self._receipts.record(Receipt(_ROW_WARNINGS, table.name, by_fingerprint, replaces=True), [table.name], 0)
+        is_reloaded = table.name in self._reloaded
+        if is_reloaded:
+            self.reports.append(f"table {table.name}: {rows.report(count)}")
+        for warning in rows.warnings if is_reloaded else rows.row_warnings:
             _warn(table.name, warning)
         return True
 

@@ -122,11 +122,15 @@ class FileTable:
             self._rows = f"SELECT * FROM ({self._rows}) WHERE coalesce({', '.join(texts_of)}) IS NOT NULL"
 
     @property
+    def row_warnings(self) -> list[str]:
+        """The doubts about rows, each with its advice. They depend only on the files and their settings."""
+        return [str(warning) for file in self.files for warning in file.warnings][:WARNINGS_MAX]
+
+    @property
     def warnings(self) -> list[str]:
         """The doubts about rows and columns, each with its advice."""
-        rows = [str(warning) for file in self.files for warning in file.warnings][:WARNINGS_MAX]
         notes = ((column.name, column.note) for column in self.columns if column.note.advice)
-        return [*rows, *(f"column {name!r} is {note.text}. {note.advice}" for name, note in notes)]
+        return [*self.row_warnings, *(f"column {name!r} is {note.text}. {note.advice}" for name, note in notes)]
 
     @property
     def query(self) -> str:
