@@ -83,11 +83,15 @@ class StoredModel(OpenedModel):
     async def store(self, *, discards_skipped: bool = False) -> None:
         async with self._storing:
             entries = self._list_entries()
-            changed = {key: value for key, value in entries.items() if self._stored.get(key) != value}
             # The files of a table may be missing today, and return.
-            removed = [key for key in self._stored if key not in entries and key[0] != "table"]
+            removed = [key for key in self._stored if key not in entries and key[0] not in ("table", "use")]
             if discards_skipped:
                 removed += [key for key in self._skipped if key not in entries]
+            elif ("guessed_main_table",) in self._skipped and entries.pop(("guessed_main_table",), None) is None:
+                removed.append(("guessed_main_table",))  # the user has chosen another one
+            changed = {key: value for key, value in entries.items() if self._stored.get(key) != value}
+            # These may have been restored from the views of an earlier release, so that the file lacks them.
+            changed |= {key: entries[key] for key in (("cube",), ("guessed_main_table",)) if key in entries}
             try:
                 await asyncio.to_thread(self._file.update, changed, removed)
             except ModelFileError as error:
