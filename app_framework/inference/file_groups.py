@@ -94,10 +94,7 @@ def remarks_on(groups: Sequence[Sequence[DataFile]]) -> Iterator[str]:
                     " If one is a copy, remove it"
                 )
         columns = columns_of(group)
-        lacking = next((file for file in group if file.head and file.head.columns != columns), None)
-        if lacking is not None and lacking.head is not None and not FORMATS[lacking.format].objects:
-            missing = ", ".join(sorted(columns - lacking.head.columns)[:5])
-            yield f"{_shown(lacking)} lacks columns of other files, so its rows have no value for {missing}"
+        yield from _describe_missing_columns(group)
         for earlier in groups[:number]:
             if columns and columns == columns_of(earlier):
                 cause = "their formats differ. Save them in one format"
@@ -113,6 +110,21 @@ def remarks_on(groups: Sequence[Sequence[DataFile]]) -> Iterator[str]:
                     f"{_shown(earlier[0])} and {_shown(group[0])} are separate tables because their columns differ:"
                     f" {odd}. Give the columns the same names to see all rows together"
                 )
+
+
+def _describe_missing_columns(group: Sequence[DataFile]) -> Iterator[str]:
+    """Yield a remark for each set of columns that files lack. Optional keys of objects do not count."""
+    expected = columns_of(group) - {name for file in group if file.head for name in file.head.optional}
+    lacking: dict[frozenset[str], list[DataFile]] = {}
+    for file in group:
+        if file.head and (missing := expected - file.head.columns):
+            lacking.setdefault(missing, []).append(file)
+    for missing, (first, *others) in lacking.items():
+        text = f"{_shown(first)} lacks columns of other files, so its rows have no value for "
+        text += ", ".join(sorted(missing)[:5])
+        if others:
+            text += ". So does 1 more file" if len(others) == 1 else f". So do {len(others):,} more files"
+        yield text
 
 
 def _belong_together(first: Sequence[DataFile], second: Sequence[DataFile]) -> bool:

@@ -34,6 +34,7 @@ class FileHead:
     columns: frozenset[str]  # in lower case
     first: str  # its first rows as a text; empty if it has no rows
     percentages: frozenset[str] = frozenset()  # the columns in which a value ends with a percent sign
+    optional: frozenset[str] = frozenset()  # the columns that only some of its objects have
 
 
 def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHead | None:
@@ -83,7 +84,10 @@ def _read_objects_head(path: Path, written: FileFormat, settings: FileSettings) 
         first = [record for record in islice(objects, OBJECTS) if isinstance(record, Mapping)]
     columns = frozenset(map(_fold_name, {name for record in first for name in record}))
     percentages = _find_percentages(cell for record in first for cell in record.items())
-    return FileHead(columns, repr(first[:FIRST_ROWS]), percentages) if columns else None
+    shared = (
+        frozenset(_fold_name(name) for name in first[0] if all(name in record for record in first)) if first else ()
+    )
+    return FileHead(columns, repr(first[:FIRST_ROWS]), percentages, columns.difference(shared)) if columns else None
 
 
 def _read_rows_head(source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path) -> FileHead | None:

@@ -60,6 +60,25 @@ def test_a_column_that_was_added_in_a_later_month_splits_no_table(tmp_path: Path
     assert opened.remarks == ["sales May.csv lacks columns of other files, so its rows have no value for tip"]
 
 
+def test_a_harmless_missing_column_does_not_hide_another_one(tmp_path: Path) -> None:
+    save(tmp_path / "sales 1.csv", "city amount", [["Kiel", 1]])
+    save(tmp_path / "sales 2.csv", "city amount tip", [["Ulm", 2, 3]])
+    save(tmp_path / "sales 3.csv", "city tip", [["Bonn", 4]])
+    save(tmp_path / "sales 4.csv", "city tip", [["Jena", 5]])
+    assert open_tables([str(tmp_path)], []).remarks[1:] == [
+        "sales 3.csv lacks columns of other files, so its rows have no value for amount. So does 1 more file"
+    ]
+
+
+def test_a_renamed_key_of_objects_is_named_but_an_optional_one_is_not(tmp_path: Path) -> None:
+    (tmp_path / "sales 1.json").write_text('[{"a": 1, "b": 2, "amount": 3, "tip": 4}, {"a": 5, "b": 6, "amount": 7}]')
+    (tmp_path / "sales 2.json").write_text('[{"a": 8, "b": 9, "amount": 1}]')
+    assert open_tables([str(tmp_path)], []).remarks == []
+    (tmp_path / "sales 3.json").write_text('[{"a": 2, "b": 3, "tip": 5, "total": 4}]')
+    remarks = open_tables([str(tmp_path)], []).remarks
+    assert "sales 3.json lacks columns of other files, so its rows have no value for amount" in remarks
+
+
 @pytest.mark.parametrize(
     ("name", "columns", "remark"),
     [

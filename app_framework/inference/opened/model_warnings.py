@@ -82,6 +82,8 @@ class WarningFinder:
         own = {join.table.name for join in model.joins.joins.values()}
         others = {*in_cubes} - own
         of_files = [warning for warning in self.files.warnings if others.isdisjoint(warning.tables)]
+        if inferred is not None and inferred._study is not None:
+            of_files = [warning for warning in of_files if not _is_settled(warning, inferred._study.conversions)]
         outside = self._describe_outside(in_cubes, inferred)
         return [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
 
@@ -168,6 +170,15 @@ class WarningFinder:
                 if self._database.tables[table.name].columns[name].type.numeric:
                     text = f"column {name!r} of {table.name} was loaded as numbers, so codes such as 1.10 and 1.1 are"
                     yield ModelWarning("types", f"{text} equal until you open the files again", (table.name,))
+
+
+def _is_settled(warning: ModelWarning, corrected: Collection[tuple[str, str]]) -> bool:
+    """Return whether a warning says that a column was loaded as text, although the user has chosen its type since."""
+    return any(
+        warning.tables == (table,)
+        and warning.text.removeprefix(f"table {table}: ").startswith(f"column {column!r} is text")
+        for table, column in corrected
+    )
 
 
 def _count_matches(reader: Reader, tree: JoinTree, join: Join) -> _JoinCounts:

@@ -17,8 +17,8 @@ from app_framework.database.model.source import MissingFileError, Source, unesca
 from app_framework.errors import near_matches
 from app_framework.inference.data_files import is_pattern, list_folder, source_of_group
 from app_framework.inference.file_groups import DataFile, group_files, locate_file
-from app_framework.inference.file_heads import read_head
-from app_framework.inference.opened.known_tables import KnownTable, match_tables, measure_similarity
+from app_framework.inference.file_heads import read_head, read_sheet_heads
+from app_framework.inference.opened.known_tables import SIMILARITY_MIN, KnownTable, match_tables, measure_similarity
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, join_names, shorten_paths
 
 SECTION = "opened"
@@ -66,8 +66,35 @@ def find_saved_files(
         hint = "The files of a table need its columns, its format, and a path that its source matches"
         text = f"{join_names(names[path] for path in unread)} {subject} not read. {hint}"
         files.warnings.append(ModelWarning("files", text))
+    files.warnings += _describe_unread_sheets(files.groups, sources)
     files.check_files()
     return files
+
+
+def _describe_unread_sheets(
+    groups: Mapping[str, Sequence[DataFile]], sources: Mapping[str, Source]
+) -> Iterator[ModelWarning]:
+    """Yield a warning for each workbook with further sheets like those that are read, such as that of a new month."""
+    sheets: dict[str, set[str]] = {}
+    settings = {}
+    for table, group in groups.items():
+        for file in group:
+            sheets.setdefault(file.path, set()).update(map(str.casefold, file.sheets))
+            settings[file.path] = sources[table].settings
+    names = shorten_paths(sheets)
+    for path, read in sheets.items():
+        if len(read) < 2:  # the user has chosen one sheet, or all of them
+            continue
+        columns = {sheet: head.columns for sheet, head in read_sheet_heads(path, settings[path]).items() if head}
+        known = [own for sheet, own in columns.items() if sheet.casefold() in read]
+        unread = [
+            sheet
+            for sheet, own in columns.items()
+            if sheet.casefold() not in read and any(measure_similarity(own, other) >= SIMILARITY_MIN for other in known)
+        ]
+        if unread:
+            text = f"{names[path]} has sheets with the columns of a table that are not read: {join_names(unread)}"
+            yield ModelWarning("files", f"{text}. To read them, add them to `sheet` in the source of that table")
 
 
 class _FileFinder:

@@ -322,3 +322,72 @@ security:
     assert [word in seen["clerk"].text for word in words] == [True, False, False]
     assert seen["agent"].json() == {"warnings": [], "files": []}
     assert seen["guest"].status_code == 404
+
+
+def test_the_cube_of_earlier_views_keeps_its_name_and_main_table_after_a_correction(folder: Path, opened: Open) -> None:
+    """Release 0.7 chose the returns as the main table, and today's guess is the orders."""
+    (folder / "orders.csv").write_text("order_id,amount\n" + "".join(f"{row},{row}.5\n" for row in range(200)))
+    (folder / "returns.csv").write_text("order_id,reason\n" + "".join(f"{row % 9},r{row % 2}\n" for row in range(20)))
+    key = hashlib.sha256(repr([os.path.realpath(".")]).encode()).hexdigest()[:32]
+    views = folder.parent / "state" / "app-framework" / "views" / f"{key}.json"
+    views.parent.mkdir(parents=True)
+    views.write_text(json.dumps([{"cube": "returns", "name": "Monday", "layout": "#values=returns"}]))
+    opened(".", visit=lambda client: correct(client, own={"One": {"formula": "1"}}))
+    found = read(opened, ".", visit=lambda client: (find_cube(client), correct(client)["main_table"]))[1]
+    assert found == ("returns", "returns")
+
+
+def test_the_main_table_returns_with_its_files(folder: Path, opened: Open) -> None:
+    write_month(folder / "sales.csv", 1)
+    (folder / "products.csv").write_text(PRODUCTS)
+    opened(".", visit=lambda client: correct(client, own=REVENUE))
+    (folder / "sales.csv").unlink()
+    opened(".", visit=save_view)
+    write_month(folder / "sales.csv", 1)
+    assert read(opened, ".", visit=lambda client: query(client, "Revenue"))[1] == [[520]]
+
+
+def test_a_saved_application_names_a_new_sheet_that_it_does_not_read(folder: Path, opened: Open) -> None:
+    def write_workbook(*months: str) -> None:
+        with xlsxwriter.Workbook(folder / "books.xlsx") as book:
+            for number, month in enumerate(months):
+                book.add_worksheet(month).write_column(0, 0, ["amount", number, 10, 20.5, 7])
+            book.add_worksheet("Staff").write_column(0, 0, ["age", 30, 41])
+
+    write_workbook("Jan", "Feb")
+    opened("books.xlsx", "--save", "shop")
+    write_workbook("Jan", "Feb", "Mar")
+    with run_saved(folder / "shop") as client:
+        unread, _ = list_warnings(client)
+    assert unread.startswith("books.xlsx has sheets with the columns of a table that are not read: Mar.")
+
+
+def test_a_row_that_looks_like_a_total_stays_a_warning_with_a_database_file(folder: Path, opened: Open) -> None:
+    file = folder / "sales.csv"
+    rows = "item,amount\n" + "".join(f"i{row},{3 * row + 1}\n" for row in range(30))
+    file.write_text(f"{rows}zz,1335\n")
+    opened(".", "--save", "shop")
+    config = folder / "shop" / "application.yml"
+    config.write_text(config.read_text().replace("database:\n", "database:\n  path: shop.duckdb\n"))
+
+    def count_doubts() -> int:
+        with run_saved(folder / "shop") as client:
+            return sum("has the sum of the other rows" in text for text in list_warnings(client))
+
+    assert [count_doubts(), count_doubts()] == [1, 1]
+    os.utime(file, (0, 0))  # it is parsed again, but has the same rows
+    assert count_doubts() == 1
+    file.write_text(rows)
+    assert [count_doubts(), count_doubts()] == [0, 0]
+
+
+def test_a_corrected_type_ends_the_warning_that_its_column_is_text(folder: Path, opened: Open) -> None:
+    (folder / "sales.csv").write_text("item,amount\n" + "".join(f"i{row},{row or 'open'}\n" for row in range(30)))
+
+    def work(client: httpx.Client) -> list[str]:
+        assert "'amount' is text" in list_warnings(client)[0]
+        correct(client, types=[{"table": "sales", "column": "amount", "type": "number"}])
+        return list_warnings(client)
+
+    (warning,) = read(opened, "sales.csv", visit=work)[1]
+    assert "does not fit its corrected type" in warning
