@@ -31,7 +31,6 @@ database:
     returns: {columns: {id: int, amount: int}}
     stock: {columns: {id: int, amount: int}, key: id}
 """
-AMOUNTS = "SELECT amount FROM (FROM sales UNION ALL FROM returns UNION ALL FROM stock) WHERE id > 0 ORDER BY 1"
 
 
 class Shop:
@@ -39,6 +38,7 @@ class Shop:
 
     def __init__(self, folder: Path, *, has_directories: bool) -> None:
         self.folder = folder
+        self.tables = "FROM sales UNION ALL FROM returns UNION ALL FROM stock"
         self._has_directories = has_directories
         self._numbers = count(1)
         (folder / "application.yml").write_text(MODEL)
@@ -67,11 +67,12 @@ class Shop:
         async def run_node() -> list[object]:
             async with RUNNER.directory(self.folder).properties(properties).start() as context:
                 database = context[Database]
-                ids = "SELECT id FROM (FROM sales UNION ALL FROM returns UNION ALL FROM stock)"
+                ids = f"SELECT id FROM ({self.tables})"
                 await until(lambda: {*last_ids} <= {row[0] for row in database.query(ids)})
                 if write is not None:
                     await database.submit_commit([write]).wait()
-                return [amount for (amount,) in database.query(AMOUNTS)]
+                amounts = f"SELECT amount FROM ({self.tables}) WHERE id > 0 ORDER BY 1"
+                return [amount for (amount,) in database.query(amounts)]
 
         amounts = asyncio.run(run_node())
         if not self._has_directories:
@@ -146,3 +147,13 @@ def test_a_feed_in_code_recognises_its_directory_and_no_other(tmp_path: Path) ->
         for last_id, (name, directory) in enumerate([("north", "n"), ("south", "s"), ("east", "n")], start=2):
             asyncio.run(run_feed(database, name, directory, last_id))
         assert database.query("SELECT sum(amount) FROM sales") == [(2,)]
+
+
+def test_a_feed_can_be_renamed_together_with_its_table(shop: Shop) -> None:
+    shop.put("in/1.csv", 1)
+    shop.run({"deliveries": "in sales"})
+    shop.put("in/2.csv", 2)
+    renamed = "    sold: {renamed-from: sales, columns: {id: int, amount: int}}\n"
+    (shop.folder / "application.yml").write_text(MODEL + renamed)
+    shop.tables += " UNION ALL FROM sold"
+    assert shop.run({"imports": "in sold"}) == [1, 2]

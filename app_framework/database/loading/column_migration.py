@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.database.loading.conversions import is_widening, spell_type, write_cast, write_loss
+from app_framework.database.loading.conversions import is_widening, spell_type, write_cast, write_loss, write_merging
 from app_framework.database.loading.stored_parts import describe_hashing
 from app_framework.database.loading.widening import Widening, explain_new_meaning
 from app_framework.database.loading.written_values import WrittenValues, write_option
@@ -92,9 +92,11 @@ class ColumnMigration:
         row_tables = self._list_row_tables()
         obstacle = self._explain_fixed_type(name, old, new)
         condition = f"{quote(name)} IS NOT NULL" if obstacle else write_loss(name, old, new)
+        is_key = name in table.key
+        if is_key and row_tables[2:]:  # a row of a following branch would hide another row, which no check of keys sees
+            condition = f"({condition} OR {write_merging(name, old, new, [row_tables[0], *row_tables[2:]])})"
         if not has_rows(self._cursor, row_tables, condition):
             return
-        is_key = name in table.key
         with_master = not self._is_copied_again
         misfits = self._values.count_misfits(table.name, name, condition, with_master=with_master, is_key=is_key)
         if with_master and not (misfits or obstacle):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from app_framework.database.model.columns import write_conversion
 from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.quoting import quote
@@ -44,6 +46,14 @@ def write_loss(column: str, old: DataType, new: DataType) -> str:
             before = f"regexp_replace({before}, '{pattern}', '{replacement}')"
             after = f"regexp_replace({after}, '{pattern}', '{replacement}')"
     return f"{after} IS DISTINCT FROM {before}"
+
+
+def write_merging(column: str, old: DataType, new: DataType, row_tables: Sequence[str]) -> str:
+    """Return the SQL condition that a value would become equal to another one of some tables, like 1.10 to 1.1."""
+    name = quote(column)
+    converted = write_cast(column, old, new)
+    values = " UNION ".join(f"SELECT {name} FROM {rows}" for rows in row_tables)  # noqa: S608 - names are quoted
+    return f"{converted} IN (SELECT {converted} FROM ({values}) GROUP BY 1 HAVING count(*) > 1)"  # noqa: S608
 
 
 def is_widening(old: DataType, new: DataType) -> bool:

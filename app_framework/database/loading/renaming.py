@@ -99,10 +99,10 @@ class Renaming:
 
     def _displace_column(self, table: Table, old: str, occupant: str) -> bool:
         """Drop the column with the new name if it is empty, and return whether the old one can take its place."""
-        if table._has_source or _find_name(old, table.columns):  # both columns are in use
-            return False
         cursor = self._cursor
         row_tables = list_row_tables(cursor, table.name)
+        if _find_name(old, table.columns) or (table._has_source and not self._is_unused(table, occupant, row_tables)):
+            return False  # both columns are in use
         if has_values(cursor, row_tables, occupant):
             is_lost = partial(has_values, cursor, column=old)
             endangered = self._values.describe_column(table.name, old, is_lost, master=row_tables[:2])
@@ -120,6 +120,13 @@ class Renaming:
             replace_view(cursor, table.name, shown)
         self.has_displaced = True
         return True
+
+    def _is_unused(self, table: Table, column: str, row_tables: Sequence[str]) -> bool:
+        """Return whether a start has added a column to a loaded table, and nothing has given it values since."""
+        content = self._contents.find(table.name)
+        if content is None or not content.digest or _find_name(column, content.columns):
+            return False
+        return not has_values(self._cursor, row_tables, column)
 
 
 def check_renames(tables: Sequence[Table]) -> Iterator[ModelProblem]:

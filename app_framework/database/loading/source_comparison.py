@@ -93,6 +93,12 @@ class SourceComparison:
                 content = Content.of(cursor, _select_as_declared(table, select, cursor))
         self._contents.record(table.name, content)
 
+    def record_retyped(self, table: Table, read: SourceReader) -> None:
+        """Record the digest of an unchanged source with new types. As text, 31.12.2024 is not the converted date."""
+        if self._needs_digest(table):
+            with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
+                self._contents.record(table.name, Content.of(cursor, _select_as_declared(table, select, cursor)))
+
     def compare_unloaded(self, table: Table, record: LoadRecord, read: SourceReader) -> bool:
         """Return whether files that are not loaded have the rows of the last load. Later starts know the result."""
         content = self._contents.find(table.name) or UNKNOWN

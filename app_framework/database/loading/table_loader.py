@@ -492,7 +492,10 @@ class TableLoader:
             return
         record = LoadRecord(fingerprint(files, source, table.settings))
         is_same = last is not None and last.is_confirmed and last.files == record.files
-        is_current = is_same and source.reload == "if-changed" and not self._should_read_again(table, types)
+        is_current = is_same and source.reload == "if-changed"
+        is_retyped = is_current and self._has_converted_columns(table, types)
+        if is_retyped and table.name not in self.values.written:
+            is_current = False  # the source has 007 where the table has only 7
         if source.format != "parquet" and last is not None and last.is_confirmed and last.reader == READER:
             # Cubes and stored rows depend on the types of the last load.
             types = {**_read_types(self._cursor, table.name), **types}
@@ -500,7 +503,10 @@ class TableLoader:
         if not is_due or is_current:
             if last is not None:
                 read = partial(self._comparison.read_files, table, source, types, files)
-                if is_same:
+                if is_retyped:
+                    self._savepoint.save_records(table.name)
+                    self._comparison.record_retyped(table, read)
+                elif is_same:
                     self._comparison.record_missing(table, read)
                 elif last.reader == READER and count_bytes(files) <= COMPARED_BYTES_MAX:
                     is_same = self._comparison.compare_unloaded(table, record, read)
@@ -522,9 +528,9 @@ class TableLoader:
                 for warning in json.loads(receipt.digest).get(record.files, ()):
                     _warn(table.name, warning)
 
-    def _should_read_again(self, table: Table, types: Mapping[str, DataType]) -> bool:
-        """Return whether new types should be read from the source, which has 007 where the table has only 7."""
-        if not types or table.name in self.values.written:
+    def _has_converted_columns(self, table: Table, types: Mapping[str, DataType]) -> bool:
+        """Return whether a stored column gets a type that is not just a wider one."""
+        if not types:
             return False
         stored = {name.casefold(): kind for name, kind in _read_types(self._cursor, table.name).items()}
         changes = [(stored.get(name.casefold(), kind), kind) for name, kind in types.items()]

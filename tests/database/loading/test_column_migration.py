@@ -273,3 +273,16 @@ def test_a_cluster_is_read_and_written_while_it_is_migrated_node_by_node(distrib
             assert [Decimal(total) for _, total in answer["rows"]] == [amount, amount]
             assert not answer["partial"]
     assert send(nodes[0], amount=0.5, channel="web") == 200
+
+
+@pytest.mark.slow
+def test_two_spellings_of_a_key_in_master_and_in_a_following_branch_are_not_merged(tmp_path):
+    def open_with(kind):
+        return Database.open(tmp_path / "k.duckdb", tables=[Table("t", key="id", columns={"id": kind})])
+
+    with open_with("text") as database:
+        database.commit([Insert("t", [{"id": "1.1"}, {"id": "2.50"}])])
+        database.create_branch("offer", follow=True).result()
+        database.commit([Insert("t", [{"id": "1.10"}])], branch="offer")
+    with pytest.raises(ModelError, match=r"2 of its values, such as '1\.1'"):
+        open_with("decimal(9,2)")

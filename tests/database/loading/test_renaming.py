@@ -139,3 +139,31 @@ def test_a_loaded_table_keeps_its_written_rows_whichever_names_its_file_has(star
 def test_ambiguous_renames_are_refused(renames, refusal):
     with pytest.raises(ModelError, match=refusal):
         Database.open(tables=[replace(OLD, renamed_columns=renames)])
+
+
+def test_the_setting_can_follow_a_start_that_has_added_the_new_column_to_a_loaded_table(start, tmp_path):
+    (tmp_path / "plan.csv").write_text("id,amount\n5,50\n")
+    loaded = Table("plan", Source.of(csv=tmp_path / "plan.csv"), "id")
+    before = fill(start(loaded))
+    forgotten = replace(loaded, columns={"net": "bigint"})
+    start(forgotten).close()
+    for _ in range(2):
+        with start(replace(forgotten, renamed_columns={"net": "amount"})) as database:
+            assert [*database.tables["plan"].columns] == ["id", "net"]
+            assert read(database, "plan").items() >= before.items()
+
+
+def test_an_empty_column_of_a_file_is_not_replaced(start, tmp_path):
+    (tmp_path / "plan.csv").write_text("id,amount,net\n5,50,\n")
+    for _ in range(2):
+        with start(Table("plan", Source.of(csv=tmp_path / "plan.csv"), renamed_columns={"net": "amount"})) as database:
+            assert database.query("FROM plan") == [(5, 50, None)]
+
+
+def test_a_reference_holds_in_branches_after_both_of_its_ends_were_renamed(start):
+    before = fill(start(OLD, Table("notes", columns={"plan": "int"}), references=["notes.plan -> plan.id"]))
+    notes = Table("notes", columns={"item": "int"}, renamed_columns={"item": "plan"})
+    with start(NEW, notes, references=["notes.item -> budget.number"]) as database:
+        assert read(database, "budget") == before
+        database.commit([Insert("notes", [{"item": 3}])], branch="following")
+        assert read(database, "notes")["following"] == [(3,)]

@@ -133,3 +133,14 @@ def test_the_digest_of_large_tables_finds_a_single_other_value(start, tmp_path, 
     assert read(start("moved.parquet")) == [(1, "Linz"), (9, "Wien")]
     save_parquet(second)
     assert read(start("t.parquet")) == [(1, "Köln")]
+
+
+def test_a_touched_file_is_unchanged_also_after_a_column_has_become_text(start, save):
+    lines = "id,city,day\n1,Köln,31.12.2024\n2,Graz,30.12.2024\n"
+    save(lines)
+    write(start())
+    start(columns={"day": "text"}).close()
+    save(lines)
+    assert read(start(columns={"day": "text"})) == WRITTEN
+    save(lines.replace("30.", "29."))
+    assert read(start(columns={"day": "text"})) == [(1, "Köln"), (2, "Graz")]
