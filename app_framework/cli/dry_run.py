@@ -10,6 +10,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC
 from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+from typing_extensions import override
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.files.disk import LostFileError
@@ -18,9 +22,11 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.graph.definition import Definition, is_ours
 from app_framework.boot.units.blocking import OpenApplication
 from app_framework.cli.failures import CommandError
+from app_framework.cluster.decision_store import DECISIONS, decision_store
 from app_framework.database.autoconfigure import DatabaseOpener, add_query_columns, find_keep_problems, list_tables
 from app_framework.database.database import Database, core_of
-from app_framework.database.errors import DatabaseError, DatabaseLockedError, DiskFullError, ModelError, ModelProblem
+from app_framework.database.errors import DatabaseError, DatabaseLockedError, DiskFullError, ModelError
+from app_framework.database.feeding.log_store import LogStore
 from app_framework.database.loading.rehearsal import list_uncertain
 from app_framework.database.loading.start_plan import PlanStep, RefusedStartError, StartPlan, format_rows
 from app_framework.database.loading.trial_copy import copy_database
@@ -32,14 +38,21 @@ from app_framework.database.model.schema import Reference, Table
 from app_framework.database.model.table_queries import TableQueries
 from app_framework.database.properties import DatabaseProperties
 from app_framework.database.stored_file import ROLE
+from app_framework.distribution.autoconfigure import connect_distribution, open_distribution
+from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
+from app_framework.distribution.properties import DistributionProperties
+from app_framework.feeds.autoconfigure import check_fed_tables
+from app_framework.messaging.memory import MemoryNetwork
+from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.messengers import Messengers
 from app_framework.olap.builder.admission import admit_models
 from app_framework.olap.builder.partial_check import PartialCheck
 from app_framework.olap.catalog import CubeSource
 from app_framework.olap.execution.external_engine import OutsideTables
 from app_framework.olap.manager import Manager
-from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition
+from app_framework.olap.model.definition import CatalogDefinition, CubeDefinition, ModelDefinition
 from app_framework.olap.model.reader import read_model
-from app_framework.olap.modeler import catalog_problems
+from app_framework.olap.modeler import Modeler, catalog_problems
 from app_framework.olap.properties import OlapProperties
 
 
@@ -130,7 +143,9 @@ class DryRun:
             self._plan = core_of(database).plan
             if problems := find_keep_problems(properties, database):
                 raise ModelError(problems)
-            self._check_cubes(database, opener.references)
+            await self._check_cubes(database, opener.references, folder)
+            if self._is_configured("feeds"):
+                check_fed_tables(database, self._replace_messengers(), self._context.environment)
             self._count_rows(database)
 
     async def _read_tables(self) -> None:
@@ -140,7 +155,7 @@ class DryRun:
         if any(table._mirrored == "engine" for table in tables):
             outside = self._components.get(list[OutsideTables])
             queries += [found for found in outside if isinstance(found, TableQueries)]
-        if any(table._mirrored == "sql" for table in tables) and self._has_sql():
+        if any(table._mirrored == "sql" for table in tables) and self._is_configured("sql"):
             from app_framework.sql.autoconfigure import preview_queries  # needs the starter sql
 
             async with preview_queries(self._context, self._components) as preview:
@@ -157,11 +172,17 @@ class DryRun:
     def _list_definitions(self, kind: type) -> list[Definition]:
         return [definition for definition in self._context.definitions.values() if definition.satisfies(kind)]
 
-    def _has_sql(self) -> bool:
+    def _is_configured(self, name: str) -> bool:
         conditions = self._context.conditions
-        return "sql" in conditions and conditions["sql"].matched
+        return name in conditions and conditions[name].matched
 
-    def _check_cubes(self, database: Database, references: Sequence[str | Reference]) -> None:
+    def _replace_messengers(self) -> Messengers | None:
+        """Return a replacement for the messengers of the node, if it has any."""
+        if not self._list_definitions(Messengers):
+            return None
+        return _UnconnectedMessengers(Messenger(MemoryNetwork(transcript_max=0).bus(self._context.node_name)))
+
+    async def _check_cubes(self, database: Database, references: Sequence[str | Reference], folder: Path) -> None:
         managers = self._list_definitions(Manager)
         if not managers or not all(map(is_ours, managers)):  # the application's own may build cubes in another way
             return
@@ -171,12 +192,46 @@ class DryRun:
         if pending := [table.name for table in self._tables if table._is_pending]:
             PartialCheck(cubes).run(database, list_uncertain(pending, references))
             return
-        problems: list[ModelProblem] = []
-        if not self._list_definitions(CubeSource):  # only a node knows the cubes of sources
-            catalogs = [*model.catalogs, *self._components.get(list[CatalogDefinition])]
-            problems = catalog_problems(catalogs, [cube.name for cube in cubes])
+        sources = self._list_definitions(CubeSource)
+        catalogs = [*model.catalogs, *self._components.get(list[CatalogDefinition])]
         outside = next(iter(self._components.get(list[OutsideTables])), None)
+        if self._is_configured("distribution") and all(map(is_ours, sources)):
+            await self._check_distribution(database, model, outside, folder)
+            return
+        # Only a node knows the cubes of sources.
+        problems = [] if sources else catalog_problems(catalogs, [cube.name for cube in cubes])
         admit_models(cubes, database, outside=outside, known=problems)
+
+    async def _check_distribution(
+        self, database: Database, model: ModelDefinition, outside: OutsideTables | None, folder: Path
+    ) -> None:
+        """Build the cubes together with the data cubes and query cubes, which are not opened."""
+        components = self._components
+        async with open_distribution(
+            self._context,
+            self._context.environment.bind(DistributionProperties),
+            components.get(list[DataCubeDefinition]),
+            components.get(list[QueryCubeDefinition]),
+            self._replace_messengers(),
+            lambda: decision_store(None, folder / "distribution" / DECISIONS),
+            rules=None,
+            clock=core_of(database).clock,
+            # Only open cubes read or write the log.
+            log_store=cast("LogStore", SimpleNamespace()) if self._list_definitions(LogStore) else None,
+        ) as distribution:
+            modeler = Modeler(
+                database,
+                components.get(list[CubeDefinition]),
+                catalogs=components.get(list[CatalogDefinition]),
+                sources=[distribution],
+                outside=outside,
+            )
+            try:
+                catalogs, _ = modeler.apply(model)
+                connect_distribution(distribution, Manager(catalogs), database, self._context.environment)
+            finally:
+                for cube in modeler.cubes:
+                    cube.close()
 
     def _count_rows(self, database: Database) -> None:
         """Count the rows that each table has after the start, and those that `keep` deletes then."""
@@ -217,6 +272,14 @@ class DryRun:
             elif name in declared and not actions & {"create", "reload"}:
                 yield PlanStep(name, "keep", self._sizes.get(name, "its rows"))
             yield from steps
+
+
+class _UnconnectedMessengers(Messengers):
+    """Has one messenger under every name, which reaches no other node."""
+
+    @override
+    def get(self, name: str = "") -> Messenger:
+        return next(iter(self))
 
 
 def _explain_lock(path: Path, error: DatabaseLockedError) -> CommandError:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING
 
@@ -50,6 +51,7 @@ from app_framework.security.cube_rules import CubeRules
 if TYPE_CHECKING:
     from app_framework.cluster.node import ClusterNode
     from app_framework.cluster.state.view import ClusterView
+    from app_framework.cluster.store.interface import FollowedStore
     from app_framework.database.database import Database
     from app_framework.database.feeding.log_store import LogStore
     from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
@@ -66,6 +68,7 @@ lazy_exports(
     {
         "app_framework.cluster.node": ["ClusterNode"],
         "app_framework.cluster.state.view": ["ClusterView"],
+        "app_framework.cluster.store.interface": ["FollowedStore"],
         "app_framework.database.database": ["Database"],
         "app_framework.database.feeding.log_store": ["LogStore"],
         "app_framework.distribution.definition": ["DataCubeDefinition", "QueryCubeDefinition"],
@@ -267,46 +270,25 @@ class DistributionAutoConfiguration:
         log_store: LogStore | None,
     ) -> AsyncIterator[Distribution]:
         """The data cubes and query cubes from the YAML and from user code."""
-        from app_framework.distribution.definition import messenger_problems, problems_of, unruled_data_cubes
-        from app_framework.distribution.distribution import Distribution
-        from app_framework.olap.properties import OlapProperties
-
-        listed = properties.definitions()
-        data_cubes = [*listed[0], *data_cubes]
-        query_cubes = [*listed[1], *query_cubes]
-        problems = [*problems_of(data_cubes, query_cubes), *messenger_problems([*data_cubes, *query_cubes], messengers)]
-        if messengers is None:
-            reason = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
-            problems += [refuse_table(name, reason) for name in properties.placement]
-        problems += unruled_data_cubes(data_cubes, query_cubes, rules or CubeRules())
-        if problems:
-            raise ModelError(problems)
         app = environment.bind(AppProperties)
         path = app.data_dir / STORE_FILE
-        inventory = app._open_inventory()
-        store = inventory.guard_store(path, lambda: decision_store(node, path), is_in_cluster=node is not None)()
-        try:
-            distribution = Distribution(
-                data_cubes,
-                query_cubes,
-                node=context.node_name,
-                messengers=messengers,
-                store=store,
-                limits=properties.limits.limits,
-                clock=clock,
-                rules=rules,
-            )
-            distribution._guard = WriteGuard(rules or CubeRules(), lambda: next(iter(context.all(TableRoutes)), None))
-            tables = environment.bind(DatabaseProperties).tables if properties.placement else {}
-            distribution._followed = _list_followed(environment) if properties.placement else {}
-            distribution._unsourced = {name for name, table in tables.items() if table.source is None}
-            distribution._log_store = log_store
-            distribution._local_tables = properties.local_tables
-            if environment.contains("olap.max-rows"):  # its default must not undo a larger `distribution.limits.rows`
-                distribution._answer_rows_max = environment.bind(OlapProperties).olap.max_rows
+
+        def open_store() -> FollowedStore:
+            inventory = app._open_inventory()
+            return inventory.guard_store(path, lambda: decision_store(node, path), is_in_cluster=node is not None)()
+
+        async with open_distribution(
+            context,
+            properties,
+            data_cubes,
+            query_cubes,
+            messengers,
+            open_store,
+            rules=rules,
+            clock=clock,
+            log_store=log_store,
+        ) as distribution:
             yield distribution
-        finally:
-            await store.close()
 
     @bean
     def distributed_cubes(
@@ -320,9 +302,7 @@ class DistributionAutoConfiguration:
         environment: Environment,
     ) -> DistributedCubes:
         """Opens and closes the data cubes and query cubes with the node."""
-        if properties.placement:
-            _check_placed(properties, distribution, manager, database)
-        distribution.connect(manager.unrestricted().cubes, database, _find_sources(environment))
+        connect_distribution(distribution, manager, database, environment)
         if unplaced is not None:
             unplaced.tables.use = distribution._describe_use()
         return DistributedCubes(
@@ -395,6 +375,78 @@ class UnplacedTablesAutoConfiguration:
         feeds = environment.get("feeds")
         fed = {str(feed.get("table")) for feed in feeds.values()} if isinstance(feeds, Mapping) else set()
         return UnplacedTableWarnings(UnplacedTables(node, database, followed, fed), manager)
+
+
+@asynccontextmanager
+async def open_distribution(
+    context: ApplicationContext,
+    properties: DistributionProperties,
+    data_cubes: Sequence[DataCubeDefinition],
+    query_cubes: Sequence[QueryCubeDefinition],
+    messengers: Messengers | None,
+    open_store: Callable[[], FollowedStore],
+    *,
+    rules: CubeRules | None,
+    clock: Clock,
+    log_store: LogStore | None,
+) -> AsyncIterator[Distribution]:
+    """Yield the configured cubes and those of beans, for a start or a dry run. This sends no message.
+
+    Raises:
+        ModelError: their declarations have errors.
+    """
+    from app_framework.distribution.definition import messenger_problems, problems_of, unruled_data_cubes
+    from app_framework.distribution.distribution import Distribution
+    from app_framework.olap.properties import OlapProperties
+
+    environment = context.environment
+    listed = properties.definitions()
+    data_cubes = [*listed[0], *data_cubes]
+    query_cubes = [*listed[1], *query_cubes]
+    problems = [*problems_of(data_cubes, query_cubes), *messenger_problems([*data_cubes, *query_cubes], messengers)]
+    if messengers is None:
+        reason = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
+        problems += [refuse_table(name, reason) for name in properties.placement]
+    problems += unruled_data_cubes(data_cubes, query_cubes, rules or CubeRules())
+    if problems:
+        raise ModelError(problems)
+    store = open_store()
+    try:
+        distribution = Distribution(
+            data_cubes,
+            query_cubes,
+            node=context.node_name,
+            messengers=messengers,
+            store=store,
+            limits=properties.limits.limits,
+            clock=clock,
+            rules=rules,
+        )
+        distribution._guard = WriteGuard(rules or CubeRules(), lambda: next(iter(context.all(TableRoutes)), None))
+        tables = environment.bind(DatabaseProperties).tables if properties.placement else {}
+        distribution._followed = _list_followed(environment) if properties.placement else {}
+        distribution._unsourced = {name for name, table in tables.items() if table.source is None}
+        distribution._log_store = log_store
+        distribution._local_tables = properties.local_tables
+        if environment.contains("olap.max-rows"):  # its default must not undo a larger `distribution.limits.rows`
+            distribution._answer_rows_max = environment.bind(OlapProperties).olap.max_rows
+        yield distribution
+    finally:
+        await store.close()
+
+
+def connect_distribution(
+    distribution: Distribution, manager: Manager, database: Database | None, environment: Environment
+) -> None:
+    """Create the data cubes over the cubes of a manager.
+
+    Raises:
+        ModelError: several nodes cannot serve some of them.
+    """
+    properties = environment.bind(DistributionProperties)
+    if properties.placement:
+        _check_placed(properties, distribution, manager, database)
+    distribution.connect(manager.unrestricted().cubes, database, _find_sources(environment))
 
 
 def _check_placed(

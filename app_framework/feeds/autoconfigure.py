@@ -119,25 +119,7 @@ class FeedsAutoConfiguration:
         environment: Environment,
     ) -> Feeds:
         """Create the configured feeds."""
-        from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
-
-        problems = problems_of(properties.feeds, database.tables, messengers)
-        tables = environment.bind(DatabaseProperties).tables
-        followed = [name for name, table in tables.items() if table.source and table.source._is_mirrored]
-        read_only = {
-            **dict.fromkeys(followed, "it follows its `source`. Write there"),
-            **core_of(database).writer.read_only,
-        }
-        for name, declared in properties.feeds.items():
-            if reason := read_only.get(declared.table):
-                text = f"a feed cannot change table {declared.table!r}: {reason}."
-                problems.append(ModelProblem(("feeds", name, "table"), "READ_ONLY_TABLE", text))
-        keyless = [name for name, table in database.tables.items() if not table.key]
-        problems += find_missing_keys(properties.feeds, keyless, _list_forwarded(environment))
-        if messengers is None:
-            problems += _report_missing_messenger(properties.feeds)
-        if problems:
-            raise ModelError(problems)
+        check_fed_tables(database, messengers, environment)
         _warn_of_events_in_memory(properties.feeds, environment)
         feeds = [_create_feed(name, feed, database, messengers) for name, feed in properties.feeds.items()]
         for feed in feeds:
@@ -200,6 +182,34 @@ class FeedsAutoConfiguration:
         problems = [*problems_of(feeds, tables), *find_missing_keys(feeds, keyless, _list_forwarded(environment))]
         if problems:
             raise ModelError(problems)
+
+
+def check_fed_tables(database: Database, messengers: Messengers | None, environment: Environment) -> None:
+    """Check the configured feeds against the open tables.
+
+    Raises:
+        ModelError: they have errors.
+    """
+    from app_framework.feeds.declaration_checks import find_missing_keys, problems_of
+
+    properties = environment.bind(FeedsProperties)
+    problems = problems_of(properties.feeds, database.tables, messengers)
+    tables = environment.bind(DatabaseProperties).tables
+    followed = [name for name, table in tables.items() if table.source and table.source._is_mirrored]
+    read_only = {
+        **dict.fromkeys(followed, "it follows its `source`. Write there"),
+        **core_of(database).writer.read_only,
+    }
+    for name, declared in properties.feeds.items():
+        if reason := read_only.get(declared.table):
+            text = f"a feed cannot change table {declared.table!r}: {reason}."
+            problems.append(ModelProblem(("feeds", name, "table"), "READ_ONLY_TABLE", text))
+    keyless = [name for name, table in database.tables.items() if not table.key]
+    problems += find_missing_keys(properties.feeds, keyless, _list_forwarded(environment))
+    if messengers is None:
+        problems += _report_missing_messenger(properties.feeds)
+    if problems:
+        raise ModelError(problems)
 
 
 def _list_forwarded(environment: Environment) -> list[str]:

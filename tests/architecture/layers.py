@@ -54,15 +54,18 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "login": ("cluster", "security", "web"),
     "mcp": ("database", "olap", "security", "web"),
     "sql_endpoint": ("database", "olap", "security", "web"),
-    # what works without a node: `recover`, `files`, `backup check`
+    # what works without a node: `recover`, `files`, `backup check`, `config check --data`
     "cli": (
         "backup",
         "client",
         "cluster",
         "database",
+        "distribution",
         "engines",
+        "feeds",
         "inference",
         "mcp",
+        "messaging",
         "olap",
         "outbox",
         "security",

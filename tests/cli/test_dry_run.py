@@ -173,3 +173,38 @@ def test_a_table_with_a_replicated_log_cannot_be_renamed(configure, check, runne
     assert "plan refuse table 'plan' has a replicated log" in output
     assert "Keep the old names" in output
     assert "has a replicated log" in runner.fails().description
+
+
+@pytest.mark.parametrize(
+    ("more", "refusal"),
+    [
+        ({"distribution": {"data-cubes": {"shop": {"application": "a", "local-tables": ["gone"]}}}}, "'gone'"),
+        (
+            {"distribution": {"query-cubes": {"all": {"cubes": ["shop"], "measures": {"m": {"formula": "gone"}}}}}},
+            "'gone'",
+        ),
+        (
+            {"distribution": {"placement": {"sales": {"nodes": ["shop"], "copies": "all"}}}}
+            | {"feeds": {"inbox": {"table": "sales", "subject": "sales"}}},
+            "a feed cannot change table 'sales'",
+        ),
+    ],
+)
+def test_it_makes_the_checks_of_distributed_cubes_and_feeds(folder, configure, check, runner, installed, more, refusal):
+    installed("messaging", "cluster", "database", "olap")
+    (folder / "sales.csv").write_text("id\n1\n")
+    configure(more=more, sales=SALES)
+    code, output = check()
+    assert refusal in runner.fails().description
+    assert code == 1
+    assert refusal in output
+    assert "The start would be refused" in output
+
+
+def test_it_accepts_a_table_with_a_replicated_log_only_with_a_store_for_it(configure, check, installed):
+    configure(more={"distribution": {"placement": {"plan": {"nodes": ["shop"], "copies": "all"}}}}, plan=PLAN)
+    installed("messaging", "cluster", "database", "olap")
+    assert "it needs a log" in check()[1]
+    installed("messaging", "cluster", "database", "olap", "web", "documents")
+    code, output = check()
+    assert code == 0, output
