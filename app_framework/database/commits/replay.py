@@ -13,15 +13,16 @@ from app_framework.database.commits.staging import BATCH, ROW, try_insert
 from app_framework.database.errors import DatabaseError
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
 from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.version_columns import ID
 from app_framework.database.versions.branch_differences import (
     Difference,
     assign_difference,
     compare_rows,
     has_any,
-    match_columns,
+    pick_rows,
 )
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk
-from app_framework.database.versions.history import Effect
+from app_framework.database.versions.history import Effect, number_rows, present_rows
 from app_framework.database.versions.version import Branch, Ledger
 
 if TYPE_CHECKING:
@@ -88,10 +89,7 @@ class Replay:
             overlay = self.open_overlay(branch)
             self._advance_branch(overlay.branch)
             return self.of_branches.apply(change, overlay, None)
-        if self._trunk is None:
-            self.versions.append(self._add_version())
-            self._trunk = Trunk(self.cursor, self.versions[-1], self._with_history)
-        return self.master.apply(change, self._trunk, None)
+        return self.master.apply(change, self._open_trunk(), None)
 
     def create_branch(self, name: str, id_: str, *, follows: bool) -> None:
         """Create a logged branch of master as it is now."""
@@ -116,16 +114,18 @@ class Replay:
         if not has_any(self.cursor, quote(table.name)):
             self.apply(MASTER, wanted)
             return
-        with (
-            stage_rows(self.cursor, table, wanted, "##wanted") as rows,
-            split_difference(self.cursor, table, compare_rows(table, [rows], [quote(table.name)]), rows) as difference,
-        ):
-            if has_any(self.cursor, difference.removed):
-                same = match_columns(table.key or table.columns, '"#gone"', quote(table.name))
-                is_removed = f'EXISTS (SELECT 1 FROM {difference.removed} AS "#gone" WHERE {same})'
-                self.apply(MASTER, Delete(table.name, Condition(is_removed)))
-            if has_any(self.cursor, difference.added):
-                self.apply(MASTER, Insert(table.name, self.cursor.arrow(f"FROM {difference.added}")))
+        with stage_rows(self.cursor, table, wanted, "##wanted") as rows:
+            difference = compare_rows(table, [rows], [quote(table.name)])
+            with store_rows(self.cursor, "##surplus", difference.removed) as surplus:
+                self._remove_copies(table, surplus)
+            if len(added := self.cursor.arrow(f"FROM {difference.added}")):
+                self.apply(MASTER, Insert(table.name, added))
+
+    def subtract_rows(self, rows: Insert) -> None:
+        """Remove one equal row of master for each of some rows. Following branches go on hiding the other copies."""
+        table = self._tables[rows.table]
+        with stage_rows(self.cursor, table, rows, "##surplus") as surplus:
+            self._remove_copies(table, surplus)
 
     def assign_rows(self, branch: str, added: Insert, removed: Insert) -> None:
         """Give one table of a branch its difference from master. See `find_difference`."""
@@ -139,6 +139,21 @@ class Replay:
                 self._advance_branch(overlay.branch)
                 self.renewed.add(branch)
                 self.of_branches.effects.setdefault(table.name, Effect())
+
+    def _remove_copies(self, table: TableSchema, surplus: str) -> None:
+        if not has_any(self.cursor, surplus):
+            return
+        self.master.widened += self._open_trunk().prepare(table)
+        number_rows(self.cursor, table, present_rows(table), Condition("true"))
+        picked = f"(SELECT {quote(ID)} FROM {pick_rows(table, present_rows(table), surplus, is_newest=True)})"
+        with store_rows(self.cursor, "##picked", picked) as ids:
+            self.apply(MASTER, Delete(table.name, Condition(f"{quote(ID)} IN (FROM {ids})")))
+
+    def _open_trunk(self) -> Trunk:
+        if self._trunk is None:
+            self.versions.append(self._add_version())
+            self._trunk = Trunk(self.cursor, self.versions[-1], self._with_history)
+        return self._trunk
 
     def _advance_branch(self, branch: Branch) -> None:
         self._trunk = None  # a following branch has seen this version, so later changes of master need another one
@@ -156,28 +171,13 @@ def stage_rows(cursor: Cursor, table: TableSchema, insert: Insert, name: str) ->
     with ExitStack() as stack:
         with try_insert(cursor, replace(table, key=()), (), "", insert):
             rows = f"(SELECT {names(table.columns)} FROM {BATCH} ORDER BY {ROW})"
-            staged = stack.enter_context(_store_rows(cursor, name, rows))
+            staged = stack.enter_context(store_rows(cursor, name, rows))
         yield staged
 
 
 @contextmanager
-def split_difference(cursor: Cursor, table: TableSchema, difference: Difference, wanted: str) -> Iterator[Difference]:
-    """Yield a difference as a delete by values, followed by an insert, each in a temporary table.
-
-    Such a delete removes all equal rows. So the insert also has those that remain among the `wanted` rows.
-    """
-    with _store_rows(cursor, "##deleted", difference.removed) as removed:
-        added = difference.added
-        if not table.key and has_any(cursor, removed):
-            same = match_columns(table.columns, "wanted", "gone")
-            remaining = f"(FROM {wanted} AS wanted SEMI JOIN {removed} AS gone ON {same})"
-            added = f"(FROM {added} UNION ALL SELECT {names(table.columns)} FROM {remaining})"
-        with _store_rows(cursor, "##inserted", added) as inserted:
-            yield Difference(inserted, removed)
-
-
-@contextmanager
-def _store_rows(cursor: Cursor, name: str, rows: str) -> Iterator[str]:
+def store_rows(cursor: Cursor, name: str, rows: str) -> Iterator[str]:
+    """Yield a temporary table with the present rows of a relation."""
     cursor.execute(f"CREATE OR REPLACE TEMP TABLE {quote(name)} AS FROM {rows}")
     try:
         yield quote(name)

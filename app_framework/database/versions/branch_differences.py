@@ -51,7 +51,7 @@ def compare_rows(table: TableSchema, new: Iterable[str], old: Iterable[str]) -> 
     return Difference(f"({new_rows} EXCEPT ALL {old_rows})", f"({old_rows} EXCEPT ALL {new_rows})")
 
 
-def match_columns(columns: Iterable[str], left: str, right: str) -> str:
+def _match_columns(columns: Iterable[str], left: str, right: str) -> str:
     """Return the condition that two aliases have equal values, where null equals null."""
     return " AND ".join(f"{left}.{quote(name)} IS NOT DISTINCT FROM {right}.{quote(name)}" for name in columns)
 
@@ -92,21 +92,26 @@ def assign_difference(cursor: Cursor, overlay: Overlay, table: TableSchema, want
     elif has_any(cursor, wanted.removed):
         for stored in (present_rows(table), removed_rows(table)):
             number_rows(cursor, table, stored, Condition("true"))
-        hidden = _pick_rows(table, rows_at(table, branch.base, ID), wanted.removed)
+        hidden = pick_rows(table, rows_at(table, branch.base, ID), wanted.removed)
         cursor.execute(f"INSERT INTO {left_out} BY NAME SELECT {overlay._list_left_out_columns(table)} FROM {hidden}")
     return True
 
 
-def _pick_rows(table: TableSchema, rows: str, wanted: str) -> str:
-    """Return one of some rows for each wanted row with equal values."""
+def pick_rows(table: TableSchema, rows: str, wanted: str, *, is_newest: bool = False) -> str:
+    """Return one of some rows with ids for each wanted row with equal values: the oldest ones, unless `is_newest`.
+
+    Among equal rows, a following branch always hides the oldest ones, because its delete finds all that exist.
+    """
     columns = table.key or [*table.columns]
-    candidates = f"(FROM {rows} AS own SEMI JOIN {wanted} AS wanted ON {match_columns(columns, 'own', 'wanted')})"
+    candidates = f"(FROM {rows} AS own SEMI JOIN {wanted} AS wanted ON {_match_columns(columns, 'own', 'wanted')})"
     if table.key:
         return candidates
     nth = f"row_number() OVER (PARTITION BY {names(columns)}) AS {quote(_NTH)}"
-    same = match_columns([*columns, _NTH], "own", "wanted")
+    order = f"ORDER BY {quote(ID)} {'DESC' if is_newest else 'ASC'}"
+    nth_by_age = f"row_number() OVER (PARTITION BY {names(columns)} {order}) AS {quote(_NTH)}"
+    same = _match_columns([*columns, _NTH], "own", "wanted")
     return (
-        f"(FROM (SELECT *, {nth} FROM {candidates}) AS own"
+        f"(FROM (SELECT *, {nth_by_age} FROM {candidates}) AS own"
         f" SEMI JOIN (SELECT *, {nth} FROM {wanted}) AS wanted ON {same})"
     )
 

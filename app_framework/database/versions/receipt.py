@@ -95,6 +95,18 @@ class Receipts:
             for item, digest, size, changed_ns in rows
         ]
 
+    def of_commits(self, table: str) -> list[Receipt]:
+        """Return the receipts of the commits to a table, oldest first, without the framework's own records."""
+        rows = self._cursor.rows(
+            f"SELECT source, item, digest, size, changed_ns FROM {META}.receipts"  # noqa: S608
+            " WHERE list_contains(tables, ?) AND NOT starts_with(source, '#') AND source <> ? ORDER BY version",
+            [table, WRITTEN_LOG.format(table)],
+        )
+        return [
+            Receipt(str(source), str(item), str(digest), whole(size), whole(changed_ns))
+            for source, item, digest, size, changed_ns in rows
+        ]
+
     def read_logged_branches(self) -> dict[str, str]:
         """Return the id of each branch that belongs to the log, by its name."""
         positions = self.of(LOG_POSITION)

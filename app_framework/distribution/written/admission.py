@@ -57,6 +57,7 @@ class Verdict:
 
     obstacle: Obstacle | None = None
     former: FormerHead | None = None  # the head of the log of release 0.7 that it follows instead
+    is_discarded: bool = False  # whether it has rows of a table that another node has removed from the log
     has_appended: bool = False  # whether the head has moved, so that the table needs another verdict
 
 
@@ -107,8 +108,10 @@ class Admission:
         state = head.tables[name]
         if name in self._undecided and (verdict := await self._change_log(name, head, state)):
             return verdict
-        if obstacle := await self._find_obstacle(name, state):
+        if obstacle := await self._find_obstacle(name, state, head.discarded.get(name)):
             return Verdict(obstacle)
+        if name in self._undecided and (state.is_migrated or self._digests.get(name)):  # its own rows are in the log
+            await self._log.copy_receipts(name, await self._copy.list_own_receipts(name))
         self._undecided.discard(name)
         return Verdict()
 
@@ -121,7 +124,7 @@ class Admission:
         self._checked_former.discard(name)
         await self.check_beginning(head, [name])
         verdict = await self._judge_absent(name, head)
-        if verdict.obstacle or verdict.former:
+        if verdict.obstacle or verdict.former or verdict.is_discarded:
             raise ServiceUnavailableError("it cannot begin the log of this table. Its health has the cause")
         if not verdict.has_appended:
             await self._load(name, head, TableState(create_id(), "", self._copy.read_key(name), {}, 0), TableRows())
@@ -157,7 +160,10 @@ class Admission:
                     return _APPENDED
             elif former:
                 return Verdict(await self._find_obstacle(name, former.state), former)
-        if self._copy.find_position(name) and name not in self._returned:
+        position = self._copy.find_position(name)
+        if position and head and position.origin == head.discarded.get(name) and name not in self._returned:
+            return Verdict(is_discarded=True)
+        if position and position.origin and name not in self._returned:
             return Verdict(Obstacle(_LOST_LOG, can_serve=True))
         if name in self._empty:
             return Verdict()
@@ -194,6 +200,8 @@ class Admission:
             rows = (await self._copy.export([name]))[1][name]
             digest = await self._read_digest(name)
             own = replace(state, id="", first_rows=digest, key=key, columns=rows.columns)
+            if key != state.key or name not in self._copy.state.tables:
+                own = replace(own, generation=create_id())
             return await self._load(name, head, own, rows)
         conversion = self._find_conversion(name, state)
         if key != state.key or not (conversion.types or conversion.dropped):
@@ -244,14 +252,14 @@ class Admission:
         lacking = list_lacking(own, state.columns)
         return [column for column in lacking if column in own and not holds(state.columns[column], own[column])]
 
-    async def _find_obstacle(self, name: str, state: TableState) -> Obstacle | None:
+    async def _find_obstacle(self, name: str, state: TableState, discarded: str | None = None) -> Obstacle | None:
         if state.key != self._copy.read_key(name):
             key = f"the key ({', '.join(state.key)})" if state.key else "no key"
             return Obstacle(f"its log has {key}. Declare that again, or write the rows to a table with another name")
         for column in self._list_unrelated(name, state):
             return self._refuse_type(name, column, state)
         position = self._copy.find_position(name)
-        if position and position.origin == state.origin:
+        if position and position.origin in (state.origin, discarded):
             self._digests.pop(name, None)
         elif await self._read_digest(name) not in ("", state.first_rows):
             return Obstacle(
@@ -276,7 +284,11 @@ class Admission:
         before = head.tables.get(name), {branch.id for branch in head.branches.values()}
         payload = rows.pack()
         blob = await self._log.store_blob(head.number, payload.data)
-        draft = Draft(Step("load", name, blob=blob), payload, replace(state, size=rows.size))
+        draft = Draft(
+            Step("load", name, blob=blob),
+            payload,
+            replace(state, size=rows.size, generation=state.generation or create_id()),
+        )
         while await self._log.append(head, Addition([draft])) is None:
             head, _ = await self._log.read_head()
             if head is None or before != (head.tables.get(name), {branch.id for branch in head.branches.values()}):

@@ -199,7 +199,7 @@ class Appender:
                 return outcomes
             if all(waiting.result.done() for waiting in new):
                 raise ServiceUnavailableError("nobody waits for the write any more")
-            if (receipt := new[0].request.receipt) and await self._log.has_receipt(receipt):
+            if head and (receipt := new[0].request.receipt) and await self._log.has_receipt(receipt, head):
                 return {new[0].key.name: _SAME_RECEIPT}
             if await self._prepare(head, new) and (appended := await self._append_at(head or Head.begin(), new)):
                 return {**outcomes, **appended}
@@ -249,7 +249,9 @@ class Appender:
         # As on one node, a commit that changes nothing leaves only a receipt that is a position.
         receipt = request.receipt if request.receipt and (resolution.drafts or request.receipt.replaces) else None
         if (
-            new := await self._log.append(head, Addition(resolution.drafts, outcomes, receipt, resolution.measured))
+            new := await self._log.append(
+                head, Addition(resolution.drafts, outcomes, receipt, resolution.measured, tables)
+            )
         ) is None:
             return None
         self._compactor.note_append(new)

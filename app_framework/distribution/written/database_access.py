@@ -29,6 +29,7 @@ from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.distribution.written.payloads import fit_rows, pack_insert
 from app_framework.distribution.written.records import create_id
 from app_framework.distribution.written.requests import LogReply, LogRequest
+from app_framework.distribution.written.row_log import may_have_receipts
 from app_framework.distribution.written.sender import OUTCOME_TIMEOUT_S, RETRY_S
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 
@@ -253,18 +254,20 @@ class DatabaseAccess(CommitLog):
     ) -> PendingResult[list[Receipt]]:
         joined = self.log.membership
         known = (joined and joined.follower.head) or self.log.copy.state.position
-        instead = None if known and known.has_receipts else here
+        instead = None if known and may_have_receipts(known.sources, source) else here
         if joined is None and instead:
             return instead()
 
         async def read() -> list[Receipt]:
             own = await here().wait()
             try:
-                return own + await self.log.joined.follower.log.list_receipts(source)
+                logged = await self.log.joined.follower.log.list_receipts(source)
             except ServiceUnavailableError:
                 if instead is None:
                     raise
                 return own
+            copied = {*logged}
+            return [*(receipt for receipt in own if receipt not in copied), *logged]
 
         return _LogResult(self._find_running(), read, self._context.copy(), instead)
 

@@ -3,20 +3,31 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from contextvars import copy_context
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
 from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import InvalidRowsError
 from app_framework.distribution.written.admission import Admission, Obstacle
 from app_framework.distribution.written.former_log import FormerHead, FormerLog
 from app_framework.distribution.written.local_copy import CopyState, LocalCopy, Update
-from app_framework.distribution.written.records import Entry, Head, Position, Step, TablePosition
+from app_framework.distribution.written.records import (
+    Entry,
+    Head,
+    Position,
+    Step,
+    TablePosition,
+    TableState,
+    list_inexact,
+)
 from app_framework.distribution.written.row_log import EntryGoneError, NewerLogError, RowLog
 from app_framework.distribution.written.table_history import read_history
+from app_framework.distribution.written.table_rows import TableRows
 from app_framework.errors import UserError
 
 if TYPE_CHECKING:
@@ -24,6 +35,9 @@ if TYPE_CHECKING:
 
 _ATTEMPTS = 5
 _HEADS_RETAINED = 64
+RESCUE_INTERVAL_S = 5.0
+"""The shortest time between two attempts to get past refused rows by loading their tables."""
+_DISCARDED = TableState("", "", (), {}, 0)
 _REFUSED_ROWS = (
     "its model refuses rows of the log, and the node has logged why. Correct them through another node. If they are"
     " valid beside newer rows of a table with a source, and that table is behind too, start the node with an empty"
@@ -67,6 +81,7 @@ class LogFollower:
         self.late_branches: frozenset[str] = frozenset()
         self._admission = Admission(copy, log, peers)
         self._applying = asyncio.Lock()
+        self._last_rescue = "", -math.inf  # the id of its head, and the earliest time of the next one
         self._next: asyncio.Task[None] | None = None
         self._tasks = BackgroundTasks("the log", expected=(Exception,))  # its callers report them
         self._context = copy_context()  # one without the deadline of a call
@@ -130,15 +145,39 @@ class LogFollower:
         for name, verdict in verdicts.items():
             if verdict.former and not verdict.obstacle and not await self._follow_former(name, verdict.former):
                 return False
+            if verdict.is_discarded:
+                await self.copy.apply(Update(None, {name: _DISCARDED}, loads={name: TableRows()}), self.copy.state)
+                return False
         if head is None:
             return True
         state = self.copy.state
         update = await self._plan(state, head, (self.copy.tables.keys() & head.tables.keys()) - self.obstacles.keys())
         self.recent_heads.keep(head.id, head)
-        if update is not None and not await self.copy.apply(update, state):
-            return False
-        self._admission.unverified -= update.loads.keys() if update else set()
-        return True
+        if update is None:
+            return True
+        try:
+            is_applied = await self.copy.apply(update, state)
+        except InvalidRowsError:
+            # A later entry may have corrected the row. Loading skips it, but costs too much for every attempt.
+            tried, next_s = self._last_rescue
+            if (
+                tried == head.id
+                or loop_time_s() < next_s
+                or not (replayed := update.tables.keys() - update.loads.keys())
+            ):
+                raise
+            self._last_rescue = head.id, loop_time_s() + RESCUE_INTERVAL_S
+            loads = {**update.loads, **await self._read_tables(head, replayed)}
+            steps = [(step, data) for step, data in update.steps if not step.table]
+            is_applied = await self.copy.apply(replace(update, steps=steps, loads=loads), state)
+        if is_applied:
+            self._admission.unverified -= update.loads.keys()
+        return is_applied
+
+    async def _read_tables(self, head: Head, names: Collection[str]) -> dict[str, TableRows]:
+        return {
+            name: await (await read_history(self.log, head, name)).rebuild(self.copy.database) for name in sorted(names)
+        }
 
     async def _follow_former(self, name: str, head: FormerHead) -> bool:
         state = self.copy.state
@@ -169,19 +208,20 @@ class LogFollower:
             steps = await self.log.read_steps(entries, replayed)
         else:
             steps = [(step, b"") for step in self._compare_branches(position, head)]
+            for branch in (head.branches[step.branch] for step, _ in steps if step.action == "create"):
+                # After a restore of the log, a deleted branch returns although no table has changed.
+                differing = branch.tables if branch.follows or branch.master == head.master else followed
+                changed |= {name: head.tables[name] for name in differing if name in followed}
         if not self.is_near_head or (entries is None and self.copy.tables and position):
             self.late_branches |= {step.id for step, _ in steps if step.action == "create"}
         self.late_branches &= {branch.id for branch in head.branches.values()}
-        loads = {}
-        for name in sorted(changed.keys() - replayed):
-            loads[name] = await (await read_history(self.log, head, name)).rebuild(self.copy.database)
-        return Update(reached, changed, steps, loads)
+        return Update(reached, changed, steps, await self._read_tables(head, changed.keys() - replayed))
 
     def _describe_position(self, state: CopyState, head: Head, followed: Collection[str]) -> Position:
         tables = {name: head.tables[name].id for name in sorted(followed)}
         earlier = {**state.position.left, **state.position.tables} if state.position else {}
         left = {name: id_ for name, id_ in earlier.items() if name not in self.copy.declared}
-        return Position(head.origin, head.number, head.id, head.branches, tables, left, head.has_receipts)
+        return Position(head.origin, head.number, head.id, head.branches, tables, left, head.sources)
 
     def _is_as_good(self, position: Position | None, reached: Position) -> bool:
         """Return whether a position need not be replaced. A node without rows follows only the list of branches."""
@@ -190,7 +230,7 @@ class LogFollower:
         if self.copy.tables:
             return position.id == reached.id
         own, wanted = ({branch.id for branch in point.branches.values()} for point in (position, reached))
-        return own == wanted and position.has_receipts == reached.has_receipts
+        return own == wanted and position.sources == reached.sources
 
     async def _read_later_entries(self, position: Position, head: Head) -> list[Entry] | None:
         """Return the entries after a position; None if the log lacks it, as after a compaction or a restore."""
@@ -222,8 +262,8 @@ class LogFollower:
 
     def _needs_load(self, step: Step) -> bool:
         """Return whether this node cannot apply a step to its own rows."""
-        compared = step.deletes_by or {}
-        return step.action in ("load", "remove") or not compared.keys() <= self.copy.columns.get(step.table, {}).keys()
+        lacking = list_inexact(self.copy.columns.get(step.table, {}), step.deletes_by or {})
+        return step.action in ("load", "remove") or bool(lacking)
 
     def _find_usable(self, name: str) -> TablePosition | None:
         """Return the position of a table, unless it may lack values because its columns have changed since."""

@@ -73,7 +73,9 @@ class FormerHead:
     def state(self) -> TableState:
         """The same as the state of a table in today's log."""
         size = self.base.size + self.size
-        return TableState(self.origin, self.first_rows, self.key, self.columns, size, self.id, self.number, True)
+        return TableState(
+            self.origin, self.first_rows, self.key, self.columns, size, self.id, self.number, is_migrated=True
+        )
 
 
 class FormerLog:

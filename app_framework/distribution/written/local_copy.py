@@ -51,7 +51,7 @@ class CopyState:
 class Update:
     """The work of one transaction."""
 
-    position: Position | None  # None while the tables follow logs of release 0.7
+    position: Position | None  # None for tables that the log lacks
     tables: Mapping[str, TableState]  # the state that each changed table has afterwards
     steps: Sequence[tuple[Step, bytes]] = ()
     loads: Mapping[str, TableRows] = field(default_factory=dict)  # for the tables that no step changes
@@ -97,6 +97,10 @@ class LocalCopy:
         """Return a digest of a table's rows; empty without any."""
         schema = self.tables[table]
         return await self._read(lambda cursor: digest_rows(cursor, schema, quote(schema.name)))
+
+    async def list_own_receipts(self, table: str) -> list[Receipt]:
+        """Return the receipts of the commits that a table had without the log."""
+        return await self._read(lambda cursor: Receipts(cursor).of_commits(self.tables[table].name))
 
     async def export(self, tables: Collection[str]) -> tuple[Position | None, dict[str, TableRows]]:
         """Return all rows of some tables, with the position that they have. Commits go on meanwhile."""
@@ -159,8 +163,11 @@ class LocalCopy:
             load_master(replay, self.tables[name], rows)
         for step, data in update.steps:
             apply_step(replay, self.tables, step, data)
+        position = update.position or self.state.position
+        present = replay.ledger.branches()
+        branches = {name: state for name, state in position.branches.items() if name in present} if position else {}
         for name, rows in update.loads.items():
-            load_branches(replay, self.tables[name], rows, update.position.branches if update.position else {})
+            load_branches(replay, self.tables[name], rows, branches)
         return self._record_positions(replay, update)
 
     def _record_positions(self, replay: Replay, update: Update) -> CopyState:

@@ -44,11 +44,12 @@ class Blob:
 class Step:
     """One change in an entry. It has typed values, never SQL, times, versions or row ids.
 
-    `change` inserts or deletes rows in a branch. `create` and `drop` concern a branch. `load` gives a table all its
-    rows, in master and in the branches, and `remove` takes it out of the log.
+    `change` inserts or deletes rows in a branch, and `subtract` removes one equal row of master for each of its rows.
+    `create` and `drop` concern a branch. `load` gives a table all its rows, in master and in the branches, and `remove`
+    takes it out of the log.
     """
 
-    action: Literal["change", "create", "drop", "load", "remove"]
+    action: Literal["change", "subtract", "create", "drop", "load", "remove"]
     table: str = ""
     branch: str = MASTER
     deletes_by: Columns | None = None  # the columns that a delete compares, which are none for all rows
@@ -81,6 +82,7 @@ class TableState:
     size: int  # at least that of its rows in master and in the branches
     id: str = ""  # this and the number are those of the last entry that changed it
     number: int = 0
+    generation: str = ""  # changes when its rows are discarded, which ends the receipts of earlier commits
     is_migrated: bool = False  # whether it had a log of release 0.7, which may know recent requests
 
 
@@ -135,8 +137,9 @@ class Head:
     removed: int = 0  # the log no longer has the entries up to this number
     size: int = 0  # that of the entries after the snapshot
     master: int = 0  # the last entry that changed master
-    discarded: tuple[str, ...] = ()  # the tables that were removed, so that no log of release 0.7 brings them back
-    has_receipts: bool = False
+    # The origin of each table that was removed, so that no old copy and no log of release 0.7 brings it back.
+    discarded: Mapping[str, str] = field(default_factory=dict)
+    sources: tuple[str, ...] = ()  # hashes of the sources with receipts; see `may_have_receipts`
     text: str = field(default="", compare=False)  # as it is stored, with the fields of later releases; never written
 
     @staticmethod
@@ -169,7 +172,12 @@ class Head:
             return replace(self, branches={name: state for name, state in self.branches.items() if name != step.branch})
         if step.action == "remove":
             tables = {name: state for name, state in self.tables.items() if name != step.table}
-            return replace(self, tables=tables, discarded=(*sorted({*self.discarded, step.table}),), master=self.number)
+            return replace(
+                self,
+                tables=tables,
+                discarded={**self.discarded, step.table: self.tables[step.table].origin},
+                master=self.number,
+            )
         assert draft.payload is not None
         state = draft.state or self._change_table(step, draft.payload)
         tables = {**self.tables, step.table: replace(state, number=self.number, id=state.id or self.id)}
@@ -213,7 +221,7 @@ class Position:
     branches: Mapping[str, BranchState]
     tables: Mapping[str, str]  # for each table that has followed the log up to here, the id of its last change
     left: Mapping[str, str]  # the same for tables that it has followed until they lost their placement
-    has_receipts: bool
+    sources: tuple[str, ...]
 
 
 def create_id() -> str:
@@ -233,3 +241,8 @@ def holds(kind: str, other: str) -> bool:
 def list_lacking(own: Columns, wanted: Columns) -> list[str]:
     """Return the wanted columns of which a table cannot have all values."""
     return [name for name, kind in wanted.items() if name not in own or not holds(own[name], kind)]
+
+
+def list_inexact(own: Columns, wanted: Columns) -> list[str]:
+    """Return the wanted columns that a table lacks or rounds. Other narrow types refuse a value that does not fit."""
+    return [name for name in list_lacking(own, wanted) if own.get(name, "FLOAT").startswith(("FLOAT", "DOUBLE"))]

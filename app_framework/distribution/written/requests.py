@@ -19,10 +19,29 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
 from app_framework.distribution.writing.table_write import Caller, TableWrite
+from app_framework.errors import UserError
 from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.olap.partial.query import CHUNK_BYTES
 
-Refusal = InvalidRowsError | QueryError | BranchConflictError | NoSuchBranchError
+
+@dataclass(eq=False)
+class LackingColumnError(UserError):
+    """Raised when the appending node lacks values that a request compares or rewrites. Another node may have them."""
+
+    code = "CONFLICT"
+    table: str
+    column: str
+    kind: str
+
+    def __str__(self) -> str:
+        return (
+            f"No running node has column {self.column!r} of table {self.table!r} as {self.kind.lower()}, so this would"
+            " change other rows or lose values. Declare it so, or delete the values that do not fit with"
+            " `database.discard`."
+        )
+
+
+Refusal = LackingColumnError | InvalidRowsError | QueryError | BranchConflictError | NoSuchBranchError
 """The errors that callers get with their class and their details, also from another node."""
 
 
@@ -94,6 +113,7 @@ class LogReply:
     is_repeated: bool = False  # whether an earlier commit has the same receipt
     code: str = ""  # that of a refusal that concerns the branch
     subject: str = ""  # the table with invalid rows, or the reason of a conflict
+    lacking: tuple[str, ...] = ()  # the fields of a `LackingColumnError`
     invalid_rows: tuple[RowProblem, ...] = ()
     invalid_filters: tuple[QueryProblem, ...] = ()
 
@@ -102,12 +122,16 @@ class LogReply:
         """Return the reply that refuses a request."""
         if isinstance(error, InvalidRowsError):
             return LogReply(subject=error.table, invalid_rows=error.problems)
+        if isinstance(error, LackingColumnError):
+            return LogReply(lacking=(error.table, error.column, error.kind))
         if isinstance(error, QueryError):
             return LogReply(invalid_filters=error.problems)
         return LogReply(code=error.code, subject=error.reason if isinstance(error, BranchConflictError) else "")
 
     def check(self, branch: str) -> None:
         """Raise the refusal, if it is one."""
+        if self.lacking:
+            raise LackingColumnError(*self.lacking)
         if self.invalid_rows:
             raise InvalidRowsError(self.subject, self.invalid_rows)
         if self.invalid_filters:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.commits.replay import Replay, split_difference, stage_rows
+from app_framework.database.commits.replay import Replay, stage_rows, store_rows
 from app_framework.database.commits.request import CheckedRows
 from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.database import core_of
@@ -26,8 +26,10 @@ from app_framework.distribution.written.records import (
     Payload,
     Step,
     create_id,
+    list_inexact,
 )
-from app_framework.distribution.written.table_rows import measure_table
+from app_framework.distribution.written.requests import LackingColumnError
+from app_framework.distribution.written.table_rows import apply_step, measure_table
 from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
@@ -132,6 +134,7 @@ class Resolver:
             return Step("change", name, branch), pack_insert(replay.cursor, table, change.insert)
         rows = replay.select_rows(branch, table)
         filtered = [*(change.condition._where or ())]
+        self._find_complete(head, name, [column.casefold() for column in table.key or filtered])
         payload = pack_delete(replay.cursor, table, rows, change.condition, filtered, is_measured=bool(head.branches))
         return Step("change", name, branch, payload.columns), payload
 
@@ -139,8 +142,7 @@ class Resolver:
         """Apply steps as followers will, and empty their list."""
         for draft in drafts:
             assert draft.payload is not None
-            step = draft.step
-            replay.apply(step.branch, unpack_change(self.copy.tables[step.table], draft.payload.data, step.deletes_by))
+            apply_step(replay, self.copy.tables, draft.step, draft.payload.data)
         drafts.clear()
 
     def _check_size(self, replay: Replay, head: Head, request: LogRequest, table: TableSchema) -> int:
@@ -182,7 +184,7 @@ class Resolver:
         drafts = []
         for table in (self._find_complete(head, written) for written in state.tables):
             if difference := find_difference(overlay, table):
-                drafts += self._write_difference(replay, head, table, difference, overlay.source(table))
+                drafts += self._write_difference(replay, table, difference)
         self._check_master(replay, drafts)
         return Resolution([*drafts, Draft(Step("drop", branch=name)), _create_branch(name, follows=False)])
 
@@ -209,35 +211,38 @@ class Resolver:
             insert = cast("Insert", unpack_change(table, change.payload.data, None))
             with stage_rows(replay.cursor, table, insert, "##wanted") as wanted:
                 difference = compare_rows(table, [wanted], [quote(table.name)])
-                resolution.drafts += self._write_difference(replay, head, table, difference, wanted)
+                resolution.drafts += self._write_difference(replay, table, difference)
         self._check_master(replay, resolution.drafts)
         return resolution
 
-    def _write_difference(
-        self, replay: Replay, head: Head, table: TableSchema, difference: Difference, wanted: str
-    ) -> list[Draft]:
-        """Return the steps that turn a table of master into the wanted rows."""
+    def _write_difference(self, replay: Replay, table: TableSchema, difference: Difference) -> list[Draft]:
+        """Return the steps that apply a difference to master."""
         name = table.name.casefold()
-        compared = [column for column in table.columns if column.casefold() in head.tables[name].columns]
-        with split_difference(replay.cursor, table, difference, wanted) as split:
-            removed = pack_delete(replay.cursor, table, split.removed, Condition("true"), compared, is_measured=True)
-            added = pack_rows(replay.cursor, table, split.added)
-        steps = ((Step("change", name, deletes_by=removed.columns), removed), (Step("change", name), added))
-        return [Draft(step, payload) for step, payload in steps if payload.count]
+        with store_rows(replay.cursor, "##difference", difference.removed) as rows:
+            if table.key:
+                removed = pack_delete(replay.cursor, table, rows, Condition("true"), table.key, is_measured=True)
+            else:
+                removed = pack_rows(replay.cursor, table, rows)
+        with store_rows(replay.cursor, "##difference", difference.added) as rows:
+            added = pack_rows(replay.cursor, table, rows)
+        removal = Step("change" if table.key else "subtract", name, deletes_by=removed.columns)
+        return [
+            Draft(step, payload)
+            for step, payload in ((removal, removed), (Step("change", name), added))
+            if payload.count
+        ]
 
     def _check_master(self, replay: Replay, drafts: Sequence[Draft]) -> None:
         if any(self.needs_check(self.copy.tables[draft.step.table].name, MASTER) for draft in drafts):
             self._apply(replay, [*drafts])
 
-    def _find_complete(self, head: Head, name: str) -> TableSchema:
-        """Return a table of which this node has all values."""
+    def _find_complete(self, head: Head, name: str, columns: Collection[str] | None = None) -> TableSchema:
+        """Return a table of which this node has the exact values, in some columns or in all."""
         if name not in self.copy.tables or name not in head.tables or name in self.obstacles():
             raise ServiceUnavailableError(f"it has no current copy of table {name!r}")
-        for column in sorted(head.tables[name].columns.keys() - self.copy.columns[name].keys()):
-            raise ServiceUnavailableError(
-                f"it lacks column {column!r} of table {name!r}, whose values would be lost. Declare it, or delete its"
-                " values with `database.discard`"
-            )
+        for column in list_inexact(self.copy.columns[name], head.tables[name].columns):
+            if columns is None or column in columns:
+                raise LackingColumnError(name, column, head.tables[name].columns[column])
         return self.copy.tables[name]
 
 

@@ -36,7 +36,12 @@ async def restore_rows(
     writes = []
     notes = []
     for name, table in copy.declared.items():
-        if wanted.casefold() in (ALL_TABLES, name) and (history := await _read_history(backup, name)):
+        if wanted.casefold() not in (ALL_TABLES, name):
+            continue
+        if (history := await _read_history(backup, name)) is None:
+            if await backup.has_log(ALL_TABLES):
+                notes.append(f"Table {table.name!r} was not in the log at that time, so it keeps its present rows.")
+        else:
             rows = await history.rebuild(copy.database)
             writes.append(TableWrite(table.name, MASTER, "arrow", fit_rows(table, rows.master)))
             if gone := ", ".join(sorted(rows.columns.keys() - copy.columns[name].keys())):

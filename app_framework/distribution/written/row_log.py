@@ -10,6 +10,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.commits.request_keys import RETAINED_S
@@ -28,6 +29,7 @@ RECEIPTS_MAX = 1_000_000
 """The most receipts of one source that can be listed."""
 HEAD = "head"
 _KEYS_AT_ONCE = 64
+_SOURCES_MAX = 64
 _REMOVED_MAX = 100_000
 
 
@@ -61,6 +63,7 @@ class Addition:
     outcomes: Mapping[str, Outcome] = field(default_factory=dict)  # by the name of their request
     receipt: Receipt | None = None
     measured: Mapping[str, int] = field(default_factory=dict)  # the sizes of some tables afterwards
+    tables: Collection[str] = ()  # those of the commit with the receipt
 
 
 @dataclass(frozen=True)
@@ -135,8 +138,8 @@ class RowLog(LogView):
             operations.append({"do": "put", "key": name_entry(entry.number), "value": write_json(entry).decode()})
             new = head.add(entry.id, addition.drafts, addition.measured)
         if addition.receipt is not None:
-            operations += await self._write_receipt(addition.receipt, new.number)
-            new = replace(new, has_receipts=True)
+            operations += await self._write_receipt(addition.receipt, new, addition.tables)
+            new = _add_sources(new, [addition.receipt])
         return await self._swap(head, new, operations)
 
     async def store_blob(self, number: int, data: bytes) -> Blob:
@@ -167,12 +170,16 @@ class RowLog(LogView):
         for group in (*groups, *([key] for key in pieces)):
             await self.store.change(self.name, [{"do": "remove", "key": key} for key in group])
 
-    async def has_receipt(self, receipt: Receipt) -> bool:
+    async def has_receipt(self, receipt: Receipt, head: Head) -> bool:
         """Return whether a commit had an equal receipt."""
-        return await self.store.read(self.name, [_name_receipt(receipt)]) != [None]
+        (row,) = await self.store.read(self.name, [_name_receipt(receipt)])
+        return row is not None and _is_valid(row, head)
 
     async def list_receipts(self, source: str) -> list[Receipt]:
         """Return the receipts of a source, oldest first."""
+        head, _ = await self.read_head()
+        if head is None or not may_have_receipts(head.sources, source):
+            return []
         keys = await self.store.list_keys(self.name, f"receipt/{_hash_text(source)}/", RECEIPTS_MAX + 1)
         if len(keys) > RECEIPTS_MAX:
             raise UserError(f"Source {source!r} has more than {RECEIPTS_MAX:,} receipts. Use `replaces=True`.")
@@ -180,14 +187,27 @@ class RowLog(LogView):
             rows: list[Any] = await self.read_values(keys)
         except EntryGoneError:  # a commit has replaced one
             return await self.list_receipts(source)
-        return [Receipt(source, *row[1:]) for row in sorted(rows)]
+        return [Receipt(source, *row[2:]) for row in sorted(rows, key=itemgetter(0)) if _is_valid(row, head)]
 
-    async def _write_receipt(self, receipt: Receipt, number: int) -> list[dict[str, Any]]:
+    async def copy_receipts(self, table: str, receipts: Sequence[Receipt]) -> None:
+        """Add the receipts of the commits that a table had before it entered the log, oldest first."""
+        for at in range(0, len(receipts), _KEYS_AT_ONCE):
+            some = receipts[at : at + _KEYS_AT_ONCE]
+            is_copied = False
+            while not is_copied:
+                head, _ = await self.read_head()
+                if head is None or table not in head.tables or await self.has_receipt(receipts[-1], head):
+                    return
+                numbered = enumerate(some, at - len(receipts))  # before the first entry
+                operations = [_put_receipt(receipt, number, head, [table]) for number, receipt in numbered]
+                is_copied = await self._swap(head, _add_sources(head, some), operations) is not None
+
+    async def _write_receipt(self, receipt: Receipt, head: Head, tables: Collection[str]) -> list[dict[str, Any]]:
         key = _name_receipt(receipt)
-        value = [number, receipt.item, receipt.digest, receipt.size, receipt.changed_ns]
         prefix = f"{key.rpartition('/')[0]}/"
         replaced = await self.store.list_keys(self.name, prefix, _KEYS_AT_ONCE) if receipt.replaces else []
-        return [{"do": "insert", "key": key, "value": value}, *({"do": "remove", "key": old} for old in replaced)]
+        removals = [{"do": "remove", "key": old} for old in replaced if old != key]
+        return [_put_receipt(receipt, head.number, head, tables), *removals]
 
     async def _store_payloads(self, head: Head, drafts: Sequence[Draft]) -> Entry:
         """Return the next entry. Its blob has the payloads of all steps without one that is still safe from removal."""
@@ -222,6 +242,27 @@ def name_entry(number: int) -> str:
 def name_outcome(request: str) -> str:
     """Return the key of a request's outcome."""
     return f"request/{request}"
+
+
+def may_have_receipts(sources: Collection[str], source: str) -> bool:
+    """Return whether a log with some `sources` may have receipts of one. It does not list more than a few."""
+    return len(sources) >= _SOURCES_MAX or _hash_text(source) in sources
+
+
+def _add_sources(head: Head, receipts: Sequence[Receipt]) -> Head:
+    hashes = {*head.sources, *(_hash_text(receipt.source) for receipt in receipts)}
+    return replace(head, sources=(*sorted(hashes)[:_SOURCES_MAX],))
+
+
+def _put_receipt(receipt: Receipt, number: int, head: Head, tables: Collection[str]) -> dict[str, Any]:
+    generations = {name: head.tables[name].generation for name in tables}
+    value = [number, generations, receipt.item, receipt.digest, receipt.size, receipt.changed_ns]
+    return {"do": "put", "key": _name_receipt(receipt), "value": value}
+
+
+def _is_valid(row: Any, head: Head) -> bool:
+    """Return whether the tables of a stored receipt still have the rows of its commit."""
+    return all(name in head.tables and head.tables[name].generation == own for name, own in row[1].items())
 
 
 def _name_blob(blob: Blob) -> str:

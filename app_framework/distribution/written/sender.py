@@ -63,7 +63,9 @@ class RequestSender:
             if is_former and not (request.is_plain and request.branch == MASTER):
                 text = "This needs release 0.8 on all nodes. Until then, write to one table of master at a time."
                 raise WriteRefusedError(text, "CONFLICT")
-            for node in self.peers.list_appending(request.tables, is_former=is_former):
+            nodes = self.peers.list_appending(request.tables, is_former=is_former)
+            lacking = 0
+            for node in nodes:
                 if (left_s := end_s - loop_time_s()) <= 0:
                     break
                 try:
@@ -73,6 +75,8 @@ class RequestSender:
                 except UnclearWriteError as error:
                     failure = error
                 else:
+                    if reply.lacking and (lacking := lacking + 1) < len(nodes):
+                        continue
                     is_invalid = bool(reply.invalid_rows or reply.invalid_filters)
                     is_early = not is_former and loop_time_s() < end_s - ATTEMPT_S
                     if is_invalid and is_early and self.peers.has_better_judge(node, request.tables):

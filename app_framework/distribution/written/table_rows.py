@@ -99,6 +99,8 @@ def apply_step(replay: Replay, tables: Mapping[str, TableSchema], step: Step, da
         replay.create_branch(step.branch, step.id, follows=step.follows)
     elif step.action == "drop":
         replay.drop_branch(step.branch)
+    elif step.action == "subtract":
+        replay.subtract_rows(_unpack_rows(tables[step.table], data))
     else:
         assert step.action == "change", "other steps let a node load the table"
         replay.apply(step.branch, unpack_change(tables[step.table], data, step.deletes_by))

@@ -59,12 +59,20 @@ def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
         raise QueryError.of(problems)
     sql = " AND ".join(parts) or "true"
     parameters = tuple(writer.parameters)
+    filters = {name: _copy_filter(body) for name, body in where.items()}
     keys = _list_keys(table, listed)
     if keys is None:
-        return Delete(table.name, Condition(sql, parameters, _where={**where}))
+        return Delete(table.name, Condition(sql, parameters, _where=filters))
     is_exact = len(where) == len(table.key)
-    condition = KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact, _where={**where})
+    condition = KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact, _where=filters)
     return Delete(table.name, condition)
+
+
+def _copy_filter(body: object) -> object:
+    """Return a filter that does not change with the caller's lists. A log sends it only when it is committed."""
+    if isinstance(body, Mapping):
+        return {key: _copy_filter(value) for key, value in body.items()}
+    return [*body] if isinstance(body, list | set) else body
 
 
 def _list_keys(table: TableSchema, listed: Mapping[str, In]) -> list[tuple[object, ...]] | None:

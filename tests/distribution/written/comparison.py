@@ -5,9 +5,8 @@ from random import Random
 
 import httpx
 
-from app_framework.database import Database, Insert, Table
+from app_framework.database import Condition, Database, Delete, Insert, Table
 from app_framework.errors import UserError
-from app_framework.olap import delete_where
 from tests.distribution.written.committing import read_changes
 from tests.distribution.written.planning import TABLES
 
@@ -144,11 +143,10 @@ class Comparison:
 
     def _write_difference(self, table, wanted):
         present = self.read_rows(table)
-        for row in present - wanted:
-            yield delete_where(
-                self.plain.tables[table], {name: [value] for name, value in zip(COLUMNS, row, strict=True)}
-            )
-            del present[row]
+        for row, count in (present - wanted).items():  # the newest copies, which the fewest branches hide
+            equal = " AND ".join(f"{name} IS NOT DISTINCT FROM ?" for name in COLUMNS)
+            newest = f'SELECT "#id" FROM main."#{table}" WHERE {equal} ORDER BY 1 DESC LIMIT {count}'
+            yield Delete(table, Condition(f'"#id" IN ({newest})', row))
         yield Insert(table, [dict(zip(COLUMNS, row, strict=True)) for row in (wanted - present).elements()])
 
     def _send(self, node, method, path, body):

@@ -1,6 +1,7 @@
 """`Database.commit`, `keep`, `discard` and restores for tables with a log, on a single node."""
 
 import asyncio
+import shutil
 from datetime import UTC, datetime, timedelta
 
 import httpx
@@ -180,6 +181,80 @@ def test_an_application_without_cubes_can_write_its_tables(tmp_path):
         assert read_rows(context[Database]) == [(2, 20)]
 
 
+def test_a_delete_does_not_follow_later_changes_of_its_filters(database):
+    database.commit([Insert("plans", ROWS)])
+    ids = [1]
+    delete = delete_where(database.tables["plans"], {"id": ids})
+    ids[:] = [2]
+    database.commit([delete])
+    assert read_rows(database) == [(2, 20)]
+
+
+def test_receipts_enter_the_log_with_their_rows_and_end_with_them(tmp_path):
+    def seed(settings):
+        with run_node(tmp_path, settings) as (context, _):
+            database = context[Database]
+            commit = database.commit([Insert("events", ROWS)], receipt=Receipt("bank", "may.csv", "a"))
+            return commit.repeated, len(read_rows(database, "events")), len(database.receipts("bank").result())
+
+    unplaced = configure("a")
+    del unplaced["distribution"]
+    assert [seed(unplaced), seed(configure("a"))] == [(False, 2, 1), (True, 2, 1)]
+    shutil.copy(tmp_path / "plans.duckdb", tmp_path / "before.duckdb")
+    dropped = configure("a", ["plans"])
+    dropped["database"]["discard"] = "events"
+    with run_node(tmp_path, dropped):
+        pass
+    shutil.copy(tmp_path / "before.duckdb", tmp_path / "plans.duckdb")  # as on a node that has missed the discard
+    with run_node(tmp_path, configure("a")) as (context, http):
+        assert read_total(http, "events") is None
+        assert not context[Database].commit([Insert("events", ROWS)], receipt=Receipt("bank", "may.csv", "a")).repeated
+
+
+def test_a_node_gets_past_a_row_that_its_model_refuses_once_the_row_is_corrected(tmp_path):
+    wide = configure("a", ["plans"])
+    wide["database"]["tables"]["plans"]["columns"]["amount"] = "bigint"
+    with run_node(tmp_path, configure("a", ["plans"])) as (_, http):
+        write(http, ROWS)
+    shutil.copy(tmp_path / "plans.duckdb", tmp_path / "before.duckdb")
+    with run_node(tmp_path, wide) as (_, http):
+        for amount in (2**40, 300):
+            write(http, [{"id": 3, "amount": amount}])
+    shutil.copy(tmp_path / "before.duckdb", tmp_path / "plans.duckdb")
+    with run_node(tmp_path, configure("a", ["plans"])) as (_, http):
+        assert read_total(http) == 321
+
+
+def test_a_node_with_rounded_values_does_not_approve_a_scenario(tmp_path):
+    settings = configure("a", ["events"])
+    columns = settings["database"]["tables"]["events"]["columns"]
+    columns["share"] = "double"
+    settings["database"]["disposable"] = True
+    with run_node(tmp_path, settings) as (context, http):
+        write(http, [{"amount": 1, "share": 0.1}], "events")
+        context[Database].create_branch("offer").result()
+        write(http, {"where": {"amount": 1}}, "events", params={"branch": "offer"})
+    (tmp_path / "plans.duckdb").unlink()
+    columns["share"] = "float"
+    with run_node(tmp_path, settings) as (_, http):
+        refused = http.post("/database/branches/offer/fast-forward", json={})
+        assert (refused.status_code, "'share' of table 'events' as double" in refused.text) == (409, True)
+
+
+def test_a_deleted_scenario_returns_with_its_rows_when_the_log_is_restored(tmp_path):
+    settings = configure("a", ["plans"])
+    with run_node(tmp_path, settings) as (context, http):
+        context[Database].create_branch("offer", follow=True).result()
+        write(http, ROWS, params={"branch": "offer"})
+    shutil.copytree(tmp_path / "data", tmp_path / "earlier")
+    with run_node(tmp_path, settings) as (context, _):
+        context[Database].delete_branch("offer").result()
+    shutil.rmtree(tmp_path / "data")
+    (tmp_path / "earlier").rename(tmp_path / "data")
+    with run_node(tmp_path, settings) as (_, http):
+        assert read_total(http, branch="offer") == 21
+
+
 def test_a_node_that_cannot_serve_a_table_says_so_in_its_health(tmp_path):
     settings = configure("a", ["plans"])
     with run_node(tmp_path, settings) as (_, http):
@@ -204,6 +279,7 @@ def test_a_backup_brings_back_one_table_or_all_and_leaves_the_branches(tmp_path)
         write(http, ROWS, "events")
         assert run("backup", "--to", folder).exit_code == 0
         http.post("/cubes/plans/branches", json={"name": "offer", "follow": True}).raise_for_status()
+        write(http, ROWS, "events")
         write(http, {"where": {"id": 2}}, "events", params={"branch": "offer"})
         write(http, {"where": {"id": 1}}, "events")
         write(http, {"where": {}})
@@ -212,6 +288,6 @@ def test_a_backup_brings_back_one_table_or_all_and_leaves_the_branches(tmp_path)
             assert "--database TABLE --replace" in run("restore", folder, "--database", name).output
         assert "There is no table 'plan'" in run("restore", folder, "--database", "plan", "--replace").output
         assert "has 2 rows" in run("restore", folder, "--database", "plans", "--replace").output
-        assert (read_total(http), read_total(http, "events")) == (21, 40)
+        assert (read_total(http), read_total(http, "events")) == (21, 60)
         assert run("restore", folder, "--replace").exit_code == 0
         assert (read_total(http, "events"), read_total(http, "events", branch="offer")) == (42, 2)
