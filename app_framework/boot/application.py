@@ -226,6 +226,8 @@ class Application:
             except Exception as error:
                 _report(context, error, debug, report or sys.stderr.write)
                 code = 1
+            finally:
+                process_end.release()  # also if `SystemExit` reaches a caller that catches it
             process_end.leave(code)
         return code
 

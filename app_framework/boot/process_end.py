@@ -37,6 +37,7 @@ class ProcessEnd:
         self.left_behind: tuple[str, ...] = ()
         self._others = frozenset(threading.enumerate())
         self._limit: threading.Timer | None = None
+        self._is_over = False
 
     def limit(self, seconds: float, code: int) -> None:
         """End the process after this time, even if a component blocks the stop, or many take long one after the other.
@@ -45,7 +46,7 @@ class ProcessEnd:
             seconds: the time that the whole stop may take.
             code: the exit code.
         """
-        if threading.current_thread() is threading.main_thread() and self._limit is None:
+        if threading.current_thread() is threading.main_thread() and self._limit is None and not self._is_over:
             self._limit = threading.Timer(seconds, self._end, (seconds, code, threading.get_ident()))
             self._limit.daemon = True
             self._limit.start()
@@ -80,11 +81,15 @@ class ProcessEnd:
         """
         if threading.current_thread() is not threading.main_thread():
             return
-        if self._limit is not None:
-            self._limit.cancel()
         if self.left_behind:
             _flush()
             os._exit(code)
+
+    def release(self) -> None:
+        """Withdraw the limit for good, because the process goes on with other code."""
+        self._is_over = True
+        if self._limit is not None:
+            self._limit.cancel()
 
     @staticmethod
     def _end(seconds: float, code: int, main: int) -> None:
