@@ -118,7 +118,7 @@ class Replay:
             difference = compare_rows(table, [rows], [quote(table.name)])
             with store_rows(self.cursor, "##surplus", difference.removed) as surplus:
                 self._remove_copies(table, surplus)
-            if len(added := self.cursor.arrow(f"FROM {difference.added}")):
+            if (added := self.cursor.arrow(f"FROM {difference.added}")).num_rows:
                 self.apply(MASTER, Insert(table.name, added))
 
     def subtract_rows(self, rows: Insert) -> None:
