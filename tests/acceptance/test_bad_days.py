@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.messaging.server import free_port
 from tests.acceptance.cluster import ClusterNode, cluster, until
 from tests.acceptance.processes import af
 from tests.acceptance.trouble import (
-    free_port,
     greeting,
     in_folder_of,
     nats_server,

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.messaging.server import free_port
 from tests.acceptance.cluster import ClusterNode, until
 from tests.acceptance.processes import AF
 
@@ -59,21 +60,11 @@ def in_folder_of(other: ClusterNode, folder: Path, name: str, *arguments: str) -
 # -- ports -------------------------------------------------------------------------------------------------------------
 
 
-def free_port() -> int:
-    """Return a port that is free now."""
-    with socket.socket() as probe:
-        probe.bind((LOOPBACK, 0))
-        return int(probe.getsockname()[1])
-
-
 def free_ports(count: int) -> list[int]:
-    """Return ports that are free now."""
-    sockets = [socket.socket() for _ in range(count)]
-    for each in sockets:
-        each.bind(("127.0.0.1", 0))
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
+    """Return different ports that are free now."""
+    ports: list[int] = []
+    for _ in range(count):
+        ports.append(free_port(ports))
     return ports
 
 

@@ -7,12 +7,10 @@ import json
 import os
 import pickle
 import shutil
-import socket
 import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
@@ -24,6 +22,7 @@ from app_framework._internal.files.disk import replace_file
 from app_framework._internal.system.processes import is_running
 from app_framework.boot import Application
 from app_framework.cluster.membership.recovery import replace_store
+from app_framework.messaging.server import free_port
 from app_framework.testing.application.project_files import ProjectFiles
 from app_framework.testing.clusters.cluster import REQUEST_TIMEOUT_S, ApplicationCluster, DiskSnapshot
 from app_framework.testing.clusters.node import ApplicationNode, NodeStartError
@@ -52,10 +51,10 @@ class RealCluster(ApplicationCluster):
         self._folder = folder
         self._files = ProjectFiles(folder / "project.copies")
         self._notes: list[str] = []
-        with ExitStack() as held:  # until all are chosen, so that they differ
-            self._ports = {name: _reserve_port(held) for name in settings.names}
-            managed = [name for name in settings.names if settings.has(name, "management.server.port")]
-            self._management_ports = {name: _reserve_port(held) for name in managed}
+        taken: set[int] = set()
+        self._ports = {name: _choose_port(taken) for name in settings.names}
+        managed = [name for name in settings.names if settings.has(name, "management.server.port")]
+        self._management_ports = {name: _choose_port(taken) for name in managed}
         urls = {name: f"http://127.0.0.1:{port}" for name, port in self._ports.items()}
         self._peers = urls | {name: f"http://127.0.0.1:{port}" for name, port in self._management_ports.items()}
         self.processes = {name: RealProcess(folder / name, {}) for name in settings.names}
@@ -207,8 +206,10 @@ def _find_variable(app: Application) -> tuple[ModuleType, str]:
     return found[0]
 
 
-def _reserve_port(held: ExitStack) -> int:
-    return int(held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1])
+def _choose_port(taken: set[int]) -> int:
+    """Return a port that the system gives to no other process while the node starts or is down."""
+    taken.add(port := free_port(taken))
+    return port
 
 
 def _is_server_running(ports_file: Path) -> bool:

@@ -8,6 +8,7 @@ import httpx
 import pytest
 
 from app_framework._internal.system.processes import is_running
+from app_framework.messaging.server import PORTS
 from app_framework.testing import DistributionTestHelper, NotOnRealNodesError
 from app_framework.testing.real_distribution import RealDistribution
 from tests.testing.clusters import shop
@@ -18,6 +19,8 @@ REAL = [pytest.mark.distribution("nats"), pytest.mark.processes, pytest.mark.acc
 @pytest.mark.parametrize("nodes", [pytest.param("simulated", marks=pytest.mark.slow), pytest.param("real", marks=REAL)])
 def test_a_cart_survives_failures(distribution: DistributionTestHelper, nodes: str) -> None:
     everyone = distribution.cluster(shop.app, nodes=3, properties=shop.PROPERTIES)
+    if nodes == "real":  # an ephemeral port could be given to another process while its node is down
+        assert all(each.client.base_url.port in PORTS for each in everyone)
     first = distribution.until(lambda: distribution.leader)
     first.client.put("/carts/1").raise_for_status()
 
