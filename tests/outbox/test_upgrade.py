@@ -1,5 +1,6 @@
 """A deployment that migrates the tables of events under load, with kills and a restart of the database."""
 
+import importlib.metadata
 import os
 import signal
 import subprocess
@@ -27,8 +28,11 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if archive.returncode:
         pytest.skip("needs the history of the repository: git fetch --unshallow")
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    installed = {each.name for each in importlib.metadata.distributions()}
     for project in folder.glob("starters/*/pyproject.toml"):
-        if project.parent.name not in ("clickhouse", "spark"):
+        name = project.parent.name
+        # An optional starter needs its driver. If it is installed, the release must not see its newer version.
+        if name not in ("clickhouse", "spark") or f"app-framework-starter-{name}" in installed:
             write_distribution(folder, project)
     return folder
 
