@@ -31,11 +31,21 @@ def check_soon(helper, comparison):
     comparison.check()
 
 
+def copy_disk(helper, comparison, node):
+    if not isinstance(helper, RealDistribution):
+        return helper.snapshot(node)
+    helper.kill(node)  # the files of a real node change while they are copied
+    disk = helper.snapshot(node)
+    helper.start(node)
+    check_soon(helper, comparison)
+    return disk
+
+
 def lose_nodes(helper, comparison, steps):
     a, b, c = comparison.nodes
     comparison.work(steps)
     comparison.check()
-    disk = helper.snapshot(b)
+    disk = copy_disk(helper, comparison, b)
     helper.kill(a)
     comparison.work(steps // 2)
     comparison.create(b, "offer")
