@@ -144,6 +144,11 @@ SAMPLES = {
     "messaging": Sample("messaging.type: in-memory", "messaging", lambda node: node["messaging:Messenger"]),
     "nats": Sample("nats.embedded: true", "nats", lambda node: any(node.folder.glob("state/**/nats*"))),
     "olap": Sample(CUBE + "olap.max-rows: 1", "olap", refuses_two_rows),
+    "opened": Sample(
+        CUBE + "opened.files: [incoming]",
+        "studio",
+        lambda node: "orders.csv" in node.get("/studio/cubes/sales/warnings")[1],
+    ),
     "schemas": Sample(CUBE, "olap", lambda node: node["olap:Manager"].cube("sales")),
     "security": Sample(LOGIN, "web", lambda node: node.get("/api/cluster")[0] == 401),
     "security.cube-rules": Sample(

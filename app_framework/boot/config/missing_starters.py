@@ -27,6 +27,7 @@ _STARTER_OF_SECTION = {
     "messaging": "messaging",
     "nats": "nats",
     "olap": "olap",
+    "opened": "studio",
     "schemas": "olap",
     "security": "web",
     "server": "web",
@@ -41,7 +42,8 @@ KNOWN_STARTERS: Mapping[str, str] = MappingProxyType({key: STARTER + name for ke
 
 STARTER_OF_AUTO_CONFIGURATION: Mapping[str, str] = {
     name: _STARTER_OF_SECTION[name]
-    for name in _STARTER_OF_SECTION.keys() - {"backup", "catalogs", "manager", "schemas", "security", "server"}
+    for name in _STARTER_OF_SECTION.keys()
+    - {"backup", "catalogs", "manager", "opened", "schemas", "security", "server"}
 }
 """The starter for each optional auto-configuration that is named like its section."""
 
