@@ -96,7 +96,7 @@ def _check_section(name: str) -> None:
     """Refuse a starter whose section of application.yml, or whose auto-configuration, would be one of ours."""
     from app_framework.boot.config.missing_starters import KNOWN_STARTERS
 
-    if name in {"engines", "opened", "web", *KNOWN_STARTERS, *_SECTIONS_OF_EVERY_NODE, *_WORDS_OF_YAML}:
+    if name in {"engines", "web", *KNOWN_STARTERS, *_SECTIONS_OF_EVERY_NODE, *_WORDS_OF_YAML}:
         text = f"'{name}' is already a section of application.yml, so a starter cannot use it."
         raise CommandError(text, f"Choose another name, such as my-{name}.")
 
