@@ -115,7 +115,9 @@ class Receipts:
 
     def record_discarded_copies(self, discarded: Collection[str]) -> None:
         """Record which of some tables have followed the log and were dropped, so that it does not bring them back."""
-        for stored in self.of(LOG_POSITION) if discarded else ():
+        if not discarded:
+            return
+        for stored in self.of(LOG_POSITION):
             position = json.loads(stored.digest)
             ids = {**position["left"], **position["tables"]}
             for table in sorted(ids.keys() & map(str.casefold, discarded)):

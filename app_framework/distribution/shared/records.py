@@ -74,7 +74,9 @@ def compare_records(records: Collection[NodeRecord], branch: str) -> Iterator[tu
         own = record.branches.get(branch)
         lost = list_lost_tables(records, branch, own) if own else ()
         for table, parts in record.find_digests(branch).items():
-            for part, digest in parts.items() if table not in lost else ():
+            if table in lost:
+                continue
+            for part, digest in parts.items():
                 copies.setdefault((table, part, own.id if own else ""), {})[record.node] = digest
     written = {table for record in records for table in record.written}
     holders = sum(branch in record.branches and not record.branches[branch].id for record in records)

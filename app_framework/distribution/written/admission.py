@@ -53,7 +53,7 @@ class Obstacle:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What a table does at some head."""
+    """The decision whether a table can follow the log at its current head."""
 
     obstacle: Obstacle | None = None
     former: FormerHead | None = None  # the head of the log of release 0.7 that it follows instead

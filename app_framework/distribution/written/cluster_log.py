@@ -182,8 +182,9 @@ class ClusterLog:
             await joined.follower.follow()
         except Exception as error:
             failure = error
-        for feed in joined.feeds.values() if self.copy.tables else ():
-            feed.note_reading(failure)
+        if self.copy.tables:
+            for feed in joined.feeds.values():
+                feed.note_reading(failure)
         if failure is not None:  # it may quote rows
             raise ServiceUnavailableError("it cannot follow the log now. Its health has the cause") from failure
 
@@ -198,7 +199,9 @@ class ClusterLog:
 
     def list_obstacles(self) -> Iterator[tuple[str, str, str]]:
         """Yield the node, the table and the reason for each copy that cannot follow the log without an operator."""
-        for table in self.tables if self.membership else ():
+        if not self.membership:
+            return
+        for table in self.tables:
             for node, status in self.joined.peers.list_statuses(table).items():
                 if status.obstacle:
                     yield node, table, status.obstacle

@@ -295,7 +295,7 @@ class DatabaseAccess(CommitLog):
         return pending
 
     async def _catch_up(self) -> None:
-        """Apply the newest entries, with the patience of a write, because the store may be failing over."""
+        """Apply the newest entries. Retry until the timeout of a write, because the store may be failing over."""
         end_s = loop_time_s() + OUTCOME_TIMEOUT_S
         while loop_time_s() < end_s:
             with suppress(ServiceUnavailableError):
