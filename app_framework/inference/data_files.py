@@ -20,7 +20,7 @@ from app_framework.database.files.formats import (
     format_of,
 )
 from app_framework.database.files.settings import RECOGNISED, SHEET_SEPARATOR, FileSettings
-from app_framework.database.files.source_file import LOCK, is_remote
+from app_framework.database.files.source_file import is_remote
 from app_framework.database.lakes.folder import Folder
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
@@ -29,6 +29,7 @@ from app_framework.inference.file_choices import FileChoice, choice_for, setting
 from app_framework.inference.file_groups import DataFile, columns_of, group_files, has_other_columns, locate_file
 from app_framework.inference.file_heads import read_head, read_sheet_heads
 from app_framework.inference.opened.known_tables import KnownTable, match_tables
+from app_framework.inference.opened.locations import is_pattern, list_entries
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
 
 NAME_CHARS_MAX = 60
@@ -135,11 +136,6 @@ def source_of_group(source: Source, group: Sequence[DataFile]) -> Source:
     return replace(source, files=tuple(_escape_path(file.name) for file in group), settings=settings)
 
 
-def is_pattern(name: str) -> bool:
-    """Return whether a name in a source stands for any number of local files."""
-    return not is_remote(name) and glob.has_magic(re.sub(r"\[[*?[]\]", "", name))
-
-
 def list_folder(folder: Path) -> list[str]:
     """Return the files that can be read in a folder and in its folders."""
     return [file for place in (folder, *_list_folders(folder)) for file in _list_files(place)]
@@ -184,7 +180,7 @@ def _find_lakes(name: str) -> Iterator[tuple[str, LakeFormat]]:
     if may_be_table and (kind := Folder.at(name).find_format()):
         yield name, kind
     elif is_folder:
-        for inner in sorted(str(entry) for entry in _entries(Path(name)) if entry.is_dir()):
+        for inner in sorted(str(entry) for entry in list_entries(Path(name)) if entry.is_dir()):
             if kind := Folder.at(inner).find_format():
                 yield inner, kind
 
@@ -238,23 +234,15 @@ def _files(name: str) -> Iterator[str]:
 
 
 def _list_files(folder: Path) -> list[str]:
-    files = [entry for entry in _entries(folder) if entry.is_file() and format_of(entry.name)]
-    is_application = any(entry.name == FILE for entry in _entries(folder))
+    files = [entry for entry in list_entries(folder) if entry.is_file() and format_of(entry.name)]
+    is_application = any(entry.name == FILE for entry in list_entries(folder))
     return sorted(str(file) for file in files if not (is_application and file.name == VIEWS_FILE))
 
 
 def _list_folders(folder: Path) -> list[Path]:
     """Return the folders in a folder that have files that can be read, apart from lake tables."""
-    inner = (entry for entry in _entries(folder) if entry.is_dir() and _list_files(entry))
+    inner = (entry for entry in list_entries(folder) if entry.is_dir() and _list_files(entry))
     return sorted(subfolder for subfolder in inner if not Folder(subfolder).find_format())
-
-
-def _entries(folder: Path) -> list[Path]:
-    """Return the entries of a folder without hidden ones and the lock files of office programs."""
-    try:
-        return [entry for entry in folder.iterdir() if not entry.name.startswith((LOCK, "."))]
-    except PermissionError:
-        return []
 
 
 def _report_closed_folders(names: Sequence[str]) -> Iterator[str]:

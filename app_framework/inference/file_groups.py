@@ -46,9 +46,19 @@ class DataFile:
     @property
     def series(self) -> tuple[FileFormat, str, tuple[str, ...]]:
         """The format, the place and name without numbers, months and suffixes, and the sheets."""
-        path = PurePath(self.name.partition("?")[0].casefold())
-        path = path.with_suffix("") if path.suffix in COMPRESSED else path
-        return self.format, _PERIOD.sub("", str(path.parent / path.stem)), self.sheets
+        return self.format, remove_periods(remove_suffixes(self.name)), self.sheets
+
+
+def remove_suffixes(name: str) -> str:
+    """Return a path or an address in lower case, without the suffixes of its format and its compression."""
+    path = PurePath(name.partition("?")[0].casefold())
+    path = path.with_suffix("") if path.suffix in COMPRESSED else path
+    return str(path.parent / path.stem)
+
+
+def remove_periods(name: str) -> str:
+    """Return a name in lower case without its numbers and months."""
+    return _PERIOD.sub("", name)
 
 
 def locate_file(name: str) -> str:

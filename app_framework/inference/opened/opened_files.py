@@ -21,6 +21,7 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
 from app_framework.inference.file_groups import DataFile, columns_of, remarks_on
 from app_framework.inference.opened.skipped_rows import count_skipped_rows, list_skipping_settings
+from app_framework.inference.opened.unsupported_files import find_unsupported_files
 
 REMARKS_MAX = 10
 """The most remarks on the files of one table."""
@@ -101,7 +102,7 @@ class OpenedFiles(FileSelection):
         return sorted(columns_of(self.groups[table]))
 
     def check_files(self) -> None:
-        """Add the warnings about copies, missing columns and skipped rows."""
+        """Add the warnings about copies, missing columns, skipped rows and unsupported files."""
         own = set()
         for name, group in self.groups.items():
             remarks = [*remarks_on([group])]
@@ -110,6 +111,7 @@ class OpenedFiles(FileSelection):
         shared = (text for text in remarks_on([*self.groups.values()]) if text not in own)
         self.warnings += (ModelWarning("files", text) for text in islice(shared, REMARKS_MAX))
         self.warnings += self._describe_skipped_rows()
+        self.warnings += self._describe_unsupported_files()
 
     def _narrow(self, table: Table) -> Table:
         """Return a table with single files, unless its source lists them already."""
@@ -134,6 +136,14 @@ class OpenedFiles(FileSelection):
                 files = join_names(file for file, count in counts.items() if count)
                 subject = f"1 row of {files} is" if total == 1 else f"{total:,} rows of {files} are"
                 yield ModelWarning("skipped", f"{subject} skipped ({causes})", (name,))
+
+    def _describe_unsupported_files(self) -> Iterator[ModelWarning]:
+        read = [file.path for group in self.groups.values() for file in group]
+        if unsupported := find_unsupported_files(self.locations, read):
+            names = shorten_paths([*read, *unsupported])
+            subject = "may hold data, but is" if len(unsupported) == 1 else "may hold data, but are"
+            hint = "Unpack archives, and save other formats as CSV, JSON, Parquet or a spreadsheet"
+            yield ModelWarning("files", f"{join_names(names[path] for path in unsupported)} {subject} not read. {hint}")
 
     def _shorten_paths(self) -> dict[str, str]:
         return shorten_paths(file.path for group in self.groups.values() for file in group)

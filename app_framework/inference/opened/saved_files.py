@@ -15,10 +15,11 @@ from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, unescape
 from app_framework.errors import near_matches
-from app_framework.inference.data_files import is_pattern, list_folder, source_of_group
+from app_framework.inference.data_files import list_folder, source_of_group
 from app_framework.inference.file_groups import DataFile, group_files, locate_file
 from app_framework.inference.file_heads import read_head, read_sheet_heads
 from app_framework.inference.opened.known_tables import SIMILARITY_MIN, KnownTable, match_tables, measure_similarity
+from app_framework.inference.opened.locations import is_folder, is_pattern
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, join_names, shorten_paths
 
 SECTION = "opened"
@@ -44,7 +45,7 @@ def find_saved_files(
     sources = {table.name: table.source for table in tables if table.source is not None}
     _check_names(columns, sources)
     expected = {path for location in locations for path in _list_expected(location)}
-    folders = [Path(unescape(location)).resolve() for location in locations if _is_folder(location)]
+    folders = [Path(unescape(location)).resolve() for location in locations if is_folder(location)]
     finder = _FileFinder(sources, columns, expected, folders)
     groups = {name: finder.list_named(name) for name, source in sources.items() if source.format not in LAKES}
     read = {table.name: table for table in tables if table.name in sources}
@@ -174,13 +175,9 @@ def _find_source_format(path: str) -> str:
     return FORMATS[format_of(path) or "csv"].source
 
 
-def _is_folder(location: str) -> bool:
-    return not is_remote(location) and not is_pattern(location) and Path(unescape(location)).is_dir()
-
-
 def _list_expected(location: str) -> list[str]:
     """Return the local data files of a location, including those in the folders of a folder."""
-    if _is_folder(location):
+    if is_folder(location):
         return [*map(locate_file, list_folder(Path(unescape(location))))]
     return _expand(location) if is_pattern(location) else []
 

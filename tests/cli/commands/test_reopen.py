@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import zipfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -108,6 +109,29 @@ def test_corrections_and_new_files_meet_in_the_next_opening_and_in_the_saved_app
         assert client.get("/studio/views/file").json()[0]["cube"] == find_cube(client)
     assert unread.startswith("targets.csv fits no table, so it is not read")
     assert "lacks columns of other files, so its rows have no value for note" in lacking
+
+
+def test_files_of_unsupported_formats_are_named_until_their_rows_are_read(folder: Path, opened: Open) -> None:
+    data = folder / "data [1]"
+    write_month(data / "sales 2024-01.csv", 1)
+    (data / "README.md").write_text("Sales by month")
+    opened("data [1]", "--save", "shop")
+    write_month(folder / "february.csv", 2)
+    with zipfile.ZipFile(data / "Download (1).ZIP", "w") as archive:
+        archive.write(folder / "february.csv", "export/february.csv")
+        archive.writestr("__MACOSX/export/._february.csv", "")
+    write_month(data / "Sales 2024-03.txt", 3)
+    (data / "april.tar.gz").write_bytes(b"not downloaded yet")
+    expected = "Download (1).ZIP, Sales 2024-03.txt, april.tar.gz may hold data, but are not read. Unpack archives"
+    with run_saved(folder / "shop") as client:
+        (warning,) = list_warnings(client)
+    assert warning.startswith(expected)
+    assert read(opened, "data [1]", visit=list_warnings)[1] == [warning]
+
+    for month, name in enumerate(["february.csv", "Sales 2024-03.csv", "april.csv"], start=2):
+        write_month(data / name, month)
+    with run_saved(folder / "shop") as client:
+        assert (query(client, "amount"), list_warnings(client)) == ([[210]], [])
 
 
 @pytest.mark.parametrize(("name", "later"), [("sales/2024-*.csv", "sales/2024-03.csv"), (".", "2025/03.csv")])
