@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -187,11 +188,15 @@ def test_the_copy_of_the_cluster_metadata_is_written_again_when_there_is_room(tm
         founder = nodes.start("a").ready()
         disk = started_on_small_disk(nodes, "b", "--peer", founder.url)
         nodes.until_agreed(2)
+        snapshot = disk.path / "cluster/snapshot.json"
+        # A write first deletes the previous copy. Further links keep that from making room for the new one.
+        for number, file in enumerate([*snapshot.parent.glob("snapshot*")]):
+            with suppress(FileNotFoundError):
+                (disk.path / f"link-{number}").hardlink_to(file)
         disk.fill()
         waiting = nodes.start("w", "--peer", founder.url, "--cluster.node.type=watcher").ready()
         until(lambda: "No space left on device" in nodes["b"].log(), "it says so", nodes["b"].log)
         disk.clear()
-        snapshot = disk.path / "cluster/snapshot.json"
         until(lambda: waiting.name in names_in(snapshot), "the copy is whole again", nodes.describe)
 
 

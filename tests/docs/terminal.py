@@ -26,7 +26,7 @@ END = "=== the command has ended ==="
 _NODE = re.compile(r"(?:\w+=\S* )*af (?P<kind>run|open|node start|witness)\b(?!.*--help)")
 _PORT = re.compile(r"--port (\d+)")
 _READS = re.compile(r".*\baf (cluster status|shell|query)\b|curl (?!.*( -X | -d | --json ))", re.DOTALL)
-_READS_LATE = re.compile(r"grep .*\.log$|af query ")
+_READS_LATE = re.compile(r"grep .*\.log$|af query |cat ready\.json$")
 _KILLS = re.compile(r"\bkill -(9|KILL)\b")
 _ADDRESS = re.compile(r"https?://(127\.|\.\.\.)")
 
@@ -64,7 +64,7 @@ class Terminal:
         """Run a command; return how what it prints differs from what is expected, None when it does not.
 
         While nodes of a cluster run, a command that only reads is retried until it fits: people look again, too. So is
-        one that reads the log or a cube of a running node, because lines and followed rows arrive after a response.
+        one that reads the log, the ready file or a cube of a running node, because these change after it has responded.
         """
         if node := _NODE.match(command):
             return self._check_node(command, expected, is_run=node["kind"] in ("run", "open"))
