@@ -19,8 +19,9 @@ pytestmark = pytest.mark.acceptance
 
 NAMES = ("node1", "node2", "node3")
 START_S = 240.0
-ARCHIVED = 200_000
-"""The rows of a table whose migration takes long enough for a kill."""
+ARCHIVES = ("archive", "annals")
+"""Tables whose migration takes long enough for a kill. Any table can be the first to move, so there are two."""
+ARCHIVED = 150_000
 
 
 class Member:
@@ -59,7 +60,7 @@ def test_no_write_is_lost_or_doubled_while_the_logs_of_the_tables_become_one(tmp
         members = []
         for name in NAMES:
             (tmp_path / name).mkdir()
-            save(tmp_path / name, configure(NAMES, [*TABLES, "archive"]) | {"cluster": {"id": "plans"}})
+            save(tmp_path / name, configure(NAMES, [*TABLES, *ARCHIVES]) | {"cluster": {"id": "plans"}})
             shutil.copy(committing.__file__, tmp_path / name / "main.py")
             peers = ("--peer", nodes["node1"].url) if members else ()
             node = nodes.start(name, "main:app", *peers, program=former_af, environ={"PYTHONPATH": ""})
@@ -71,7 +72,8 @@ def test_no_write_is_lost_or_doubled_while_the_logs_of_the_tables_become_one(tmp
             until(lambda: is_healthy(a), "a healthy cluster", nodes.describe, START_S)
 
         await_health()
-        write(a.client, [{"id": at, "amount": 1} for at in range(ARCHIVED)], "archive")
+        for table in ARCHIVES:
+            write(a.client, [{"id": at, "amount": 1} for at in range(ARCHIVED)], table)
         write(a.client, [{"id": -1, "amount": 1}], "archive")
         with closing(Comparison(1, members)) as comparison:
             is_over = threading.Event()
@@ -98,7 +100,7 @@ def test_no_write_is_lost_or_doubled_while_the_logs_of_the_tables_become_one(tmp
                 until(lambda: "have moved from the log" in a.node.log() + b.node.log(), "the migration", nodes.describe)
                 a.alive = False
                 a.node.kill_machine()
-                assert "'archive' have moved" not in a.node.log()
+                assert any(f"'{table}' have moved" not in a.node.log() for table in ARCHIVES)
                 stopping.join()
                 c.start()
                 a.start()
@@ -111,6 +113,7 @@ def test_no_write_is_lost_or_doubled_while_the_logs_of_the_tables_become_one(tmp
             assert write(c.client, {"where": {"id": -1}}, "archive", "across") == 1
             comparison.work(20)
             comparison.check()
-            assert [read_total(member.client, "archive") for member in members] == [ARCHIVED] * 3
+            for table in ARCHIVES:
+                assert [read_total(member.client, table) for member in members] == [ARCHIVED] * 3
         for member in members:
             member.client.close()
