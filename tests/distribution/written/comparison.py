@@ -160,4 +160,6 @@ class Comparison:
                 continue
             if response.status_code != 503 or "branches" in path:
                 break
+            if not node.alive:  # it was restarted meanwhile, and refuses writes until it has joined
+                node = self._draw.choice([other for other in self.nodes if other.alive])
         return response
