@@ -24,6 +24,9 @@ BAR_CHARS = 20
 _CLEARED = "\r\x1b[K"
 _lines: list[str] = []
 """The line on the terminal, if there is one."""
+_tasks: list[ProgressBar] = []
+"""The tasks that show their progress, or will soon."""
+_writing = threading.RLock()
 
 
 class ProgressBar:
@@ -74,21 +77,35 @@ def progress(text: str) -> Iterator[ProgressBar]:
         while not done.wait(wait_s):
             wait_s = INTERVAL_S
             line = f"{task.bar()}{text}, {time.monotonic() - begin:.0f} s"
-            _lines[:] = [line[: shutil.get_terminal_size().columns - 1]]
-            _write(_lines[0])
+            with _writing:
+                _lines[:] = [line[: shutil.get_terminal_size().columns - 1]]
+                _write(_lines[0])
 
     thread = threading.Thread(target=show, name="progress", daemon=True)
     thread.start()
+    _tasks.append(task)
     try:
         yield task
     finally:
         done.set()
         thread.join()
-        clear()
+        with _writing:
+            _clear()
+        _tasks.remove(task)
 
 
-def clear() -> None:
-    """Remove the line before something else is written to the terminal."""
+@contextlib.contextmanager
+def hide_progress() -> Iterator[None]:
+    """Remove the line, and keep it away while something else is written to the terminal."""
+    if not _tasks:  # servers log without the lock, which a forked worker could inherit in its locked state
+        yield
+        return
+    with _writing:
+        _clear()
+        yield
+
+
+def _clear() -> None:
     if _lines:
         _lines.clear()
         _write("")

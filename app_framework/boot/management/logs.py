@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, TextIO
 
 from app_framework._internal.clock import RetentionClock, SystemClock
 from app_framework._internal.system.locks import lock_for_renaming
-from app_framework._internal.text.progress import clear
+from app_framework._internal.text.progress import hide_progress
 from app_framework.boot.management import defaults
 from app_framework.boot.management.log_buffer import LogBuffer
 from app_framework.boot.management.log_console import DelegatingHandler
@@ -392,8 +392,8 @@ class _ConsoleHandler(logging.StreamHandler):  # type: ignore[type-arg]
 
     def emit(self, record: logging.LogRecord) -> None:
         """Write a record, in the place of a line that shows progress."""
-        clear()
-        super().emit(record)
+        with hide_progress():
+            super().emit(record)
 
 
 def current_logging_system() -> LoggingSystem | None:

@@ -40,10 +40,16 @@ def test_a_long_task_shows_a_line_that_disappears(monkeypatch: pytest.MonkeyPatc
 
 def test_a_log_record_takes_the_place_of_the_line(monkeypatch: pytest.MonkeyPatch) -> None:
     """The line then continues below it, and is no wider than the terminal."""
+
+    class SlowMessage:
+        def __str__(self) -> str:
+            time.sleep(50 * progress.INTERVAL_S)  # the line is due again meanwhile
+            return "a record"
+
     terminal = terminal_of(monkeypatch)
     with progress.progress("x" * 100):
         until(terminal, "x" * 39)
-        _ConsoleHandler().emit(logging.LogRecord("a", logging.INFO, "", 0, "a record", None, None))
+        _ConsoleHandler().emit(logging.LogRecord("a", logging.INFO, "", 0, SlowMessage(), None, None))
         until(terminal, "x" * 39)
     assert terminal.screen == ["a record", ""]
 
@@ -51,7 +57,6 @@ def test_a_log_record_takes_the_place_of_the_line(monkeypatch: pytest.MonkeyPatc
 def test_files_and_other_programs_get_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     written = io.StringIO()
     monkeypatch.setattr(sys, "stderr", written)
-    with progress.progress("Reading"):
+    with progress.progress("Reading"), progress.hide_progress():
         pass
-    progress.clear()
     assert written.getvalue() == ""
