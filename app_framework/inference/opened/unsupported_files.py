@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import zipfile
+import zlib
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
+from app_framework.database.files.compression import PIECE_BYTES
 from app_framework.database.files.formats import format_of
 from app_framework.database.model.source import unescape
 from app_framework.inference.file_groups import remove_periods, remove_suffixes
@@ -17,21 +19,22 @@ ARCHIVE_SUFFIXES = frozenset({".zip", ".7z", ".rar", ".tar", ".tgz", ".gz", ".bz
 def find_unsupported_files(locations: Iterable[str], read_paths: Collection[str]) -> list[str]:
     """Return the archives in the folders among some locations, and the files that are named like a further month.
 
-    A file with the name of one that is read is left out: it is its original, or a printout.
+    A zip archive is left out if its data files are read. Any other file is left out if one with its name is read,
+    because it is the original of that file, or a printout.
     """
     read_stems = {remove_suffixes(path) for path in read_paths}
     read_series = {remove_periods(stem) for stem in read_stems}
-    read_names = {Path(path).name.casefold() for path in read_paths}
     folders = {Path(unescape(location)).resolve() for location in locations if is_folder(location)}
     data_folders = folders | {Path(path).parent for path in read_paths}
     found = set()
     for file in _list_other_files(folders):
         stem = remove_suffixes(str(file))
-        if stem in read_stems:
-            continue
         is_archive = file.suffix.lower() in ARCHIVE_SUFFIXES
-        is_expected = remove_periods(stem) in read_series or (is_archive and file.parent in data_folders)
-        if is_expected and not _is_unpacked(file, read_names):
+        if remove_periods(stem) not in read_series and not (is_archive and file.parent in data_folders):
+            continue
+        members = _list_data_members(file)
+        is_read = all(_is_unpacked(member, read_paths) for member in members) if members else stem in read_stems
+        if not is_read:
             found.add(str(file))
     return sorted(found)
 
@@ -44,12 +47,26 @@ def _list_other_files(folders: Iterable[Path]) -> Iterator[Path]:
             yield from (file for file in files if not format_of(file.name) and file.is_file())
 
 
-def _is_unpacked(file: Path, read_names: Collection[str]) -> bool:
-    """Return whether a file is a zip archive with data files, all of which are read."""
+def _list_data_members(file: Path) -> list[zipfile.ZipInfo]:
+    """Return the data files in a zip archive; nothing if the file is damaged or of another kind."""
     try:
         with zipfile.ZipFile(file) as archive:
-            names = [PurePosixPath(member).name.casefold() for member in archive.namelist()]
+            members = archive.infolist()
     except (zipfile.BadZipFile, NotImplementedError, OSError, ValueError):
-        return False
-    data_names = [name for name in names if format_of(name) and not name.startswith(".")]
-    return bool(data_names) and all(name in read_names for name in data_names)
+        return []
+    named = ((PurePosixPath(member.filename).name, member) for member in members)
+    return [member for name, member in named if format_of(name) and not name.startswith(".")]
+
+
+def _is_unpacked(member: zipfile.ZipInfo, read_paths: Collection[str]) -> bool:
+    """Return whether a file with the same content is read. Names prove nothing: monthly downloads often share one."""
+    files = (file for file in map(Path, read_paths) if file.is_file() and file.stat().st_size == member.file_size)
+    return any(_compute_checksum(file) == member.CRC for file in files)
+
+
+def _compute_checksum(file: Path) -> int:
+    checksum = 0
+    with file.open("rb") as content:
+        while piece := content.read(PIECE_BYTES):
+            checksum = zlib.crc32(piece, checksum)
+    return checksum

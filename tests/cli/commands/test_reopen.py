@@ -134,6 +134,19 @@ def test_files_of_unsupported_formats_are_named_until_their_rows_are_read(folder
         assert (query(client, "amount"), list_warnings(client)) == ([[210]], [])
 
 
+@pytest.mark.parametrize("name", ["export.zip", "export (1).zip"])
+def test_an_archive_is_unpacked_only_if_its_content_is_read(folder: Path, opened: Open, name: str) -> None:
+    """Portals give each month's download the same name."""
+    write_month(folder / "data" / "export.csv", 1)
+    write_month(folder / "export.csv", 2)
+    with zipfile.ZipFile(folder / "data" / name, "w") as archive:
+        archive.write(folder / "export.csv", "export.csv")
+    (warning,) = read(opened, "data", visit=list_warnings)[1]
+    assert warning.startswith(f"{name} may hold data, but is not read")
+    write_month(folder / "data" / "renamed.csv", 2)
+    assert read(opened, "data", visit=list_warnings)[1] == []
+
+
 @pytest.mark.parametrize(("name", "later"), [("sales/2024-*.csv", "sales/2024-03.csv"), (".", "2025/03.csv")])
 def test_a_pattern_and_a_folder_of_folders_stay_what_they_are(
     folder: Path, opened: Open, name: str, later: str
