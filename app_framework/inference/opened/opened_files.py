@@ -142,7 +142,7 @@ class OpenedFiles(FileSelection):
         if unsupported := find_unsupported_files(self.locations, read):
             names = shorten_paths([*read, *unsupported])
             subject = "may hold data, but is" if len(unsupported) == 1 else "may hold data, but are"
-            hint = "Unpack archives, and save other formats as CSV, JSON, Parquet or a spreadsheet"
+            hint = "Unpack archives and move them away, and save other formats as CSV, JSON, Parquet or a spreadsheet"
             yield ModelWarning("files", f"{join_names(names[path] for path in unsupported)} {subject} not read. {hint}")
 
     def _shorten_paths(self) -> dict[str, str]:

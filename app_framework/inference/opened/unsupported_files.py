@@ -19,8 +19,8 @@ ARCHIVE_SUFFIXES = frozenset({".zip", ".7z", ".rar", ".tar", ".tgz", ".gz", ".bz
 def find_unsupported_files(locations: Iterable[str], read_paths: Collection[str]) -> list[str]:
     """Return the archives in the folders among some locations, and the files that are named like a further month.
 
-    A zip archive is left out if its data files are read. Any other file is left out if one with its name is read,
-    because it is the original of that file, or a printout.
+    An archive is left out only if it is a zip file whose data files are read. Any other file is left out if one with
+    its name is read, because it is the original of that file, or a printout.
     """
     read_stems = {remove_suffixes(path) for path in read_paths}
     read_series = {remove_periods(stem) for stem in read_stems}
@@ -32,8 +32,10 @@ def find_unsupported_files(locations: Iterable[str], read_paths: Collection[str]
         is_archive = file.suffix.lower() in ARCHIVE_SUFFIXES
         if remove_periods(stem) not in read_series and not (is_archive and file.parent in data_folders):
             continue
-        members = _list_data_members(file)
-        is_read = all(_is_unpacked(member, read_paths) for member in members) if members else stem in read_stems
+        if members := _list_data_members(file):
+            is_read = all(_is_unpacked(member, read_paths) for member in members)
+        else:
+            is_read = not is_archive and stem in read_stems
         if not is_read:
             found.add(str(file))
     return sorted(found)

@@ -130,6 +130,9 @@ def test_files_of_unsupported_formats_are_named_until_their_rows_are_read(folder
 
     for month, name in enumerate(["february.csv", "Sales 2024-03.csv", "april.csv"], start=2):
         write_month(data / name, month)
+    (warning,) = read(opened, "data [1]", visit=list_warnings)[1]
+    assert warning.startswith("april.tar.gz may hold data"), "its name does not prove that april.csv is its content"
+    (data / "april.tar.gz").rename(folder / "april.tar.gz")
     with run_saved(folder / "shop") as client:
         assert (query(client, "amount"), list_warnings(client)) == ([[210]], [])
 
