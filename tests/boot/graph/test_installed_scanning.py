@@ -50,11 +50,15 @@ def run_python(folder: Path, *arguments: str) -> str:
     "backend", ["hatchling.build", pytest.param("setuptools.build_meta", marks=pytest.mark.acceptance)]
 )
 def test_an_installed_package_is_scanned(tmp_path: Path, backend: str, kind: str) -> None:
-    pytest.importorskip(backend.partition(".")[0], reason=f"needs its backend: pip install {backend.partition('.')[0]}")
+    tools = tmp_path / "tools"
+    if backend == "setuptools.build_meta":  # the release that comes with Python 3.11 cannot build wheels
+        install = [sys.executable, "-m", "pip", "install", "--quiet", f"--target={tools}", "setuptools>=70.1"]
+        subprocess.run(install, check=True)
     source = tmp_path / "source"
     settings = f"[project]\nname = 'shop'\nversion = '1'\n{BACKENDS[backend]}"
     Project(source).write({"pyproject.toml": settings, **{f"code/{name}": text for name, text in FILES.items()}})
-    wheel = run_python(source, f"import {backend} as backend; print(backend.build_{kind}('dist'))")
+    build = f"import sys; sys.path.insert(0, sys.argv[1]); import {backend}; print({backend}.build_{kind}('dist'))"
+    wheel = run_python(source, build, str(tools))
     with zipfile.ZipFile(source / "dist" / wheel) as archive:
         archive.extractall(tmp_path / "site-packages")
     statuses, (warning,) = json.loads(run_python(tmp_path, START, str(tmp_path / "site-packages")))
