@@ -14,6 +14,7 @@ from benchmarks.facts import Ground
 from benchmarks.peers.polars_shop import PolarsShop
 from benchmarks.processes import ROOT
 from benchmarks.report import Page
+from benchmarks.sections import HEADLINES
 from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.by_hand import check_answer, open_sql
 from benchmarks.visits.queries import STEPS, TWELVE, Pivot, generate_unrelated, generate_visits
@@ -86,4 +87,4 @@ def test_a_small_run_gives_every_row_and_the_first_headline(tmp_path: Path, monk
     page = Page.parse(output.read_text(encoding="utf-8"))
     assert [*page.rows] == names.split(",")
     assert page.rows["visit-star"][0]["samples"] == "3"
-    assert next(iter(page.headlines)).startswith("Step of the first visit")
+    assert next(iter(page.headlines)) == HEADLINES["visit-star"]
