@@ -293,7 +293,8 @@ class TableRegistry:
                 return
             await self._remove(known)
             known = None
-        if known is not None and known.revision >= record.revision:
+        # After a restore of the consensus store, the same revision can stand for another record.
+        if known is not None and (known.revision > record.revision or known == record):
             if engine.is_open(known):
                 return
             record = known  # its file could not be opened before
