@@ -294,7 +294,8 @@ joins is timed until its rows appear in the answers of the query cube. Processor
 query cube together, all in one process. A placed table has two copies on three nodes. Whole copies are on three
 simulated nodes, and their reference is a fourth one without placement. A written table is on three real nodes, whose
 processor time includes their NATS servers. The load is one Arrow request with a million rows, for which
-`server.max-body-size` is raised. Each of the ten frozen scenarios has changed 1,000 of them.""",
+`server.max-body-size` is raised. Each of the ten frozen scenarios has changed 1,000 of them. A write that gets
+`MAYBE_WRITTEN` is retried with its `Idempotency-Key`, and its time includes all attempts.""",
         {
             "distributed": Comparison(two_nodes, 40),
             "query-cubes": Comparison(processor_time),

@@ -41,8 +41,9 @@ class KeepAlive:
         OSError: nobody listens there.
     """
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, timeout_s: float = TIMEOUT_S) -> None:
         self.peer_port = port
+        self._timeout_s = timeout_s
         self._socket = self._opened()
         self._used_s = time.monotonic()
 
@@ -116,7 +117,7 @@ class KeepAlive:
         self._socket.close()
 
     def _opened(self) -> socket.socket:
-        opened = socket.create_connection(("127.0.0.1", self.peer_port), TIMEOUT_S)
+        opened = socket.create_connection(("127.0.0.1", self.peer_port), self._timeout_s)
         opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return opened
 

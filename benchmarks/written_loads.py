@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from statistics import median
+from uuid import uuid4
 
 import duckdb
 
@@ -24,6 +26,8 @@ LARGE = "/database/tables/plans1/rows"
 SMALL = "/database/tables/plans0/rows"
 COMPACTOR = "app_framework.distribution.written.compactor"
 COMPACTION_S_MAX = 600.0
+RESPONSE_S_MAX = 120.0
+ATTEMPTS = 3
 
 
 def written_loads(trials: int, tell: Tell) -> Sequence[Figure]:
@@ -83,9 +87,15 @@ def _write_while(node: ClusterNode, path: str, goes_on: Callable[[], object]) ->
 
 
 def _send(node: ClusterNode, request: bytes) -> None:
-    with KeepAlive(node.port) as connection:
-        if (response := connection.exchange(request)).status != 200:
-            raise RuntimeError(f"a write has failed: {response.body!r}")
+    """Send a write. If its outcome is unknown, retry it with the same key, as the manual tells clients to do."""
+    request = request.replace(b"\r\n", f"\r\nIdempotency-Key: {uuid4()}\r\n".encode(), 1)
+    for _ in range(ATTEMPTS):
+        with KeepAlive(node.port, RESPONSE_S_MAX) as connection:
+            response = connection.exchange(request)
+        if response.status != 503 or json.loads(response.body)["code"] != "MAYBE_WRITTEN":
+            break
+    if response.status != 200:
+        raise RuntimeError(f"a write has failed: {response.body!r}")
 
 
 def _count_compactions(node: ClusterNode) -> int:
