@@ -155,9 +155,11 @@ def select_headlines(results: Sequence[Line | Figure]) -> dict[str, Row]:
 def _describe_ratio(ratio: float) -> str:
     """Return our time divided by that of the reference, in words for readers who do not know the method.
 
-    >>> [_describe_ratio(ratio) for ratio in (0.25, 1.5)]
-    ['4.0 times as fast', '1.50 times as long']
+    >>> [_describe_ratio(ratio) for ratio in (0.25, 0.98, 1.5)]
+    ['4.0 times as fast', 'about as fast', '1.50 times as long']
     """
+    if abs(ratio - 1) < 0.05:
+        return "about as fast"
     if 0 < ratio < 1:
         return f"{1 / ratio:.1f} times as fast"
     return f"{ratio_text(ratio)} times as long"
