@@ -14,8 +14,8 @@ from tempfile import TemporaryDirectory
 from benchmarks.applications.installation import announce_starter
 from benchmarks.processes import ROOT
 
-RELEASE = "0.7.0"
-COMMIT = "1df27f17"
+RELEASE = "0.8.0"
+COMMIT = "15a6fd36"
 
 
 @dataclass(frozen=True, slots=True)

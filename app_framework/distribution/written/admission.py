@@ -14,7 +14,7 @@ from app_framework.database.database import core_of
 from app_framework.database.loading.written_values import write_option
 from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.shared.digests import find_own_version
-from app_framework.distribution.written.former_log import FormerHead, FormerLog, seal_log
+from app_framework.distribution.written.former_log import FormerLog, seal_log
 from app_framework.distribution.written.records import (
     Draft,
     Head,
@@ -56,7 +56,6 @@ class Verdict:
     """The decision whether a table can follow the log at its current head."""
 
     obstacle: Obstacle | None = None
-    former: FormerHead | None = None  # the head of the log of release 0.7 that it follows instead
     is_discarded: bool = False  # whether it has rows of a table that another node has removed from the log
     has_appended: bool = False  # whether the head has moved, so that the table needs another verdict
 
@@ -85,7 +84,6 @@ class Admission:
         self._to_remove = self._given_up - copy.declared.keys()
         self._digests: dict[str, str] = {}
         self._checked_former: set[str] = set()
-        self._sealed: set[str] = set()
         self._empty: set[str] = set()
         self._lossy: dict[str, tuple[str, str]] = {}  # the id of a table's state, and the column that does not convert
 
@@ -102,9 +100,6 @@ class Admission:
         """Return what a table does at a head."""
         if head is None or name not in head.tables:
             return await self._judge_absent(name, head)
-        if name not in self._sealed and self._peers.list_former(self._copy.tables[name].name):
-            await seal_log(self._log.store, name)  # otherwise, that node would begin a log of its own
-            self._sealed.add(name)
         state = head.tables[name]
         if name in self._undecided and (verdict := await self._change_log(name, head, state)):
             return verdict
@@ -122,14 +117,14 @@ class Admission:
             ServiceUnavailableError: the rows of the table may be elsewhere.
         """
         self._checked_former.discard(name)
-        await self.check_beginning(head, [name])
+        self.check_beginning([name])
         verdict = await self._judge_absent(name, head)
-        if verdict.obstacle or verdict.former or verdict.is_discarded:
+        if verdict.obstacle or verdict.is_discarded:
             raise ServiceUnavailableError("it cannot begin the log of this table. Its health has the cause")
         if not verdict.has_appended:
             await self._load(name, head, TableState(create_id(), "", self._copy.read_key(name), {}, 0), TableRows())
 
-    async def check_beginning(self, head: Head | None, tables: Collection[str]) -> None:
+    def check_beginning(self, tables: Collection[str]) -> None:
         """Check that the log may get its first entry for some tables, which no node has rows of.
 
         Raises:
@@ -140,26 +135,12 @@ class Admission:
             others = (status for node, status in statuses.items() if node != self._peers.node)
             if any(status.state == "loading" or status.obstacle for status in others):
                 raise ServiceUnavailableError("it waits for another node, which may have rows from before the log")
-        if not await self._may_begin(head):
-            raise ServiceUnavailableError("it waits until most nodes run this release, and none an earlier one")
-
-    async def _may_begin(self, head: Head | None) -> bool:
-        """Return whether the log exists, or may be created now without cutting off nodes of release 0.7."""
-        if head is not None:
-            return True
-        if self._peers.list_former():
-            return False
-        return self._peers.is_mostly_upgraded or not any([await self._has_former(name) for name in self._copy.tables])
 
     async def _judge_absent(self, name: str, head: Head | None) -> Verdict:
         """Judge a table that the log lacks."""
-        if not (head and name in head.discarded) and await self._has_former(name):
-            former = await FormerLog(self._log.store, name).read_head()
-            if (former and former.seal) or await self._may_begin(head):
-                if await self._migrate(name, head):
-                    return _APPENDED
-            elif former:
-                return Verdict(await self._find_obstacle(name, former.state), former)
+        was_discarded = head is not None and name in head.discarded
+        if not was_discarded and await self._has_former(name) and await self._migrate(name, head):
+            return _APPENDED
         position = self._copy.find_position(name)
         if position and head and position.origin == head.discarded.get(name) and name not in self._returned:
             return Verdict(is_discarded=True)
@@ -171,8 +152,6 @@ class Admission:
         if not rows.size:
             self._empty.add(name)
             return Verdict()
-        if not await self._may_begin(head):
-            return Verdict(Obstacle("its rows enter the log when all nodes run this release"))
         state = TableState(create_id(), await self._read_digest(name), self._copy.read_key(name), rows.columns, 0)
         return await self._load(name, head, state, rows)
 
@@ -252,7 +231,7 @@ class Admission:
         lacking = list_lacking(own, state.columns)
         return [column for column in lacking if column in own and not holds(state.columns[column], own[column])]
 
-    async def _find_obstacle(self, name: str, state: TableState, discarded: str | None = None) -> Obstacle | None:
+    async def _find_obstacle(self, name: str, state: TableState, discarded: str | None) -> Obstacle | None:
         if state.key != self._copy.read_key(name):
             key = f"the key ({', '.join(state.key)})" if state.key else "no key"
             return Obstacle(f"its log has {key}. Declare that again, or write the rows to a table with another name")

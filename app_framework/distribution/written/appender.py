@@ -221,7 +221,7 @@ class Appender:
             return False
         if self._follower.obstacles:
             raise ServiceUnavailableError("it cannot begin a log now. Its health has the cause")
-        await self._follower.check_beginning()
+        self._follower.check_beginning()
         return True
 
     async def _append_at(self, head: Head, group: Sequence[_Waiting]) -> Mapping[str, Outcome] | None:

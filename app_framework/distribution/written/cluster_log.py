@@ -16,28 +16,18 @@ from app_framework.database.feeding.log_store import ALL_TABLES
 from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.schema import whole_copy_of
-from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, QueryCubeContext
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.distribution.protocol.subjects import SubjectNames
-from app_framework.distribution.writing.table_service import receive_pieces, receive_write
-from app_framework.distribution.writing.table_write import WriteReply, write_message
+from app_framework.distribution.writing.table_service import receive_pieces
 from app_framework.distribution.written.appender import WAITING_MAX, Appender
 from app_framework.distribution.written.checks import check_local_copy
 from app_framework.distribution.written.compactor import LogCompactor
 from app_framework.distribution.written.follower import LogFollower
 from app_framework.distribution.written.local_copy import LocalCopy
-from app_framework.distribution.written.peers import (
-    APPEND,
-    CATCH_UP,
-    FORMER_APPEND,
-    FORMER_CATCH_UP,
-    SERVICE,
-    Peers,
-    TableStatus,
-)
+from app_framework.distribution.written.peers import APPEND, CATCH_UP, SERVICE, Peers, TableStatus
 from app_framework.distribution.written.requests import LogReply, LogRequest, Refusal
 from app_framework.distribution.written.resolver import Resolver
 from app_framework.distribution.written.restore import restore_rows
@@ -135,7 +125,7 @@ class ClusterLog:
         )
         appender = Appender(follower, resolver, compactor, self.catch_up, self._update_copies)
         feeds = {name: LoggedTableFeed(name, follower) for name in self.tables}
-        sender = RequestSender(peers, self._append, self.is_upgrading)
+        sender = RequestSender(peers, self._append)
         requests = BackgroundTasks("requests to the log", expected=(Exception,))
         running = self._running
         running.push_async_callback(follower.stop)
@@ -143,12 +133,7 @@ class ClusterLog:
             await feed.start()
             running.push_async_callback(feed.stop)
         self.membership = Membership(asyncio.get_running_loop(), peers, follower, feeds, appender, sender, requests)
-        for endpoint, handler in (
-            (APPEND, self._handle_append),
-            (CATCH_UP, self._handle_catch_up),
-            (FORMER_APPEND, self._handle_former_append),
-            (FORMER_CATCH_UP, self._handle_former_catch_up),
-        ):
+        for endpoint, handler in ((APPEND, self._handle_append), (CATCH_UP, self._handle_catch_up)):
             subject = subjects.of_data(self.node, SERVICE, endpoint)
             service = await messenger.serve(subject, handler, concurrency_max=WAITING_MAX)
             running.push_async_callback(service.unsubscribe)
@@ -188,15 +173,6 @@ class ClusterLog:
         if failure is not None:  # it may quote rows
             raise ServiceUnavailableError("it cannot follow the log now. Its health has the cause") from failure
 
-    async def is_upgrading(self) -> bool:
-        """Return whether nodes of release 0.7 still append to their own logs."""
-        joined = self.joined
-        if joined.follower.head is None and joined.peers.list_former():
-            with suppress(ServiceUnavailableError):
-                await self.catch_up()
-            return joined.follower.head is None
-        return False
-
     def list_obstacles(self) -> Iterator[tuple[str, str, str]]:
         """Yield the node, the table and the reason for each copy that cannot follow the log without an operator."""
         if not self.membership:
@@ -221,13 +197,10 @@ class ClusterLog:
 
     def list_warnings(self) -> dict[str, str]:
         """Return a sentence for each table whose log lacks a copy, so that the next failure could lose writes."""
-        is_upgrading = self.membership and self.membership.follower.head is None and self.membership.peers.list_former()
-        counts = {name: self._store.count_copies(name if is_upgrading else ALL_TABLES) for name in self.tables}
-        return {
-            name: f"The log of table {name!r} has {complete} of {wanted} copies."
-            for name, (complete, wanted) in counts.items()
-            if complete < wanted
-        }
+        complete, wanted = self._store.count_copies(ALL_TABLES)
+        if complete >= wanted:
+            return {}
+        return {name: f"The log of table {name!r} has {complete} of {wanted} copies." for name in self.tables}
 
     async def _send(self, request: LogRequest) -> LogReply:
         return await self.joined.sender.send(request)
@@ -298,29 +271,11 @@ class ClusterLog:
     async def _handle_catch_up(self, call: Call) -> bytes:
         return await REPLIES.pack(self._messenger, [b"%d" % await self.reach_version(*json.loads(call.data))])
 
-    async def _handle_former_append(self, call: Call) -> bytes:
-        """Take the write of a node of release 0.7, once its logs are sealed."""
-        write = await receive_write(call, self._messenger, self._guard, self._limits)
-        if self.joined.follower.head is None:
-            raise ServiceUnavailableError("it does not append to the logs of release 0.7")
-        reply = await self._append(LogRequest("commit", write.request_id, writes=(write,)))
-        former = WriteReply(
-            sum(reply.rows),
-            invalid_rows=reply.invalid_rows,
-            invalid_filters=reply.invalid_filters,
-            versions=reply.versions,
-        )
-        return await REPLIES.pack(self._messenger, write_message(former))
-
-    async def _handle_former_catch_up(self, call: Call) -> bytes:
-        return await REPLIES.pack(self._messenger, [b"%d" % await self.reach_version(MASTER, [call.data.decode()])])
-
     def _read_statuses(self) -> dict[str, TableStatus]:
         if (joined := self.membership) is None:
             return {}
         state = self.copy.state
-        head = joined.follower.head
-        shared = f"{state.position.id if state.position else ''} {self._store.describe_copy(ALL_TABLES)}"
+        progress = f"{state.position.id if state.position else ''} {self._store.describe_copy(ALL_TABLES)}"
         tables = {}
         for name, feed in joined.feeds.items():
             if not self.copy.tables:
@@ -329,10 +284,6 @@ class ClusterLog:
                 condition = "behind" if feed.state.error else "current"
             else:
                 condition = "loading"
-            progress = shared
-            if head is None or name.casefold() not in head.tables:  # it may have a log of release 0.7
-                own = state.tables.get(name.casefold())
-                progress += f" {own.id if own else ''} {self._store.describe_copy(name)}"
             tables[name] = TableStatus(condition, self._digests[name], progress, feed.obstacle)
         return tables
 

@@ -148,9 +148,9 @@ class DatabaseAccess(CommitLog):
         ids = [record.branches[branch].id for record in self.log.read_records().values() if branch in record.branches]
         return any(ids) or (not ids and joined.follower.head is not None)
 
-    async def will_log(self, *, follow: bool) -> bool:
+    def will_log(self, *, follow: bool) -> bool:
         """Return whether a new branch will be logged."""
-        return (follow or self._can_freeze) and not await self.log.is_upgrading()
+        return follow or self._can_freeze
 
     async def write(self, write: TableWrite) -> CubeCommit:
         """Carry out an insert or a delete once."""
@@ -161,7 +161,7 @@ class DatabaseAccess(CommitLog):
     async def change_branch(self, change: BranchChange, caller: Caller | None) -> dict[str, int] | None:
         """Create or delete a branch, and return its version by node; None if it is not one for the log."""
         is_new = change.action == "create"
-        if not (await self.will_log(follow=change.follow) if is_new else self.may_be_logged(change.name)):
+        if not (self.will_log(follow=change.follow) if is_new else self.may_be_logged(change.name)):
             return None
         request = LogRequest(change.action, create_id(), change.name, caller=caller, follow=change.follow)
         return dict((await self._send(request)).versions)
@@ -200,12 +200,10 @@ class DatabaseAccess(CommitLog):
     def create_branch(
         self, name: str, sender: Sender | None, here: Callable[[], PendingResult[Branch]], *, follow: bool
     ) -> PendingResult[Branch]:
-        if self.log.membership is None or not (follow or self._can_freeze):
+        if self.log.membership is None or not self.will_log(follow=follow):
             return here()
 
         async def create() -> Branch:
-            if not await self.will_log(follow=follow):
-                return await here().wait()
             request = LogRequest("create", create_id(), name, caller=_find_caller(sender), follow=follow)
             return self._describe_branch(name, await self._send(request), follow=follow)
 
@@ -275,9 +273,7 @@ class DatabaseAccess(CommitLog):
     async def is_preferred(self, table: str) -> bool:
         while not (self.is_current and self.log.joined.peers.is_complete):  # noqa: ASYNC110 - once after the start
             await asyncio.sleep(WAIT_S)
-        return (
-            self.log.joined.peers.list_appending([table])[:1] == [self.log.node] and not await self.log.is_upgrading()
-        )
+        return self.log.joined.peers.list_appending([table])[:1] == [self.log.node]
 
     def _submit(
         self, work: Callable[[], Awaitable[T]], instead: Callable[[], PendingResult[T]] | None = None

@@ -14,7 +14,6 @@ from app_framework._internal.concurrency.background import BackgroundTasks, loop
 from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import InvalidRowsError
 from app_framework.distribution.written.admission import Admission, Obstacle
-from app_framework.distribution.written.former_log import FormerHead, FormerLog
 from app_framework.distribution.written.local_copy import CopyState, LocalCopy, Update
 from app_framework.distribution.written.records import (
     Entry,
@@ -99,10 +98,9 @@ class LogFollower:
             if head is None or table not in head.tables:
                 await self._admission.begin_empty(table, head)
 
-    async def check_beginning(self) -> None:
+    def check_beginning(self) -> None:
         """Check that an empty log may get its first entry now."""
-        async with self._applying:
-            await self._admission.check_beginning(None, self.copy.tables)
+        self._admission.check_beginning(self.copy.tables)
 
     async def stop(self) -> None:
         """Stop after the current transaction."""
@@ -143,8 +141,6 @@ class LogFollower:
                 return False
         self.obstacles = {name: verdict.obstacle for name, verdict in verdicts.items() if verdict.obstacle}
         for name, verdict in verdicts.items():
-            if verdict.former and not verdict.obstacle and not await self._follow_former(name, verdict.former):
-                return False
             if verdict.is_discarded:
                 await self.copy.apply(Update(None, {name: _DISCARDED}, loads={name: TableRows()}), self.copy.state)
                 return False
@@ -178,17 +174,6 @@ class LogFollower:
         return {
             name: await (await read_history(self.log, head, name)).rebuild(self.copy.database) for name in sorted(names)
         }
-
-    async def _follow_former(self, name: str, head: FormerHead) -> bool:
-        state = self.copy.state
-        own = self._find_usable(name)
-        if own and own.id == head.id:
-            return True
-        log = FormerLog(self.log.store, name)
-        if own and (steps := await log.read_steps(own.number, own.id, head)) is not None:
-            return await self.copy.apply(Update(None, {name: head.state}, steps), state)
-        rows = await (await log.read_history(head)).rebuild(self.copy.database)
-        return await self.copy.apply(Update(None, {name: head.state}, loads={name: rows}), state)
 
     async def _plan(self, state: CopyState, head: Head, followed: Collection[str]) -> Update | None:
         """Return the work that brings some tables and the branches to a head; None if there is none."""

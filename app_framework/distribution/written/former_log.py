@@ -1,4 +1,4 @@
-"""The logs of release 0.7, one for each table. They are read during an upgrade, which seals them, and in backups."""
+"""The logs of release 0.7, one for each table. They are read in backups, and by the migration that seals them."""
 
 from __future__ import annotations
 
@@ -93,25 +93,18 @@ class FormerLog:
         head = read_json(FormerHead, text, "the head of a log")
         return replace(head, key=head.seal.key, id=head.seal.id) if head.seal else head
 
-    async def read_steps(self, number: int, after: str, head: FormerHead) -> list[tuple[Step, bytes]] | None:
-        """Return the steps after an entry with a number and an id; None if the log lacks it."""
-        if not head.base.number <= number <= head.number:
-            return None
-        texts = await self._view.read_values([name_entry(later) for later in range(number + 1, head.number + 1)])
+    async def read_history(self, head: FormerHead) -> TableHistory:
+        """Return the base with all entries."""
+        base = head.base
+        numbers = range(base.number + 1, head.number + 1)
+        texts = await self._view.read_values([*map(name_entry, numbers)])
         entries = [read_json(_Entry, text, "an entry of a log") for text in texts]
-        if [after, *(entry.id for entry in entries)] != [*(entry.after for entry in entries), head.id]:
-            return None
+        if [base.after, *(entry.id for entry in entries)] != [*(entry.after for entry in entries), head.id]:
+            raise EntryGoneError
         steps = []
         for entry in entries:
             data = await self._view.read_blob(Blob(entry.data, entry.number, entry.id, entry.pieces))
             steps.append((Step("change", self._table, deletes_by=entry.deletes_by), data))
-        return steps
-
-    async def read_history(self, head: FormerHead) -> TableHistory:
-        """Return the base with all entries."""
-        base = head.base
-        if (steps := await self.read_steps(base.number, base.after, head)) is None:
-            raise EntryGoneError
         rows = await self._view.read_blob(Blob("", base.number, base.id, base.pieces))
         return TableHistory(head.columns, head.key, TableRows(rows, {}, head.columns, base.size), {}, steps)
 

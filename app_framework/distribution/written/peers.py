@@ -22,9 +22,6 @@ if TYPE_CHECKING:
 SERVICE = "logs"
 APPEND = "commit"
 CATCH_UP = "follow"
-FORMER_APPEND = "append"
-"""This endpoint and the next one are those of release 0.7."""
-FORMER_CATCH_UP = "catch-up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +41,7 @@ class PeerStatus:
     node: str
     incarnation: str
     tables: Mapping[str, TableStatus]  # empty when the node stops
-    format: int = 0  # the newest format of the log that it knows; 0 for release 0.7
+    format: int  # the newest format of the log that it knows
 
 
 class Peers:
@@ -84,28 +81,13 @@ class Peers:
         """Whether this node has heard all listed nodes, or has listened for so long that the others do not run."""
         return {*self.listed} <= {self.node, *self.statuses} or loop_time_s() > self._complete_s
 
-    @property
-    def is_mostly_upgraded(self) -> bool:
-        """Whether most listed nodes are known to run a release with one log."""
-        upgraded = {self.node, *(node for node, status in self.statuses.items() if status.format and status.tables)}
-        return self.is_complete and 2 * len(upgraded.intersection(self.listed)) > len(self.listed)
-
     async def call(self, node: str, endpoint: str, data: bytes, timeout_s: float) -> list[bytes]:
         """Return the response of a node. It fails as soon as the node is silent, or has started again."""
         return await self._client.send(DataCubeId(node, SERVICE), endpoint, data, timeout_s)
 
-    def list_former(self, table: str | None = None) -> list[str]:
-        """Return the running nodes of release 0.7 that store a table, or any table."""
-        return [
-            node
-            for node, status in self.statuses.items()
-            if not status.format
-            if any(own.state != "unlisted" for name, own in status.tables.items() if table in (None, name))
-        ]
-
     def list_following(self, tables: Collection[str]) -> list[str]:
         """Return the running nodes that follow the log and store some tables. All of them follow its branches."""
-        nodes = [node for node, status in sorted(self.statuses.items()) if status.format and status.tables]
+        nodes = [node for node, status in sorted(self.statuses.items()) if status.tables]
         return [node for node in nodes if all(node in self.list_statuses(table) for table in tables)]
 
     def has_better_judge(self, node: str, tables: Collection[str]) -> bool:
@@ -124,14 +106,14 @@ class Peers:
             and any(map(has_own_columns, self.list_following(tables)))
         )
 
-    def list_appending(self, tables: Collection[str], *, is_former: bool = False) -> list[str]:
+    def list_appending(self, tables: Collection[str]) -> list[str]:
         """Return the nodes for a request, the preferred one first. In a rolling change, that has the same columns."""
         own = self.statuses[self.node].tables if self.node in self.statuses else {}
         ranks = {}
         for node, status in self.statuses.items():
             found = {name: status.tables.get(name) for name in tables or status.tables}
             stored = {name: table for name, table in found.items() if table and table.state != "unlisted"}
-            if stored and len(stored) == len(found) and is_former != bool(status.format):
+            if stored and len(stored) == len(found):
                 has_other_columns = any(
                     name in own and table.columns != own[name].columns for name, table in stored.items()
                 )

@@ -5,17 +5,15 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import loop_time_s
-from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json
-from app_framework.distribution.writing.table_write import WriteReply, read_message, write_message
-from app_framework.distribution.written.peers import APPEND, FORMER_APPEND
+from app_framework.distribution.written.peers import APPEND
 from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
@@ -42,7 +40,6 @@ class RequestSender:
 
     peers: Peers
     append_here: Callable[[LogRequest], Awaitable[LogReply]]
-    is_upgrading: Callable[[], Awaitable[bool]]  # whether nodes of release 0.7 still append to their own logs
 
     async def send(self, request: LogRequest, timeout_s: float = math.inf) -> LogReply:
         """Carry out a request once, on the first node that can append it.
@@ -59,17 +56,13 @@ class RequestSender:
             self.peers.listed[0], "no node with the table responds"
         )
         while True:
-            is_former = await self.is_upgrading()
-            if is_former and not (request.is_plain and request.branch == MASTER):
-                text = "This needs release 0.8 on all nodes. Until then, write to one table of master at a time."
-                raise WriteRefusedError(text, "CONFLICT")
-            nodes = self.peers.list_appending(request.tables, is_former=is_former)
+            nodes = self.peers.list_appending(request.tables)
             lacking = 0
             for node in nodes:
                 if (left_s := end_s - loop_time_s()) <= 0:
                     break
                 try:
-                    reply = await self._send_to(node, request, min(ATTEMPT_S + extra_s, left_s), is_former=is_former)
+                    reply = await self._send_to(node, request, min(ATTEMPT_S + extra_s, left_s))
                 except NoRespondersError:
                     continue
                 except UnclearWriteError as error:
@@ -78,7 +71,7 @@ class RequestSender:
                     if reply.lacking and (lacking := lacking + 1) < len(nodes):
                         continue
                     is_invalid = bool(reply.invalid_rows or reply.invalid_filters)
-                    is_early = not is_former and loop_time_s() < end_s - ATTEMPT_S
+                    is_early = loop_time_s() < end_s - ATTEMPT_S
                     if is_invalid and is_early and self.peers.has_better_judge(node, request.tables):
                         continue
                     reply.check(request.branch)
@@ -87,13 +80,11 @@ class RequestSender:
                 raise failure
             await asyncio.sleep(RETRY_S)
 
-    async def _send_to(self, node: str, request: LogRequest, timeout_s: float, *, is_former: bool) -> LogReply:
+    async def _send_to(self, node: str, request: LogRequest, timeout_s: float) -> LogReply:
         try:
             async with asyncio.timeout(timeout_s):
                 if node == self.peers.node:
                     return await self.append_here(request)
-                if is_former:
-                    return await self._send_to_former(node, request, timeout_s)
                 message = await REPLIES.pack(self.peers.messenger, request.write())
                 pieces = await self.peers.call(node, APPEND, message, timeout_s)
                 return read_json(LogReply, b"".join(pieces), "the reply of the appending node")
@@ -109,15 +100,3 @@ class RequestSender:
             if getattr(error, "code", "INTERNAL") in _PASSING:
                 raise UnclearWriteError(node, str(error)) from error
             raise
-
-    async def _send_to_former(self, node: str, request: LogRequest, timeout_s: float) -> LogReply:
-        write = replace(request.writes[0], request_id=request.id)
-        message = await REPLIES.pack(self.peers.messenger, write_message(write))
-        reply = read_message(WriteReply, await self.peers.call(node, FORMER_APPEND, message, timeout_s))
-        return LogReply(
-            (reply.rows,),
-            reply.versions,
-            subject=write.table,
-            invalid_rows=reply.invalid_rows,
-            invalid_filters=reply.invalid_filters,
-        )

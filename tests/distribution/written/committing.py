@@ -1,4 +1,4 @@
-"""An application with a route for `Database.commit`. Release 0.7 can run it too."""
+"""An application with a route for `Database.commit`. Earlier releases can run it too."""
 
 from fastapi import APIRouter
 

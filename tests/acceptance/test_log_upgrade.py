@@ -1,0 +1,156 @@
+"""Real nodes of earlier releases with logged tables are upgraded, and no write is lost or doubled."""
+
+import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import cycle
+
+import httpx
+import pytest
+
+from tests.acceptance.cluster import cluster, until
+from tests.acceptance.former_releases import former_af as former_af
+from tests.distribution.written import committing
+from tests.distribution.written.comparison import Comparison
+from tests.distribution.written.planning import TABLES, configure, read_total, save, write
+
+pytestmark = pytest.mark.acceptance
+
+NAMES = ("node1", "node2", "node3")
+START_S = 240.0
+ARCHIVES = ("archive", "annals")
+"""Tables whose migration takes long enough for a kill. Any table can be the first to move, so there are two."""
+ARCHIVED = 150_000
+
+
+class Member:
+    """A node as `Comparison` uses it."""
+
+    def __init__(self, node):
+        self.node = node
+        self.name = node.name
+        self.alive = True
+        self.client = httpx.Client(timeout=90, trust_env=False)
+
+    def start(self):
+        self.node.start()
+        self.await_start()
+
+    def await_start(self):
+        until(lambda: self.node.ready_file.exists() or self.node.ended, f"{self.name} is ready", self.node.log, START_S)
+        self.client.base_url = self.node.ready().url
+        self.alive = True
+
+    def upgrade(self):
+        self.alive = False
+        self.node.stop()
+        self.node.upgrade()
+
+
+def is_healthy(member):
+    with suppress(httpx.HTTPError):
+        return member.client.get("/api/cluster").json().get("health") == "healthy"
+    return False
+
+
+def await_health(nodes, member):
+    until(lambda: is_healthy(member), "a healthy cluster", nodes.describe, START_S)
+
+
+@contextmanager
+def run_members(folder, former_af, tables=TABLES):
+    """Yield a healthy cluster of an earlier release, and its members."""
+    with cluster(folder) as nodes, ExitStack() as clients:
+        members = []
+        for name in NAMES:
+            (folder / name).mkdir()
+            save(folder / name, configure(NAMES, tables) | {"cluster": {"id": "plans"}})
+            shutil.copy(committing.__file__, folder / name / "main.py")
+            peers = ("--peer", nodes["node1"].url) if members else ()
+            member = Member(nodes.start(name, "main:app", *peers, program=former_af, environ={"PYTHONPATH": ""}))
+            clients.callback(member.client.close)
+            member.await_start()
+            members.append(member)
+        await_health(nodes, members[0])
+        yield nodes, members
+
+
+@pytest.mark.parametrize("former_af", ["1df27f17"], indirect=True)
+def test_the_logs_of_the_tables_of_a_stopped_cluster_become_one_although_a_node_is_killed(tmp_path, former_af):
+    with (
+        run_members(tmp_path, former_af, [*TABLES, *ARCHIVES]) as (nodes, members),
+        closing(Comparison(1, members)) as comparison,
+    ):
+        a, b, c = members
+        for table in ARCHIVES:
+            write(a.client, [{"id": at, "amount": 1} for at in range(ARCHIVED)], table)
+        for member in members * 3:
+            comparison.write(member, "master", ["/cubes/{table}"])
+        write(a.client, [{"id": -1, "amount": 1}], "archive")
+        assert write(a.client, {"where": {"id": -1}}, "archive", "across") == 1
+        for member in members:
+            member.upgrade()
+        a.node.start()
+        b.node.start()
+        until(
+            lambda: "have moved from the log" in a.node.log() + b.node.log(), "the migration", nodes.describe, START_S
+        )
+        a.node.kill_machine()
+        assert any(f"'{table}' have moved" not in a.node.log() for table in ARCHIVES)
+        c.start()
+        a.start()
+        b.await_start()
+        await_health(nodes, a)
+        assert write(c.client, {"where": {"id": -1}}, "archive", "across") == 1
+        comparison.work(20)
+        comparison.check()
+        for table in ARCHIVES:
+            assert [read_total(member.client, table) for member in members] == [ARCHIVED] * 3
+
+
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)], ids=["the appender first", "the appender last"])
+def test_a_running_cluster_is_upgraded_node_by_node_under_writes(tmp_path, former_af, order):
+    with (
+        run_members(tmp_path, former_af) as (nodes, members),
+        closing(Comparison(1, members)) as comparison,
+        ThreadPoolExecutor(1) as threads,
+    ):
+
+        def keep_writing(is_over):
+            for member in cycle(members):
+                if is_over.is_set():
+                    return
+                if member.alive:
+                    comparison.write(member, "master")
+
+        comparison.work(12)
+        for member in (members[at] for at in order):
+            is_over = threading.Event()
+            writing = threads.submit(keep_writing, is_over)
+            try:
+                member.upgrade()
+                member.start()
+                await_health(nodes, member)
+            finally:
+                is_over.set()
+            writing.result()
+            assert member.client.delete("/database/branches/master").status_code == 400
+            comparison.work(15)
+            comparison.check(fresh=True)
+        assert comparison.seen["write"] > 10
+
+
+@pytest.mark.parametrize("former_af", ["15a6fd36"], indirect=True)
+def test_a_cluster_that_has_appended_the_deletion_of_master_recovers_when_it_is_upgraded(tmp_path, former_af):
+    with run_members(tmp_path, former_af) as (nodes, members), closing(Comparison(1, members)) as comparison:
+        a, b, c = members
+        comparison.work(15)
+        assert a.client.delete("/database/branches/master").json()["code"] == "MAYBE_WRITTEN"
+        for member in (c, b, a):
+            member.upgrade()
+            member.start()
+            comparison.write(member, "master")
+        await_health(nodes, a)
+        comparison.work(10)
+        comparison.check(fresh=True)
