@@ -143,7 +143,7 @@ class DatabaseAccess(CommitLog):
         if branch in self._core.writer.logged_branches:
             return True
         joined = self.log.membership
-        if branch in self._database.branches or joined is None:
+        if branch == MASTER or branch in self._database.branches or joined is None:
             return False
         ids = [record.branches[branch].id for record in self.log.read_records().values() if branch in record.branches]
         return any(ids) or (not ids and joined.follower.head is not None)

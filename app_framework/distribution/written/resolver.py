@@ -1,4 +1,8 @@
-"""Turns a request into the steps of an entry, in a transaction at the head of the log that is rolled back."""
+"""Turns a request into the steps of an entry, in a transaction at the head of the log that is rolled back.
+
+Every step is applied there as followers will apply it. So the checks and limits of the database refuse a request before
+it reaches the log, where it would stop all later ones.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +76,7 @@ class Resolver:
     obstacles: Callable[[], Collection[str]]  # returns the tables that do not follow the log
 
     def needs_check(self, table: str, branch: str) -> bool:
-        """Return whether other rows can refuse those of an insert, or the model can refuse a delete."""
+        """Return whether other rows can refuse those of an insert."""
         database = self.copy.database
         is_constrained = branch == MASTER and core_of(database).writer.constraints.covers(table)
         return is_constrained or bool(find_unique_references(database.tables[table], database.references))
@@ -83,36 +87,42 @@ class Resolver:
         Raises:
             UserError: it is refused.
         """
+        if request.action == "commit":
+            return self._commit(replay, head, request, changes)
+        resolution = self._draft_steps(replay, head, request, changes)
+        for draft in resolution.drafts:
+            self._apply(replay, draft)
+        return resolution
+
+    def _draft_steps(
+        self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]
+    ) -> Resolution:
         name = request.branch
+        if request.action == "replace":
+            return self._replace(replay, head, cast("Sequence[PackedRows]", changes))
         if request.action == "create":
             self._check_new_branch(replay, name)
             return Resolution([_create_branch(name, follows=request.follow)])
-        if name != MASTER and name not in head.branches:
+        if name not in head.branches:
             raise NoSuchBranchError(name)
         if request.action == "delete":
             return Resolution([Draft(Step("drop", branch=name))])
-        if request.action == "fast-forward":
-            return self._fast_forward(replay, head, request)
-        if request.action == "replace":
-            return self._replace(replay, head, cast("Sequence[PackedRows]", changes))
-        return self._commit(replay, head, request, changes)
+        return self._fast_forward(replay, head, request)
 
     def _commit(self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]) -> Resolution:
         branch = request.branch
+        if branch != MASTER and branch not in head.branches:
+            raise NoSuchBranchError(branch)
         inserted = {change.table for change in changes if not isinstance(change, Delete)}
         if branch != MASTER and head.branches[branch].follows:
             core_of(self.copy.database).writer.check_followable(branch, inserted)
-        is_checked = any(self.needs_check(change.table, branch) for change in changes)
         resolution = Resolution()
-        waiting: list[Draft] = []  # they are applied only if something needs to see them
         for change in changes:
-            if isinstance(change, Delete) and any(draft.step.table == change.table.casefold() for draft in waiting):
-                self._apply(replay, waiting)
             step, payload = self._pack(replay, head, branch, change)
             resolution.counts.append(payload.count)
             if payload.count:
                 resolution.drafts.append(Draft(step, payload))
-                waiting.append(resolution.drafts[-1])
+                self._apply(replay, resolution.drafts[-1])
         if request.new_version and not resolution.drafts:
             resolution.drafts = [
                 Draft(Step("change", table.casefold(), branch), Payload(b"", {}, 0, 0)) for table in request.tables
@@ -120,8 +130,6 @@ class Resolver:
         # The estimate only grows, so a table is measured only near its limit.
         estimated = head.add("", resolution.drafts, {}).tables
         large = [name for name in map(str.casefold, inserted) if estimated[name].size > self.bytes_max]
-        if is_checked or large:
-            self._apply(replay, waiting)
         resolution.measured = {name: self._check_size(replay, head, request, self.copy.tables[name]) for name in large}
         return resolution
 
@@ -138,12 +146,8 @@ class Resolver:
         payload = pack_delete(replay.cursor, table, rows, change.condition, filtered, is_measured=bool(head.branches))
         return Step("change", name, branch, payload.columns), payload
 
-    def _apply(self, replay: Replay, drafts: list[Draft]) -> None:
-        """Apply steps as followers will, and empty their list."""
-        for draft in drafts:
-            assert draft.payload is not None
-            apply_step(replay, self.copy.tables, draft.step, draft.payload.data)
-        drafts.clear()
+    def _apply(self, replay: Replay, draft: Draft) -> None:
+        apply_step(replay, self.copy.tables, draft.step, draft.payload.data if draft.payload else b"")
 
     def _check_size(self, replay: Replay, head: Head, request: LogRequest, table: TableSchema) -> int:
         overlays = {name: replay.open_overlay(name) for name in head.branches}
@@ -185,7 +189,6 @@ class Resolver:
         for table in (self._find_complete(head, written) for written in state.tables):
             if difference := find_difference(overlay, table):
                 drafts += self._write_difference(replay, table, difference)
-        self._check_master(replay, drafts)
         return Resolution([*drafts, Draft(Step("drop", branch=name)), _create_branch(name, follows=False)])
 
     def _find_conflict(self, head: Head, request: LogRequest, state: BranchState, written: Collection[str]) -> str:
@@ -212,7 +215,6 @@ class Resolver:
             with stage_rows(replay.cursor, table, insert, "##wanted") as wanted:
                 difference = compare_rows(table, [wanted], [quote(table.name)])
                 resolution.drafts += self._write_difference(replay, table, difference)
-        self._check_master(replay, resolution.drafts)
         return resolution
 
     def _write_difference(self, replay: Replay, table: TableSchema, difference: Difference) -> list[Draft]:
@@ -231,10 +233,6 @@ class Resolver:
             for step, payload in ((removal, removed), (Step("change", name), added))
             if payload.count
         ]
-
-    def _check_master(self, replay: Replay, drafts: Sequence[Draft]) -> None:
-        if any(self.needs_check(self.copy.tables[draft.step.table].name, MASTER) for draft in drafts):
-            self._apply(replay, [*drafts])
 
     def _find_complete(self, head: Head, name: str, columns: Collection[str] | None = None) -> TableSchema:
         """Return a table of which this node has the exact values, in some columns or in all."""

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework.database.commits.request_keys import RETAINED_S
 from app_framework.database.feeding.log_store import ALL_TABLES
+from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
 from app_framework.distribution.written.records import FORMAT, Blob, Draft, Entry, Head, Snapshot, Step, create_id
@@ -31,6 +32,8 @@ HEAD = "head"
 _KEYS_AT_ONCE = 64
 _SOURCES_MAX = 64
 _REMOVED_MAX = 100_000
+_DROP_OF_MASTER = (Step("drop", branch=MASTER),)
+"""Release 0.8 can append these steps. No node can apply them, so they were never acknowledged, and count as none."""
 
 
 class EntryGoneError(ServiceUnavailableError):
@@ -87,7 +90,7 @@ class LogView:
     async def read_entries(self, after: int, head: Head) -> list[Entry]:
         """Return the entries after a number, up to a head."""
         texts = await self.read_values([name_entry(number) for number in range(after + 1, head.number + 1)])
-        entries = [read_json(Entry, text, "an entry of the log") for text in texts]
+        entries = [_read_entry(text) for text in texts]
         if entries and [entry.id for entry in entries] != [*(entry.after for entry in entries[1:]), head.id]:
             raise EntryGoneError  # the log was restored meanwhile
         return entries
@@ -247,6 +250,11 @@ def name_outcome(request: str) -> str:
 def may_have_receipts(sources: Collection[str], source: str) -> bool:
     """Return whether a log with some `sources` may have receipts of one. It does not list more than a few."""
     return len(sources) >= _SOURCES_MAX or _hash_text(source) in sources
+
+
+def _read_entry(text: str) -> Entry:
+    entry = read_json(Entry, text, "an entry of the log")
+    return replace(entry, steps=()) if entry.steps == _DROP_OF_MASTER else entry
 
 
 def _add_sources(head: Head, receipts: Sequence[Receipt]) -> Head:
