@@ -34,6 +34,7 @@ from app_framework.database.errors import (
     DatabaseError,
     EngineLostError,
     ModelError,
+    ReadOnlyTableError,
     ResultTooLargeError,
     TooManyStreamsError,
 )
@@ -45,7 +46,7 @@ from app_framework.database.loading.widening import Widening
 from app_framework.database.model.changes import Change, Commit, OnError
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.rows import Row
-from app_framework.database.model.schema import Reference, TableSchema, is_logged
+from app_framework.database.model.schema import Reference, TableSchema, is_logged, whole_copy_of
 from app_framework.database.model.source import Source
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.history import UNCHANGED, DataView
@@ -316,11 +317,13 @@ class DatabaseCore:
         receipt: Receipt | None = None,
         new_version: bool = False,
         key: RequestKey | None = None,
+        is_sent_to_all: bool = False,
     ) -> PendingResult[Commit]:
         """Submit a commit that no source could replay, to the log or to the writer of this node.
 
         Raises:
-            ReadOnlyTableError: only its source changes one of the tables.
+            ReadOnlyTableError: only its source changes one of the tables. Or other nodes have a whole copy of it in
+                this branch, and the commit `is_sent_to_all` by nobody.
         """
         tables = [change.table for change in changes]
         if self.log is not None:
@@ -330,8 +333,21 @@ class DatabaseCore:
             seconds = timeout_s or self.limits.commit_timeout_s
             return log.submit_commit(changes, branch, receipt, new_version=new_version, timeout_s=seconds)
         self.writer.check_writable(tables, branch)
+        if branch in self.snapshots.branches and not is_sent_to_all:
+            self._check_unshared(tables, branch)
         self.written.update({*tables} & self.tables.keys() - self.writer.read_only.keys())
         return self.submit_request(CommitRequest(changes, on_error, branch, receipt, new_version, key=key), timeout_s)
+
+    def _check_unshared(self, tables: Iterable[str], branch: str) -> None:
+        """Refuse a write to a branch that would leave the other whole copies of a table without it."""
+        for name in tables:
+            if name in self.tables and whole_copy_of(self.tables[name]) and self.sources.is_shared(name):
+                raise ReadOnlyTableError(
+                    name,
+                    f"it has `copies: all`, and this write to branch {branch!r} would reach only this node. Write"
+                    f" through a cube that reads the table: POST /cubes/{{cube}}/tables/{name}/rows?branch={branch} or"
+                    f" /cubes/{{cube}}/tables/{name}/delete?branch={branch}, or `insert` and `delete` of the cube",
+                )
 
     def create_branch(
         self, name: str, base: int | None, *, follow: bool, sender: Sender | None = None
@@ -359,7 +375,8 @@ class DatabaseCore:
 
     def fast_forward(self, name: str, expected: int | None, sender: Sender | None = None) -> PendingResult[Branch]:
         """Apply a branch to master, in the log or on this node."""
-        here = partial(self.submit_commit_job, lambda cursor: self.writer.fast_forward(cursor, name, expected))
+        forward = partial(self.writer.fast_forward, name=name, expected=expected, is_shared=self.sources.is_shared)
+        here = partial(self.submit_commit_job, forward)
         return self.log.fast_forward(name, expected, sender, here) if self.log else here()
 
     def read_receipts(self, source: str) -> PendingResult[list[Receipt]]:

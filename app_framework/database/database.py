@@ -329,11 +329,11 @@ class Database:
 
         Args:
             name: the branch.
-            expected: the version that the branch must have; None for any version.
+            expected: a version of the branch, which must have no change of its own since; None for any version.
 
         Raises:
-            BranchConflictError: raised by the result if master has changed since the branch was created, or the branch
-                has another version.
+            BranchConflictError: raised by the result if the branch has changed since `expected`, or if master has
+                changed since the branch was created. For a branch that follows master, only its own rows count.
         """
         return self._core.fast_forward(name, expected)
 

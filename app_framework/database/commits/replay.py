@@ -14,6 +14,7 @@ from app_framework.database.errors import DatabaseError
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.version_columns import ID
+from app_framework.database.versions.approval import assign_records
 from app_framework.database.versions.branch_differences import (
     Difference,
     assign_difference,
@@ -127,6 +128,17 @@ class Replay:
         with stage_rows(self.cursor, table, rows, "##surplus") as surplus:
             self._remove_copies(table, surplus)
 
+    def assign_records(self, branch: str, foreign: Insert, unknown: Insert) -> None:
+        """Give one table of a following branch the records for its approval, after `assign_rows`."""
+        table = self._tables[foreign.table]
+        overlay = self.open_overlay(branch)
+        with (
+            stage_rows(self.cursor, table, foreign, "##foreign") as foreign_rows,
+            stage_rows(self.cursor, table, unknown, "##unknown") as unknown_rows,
+        ):
+            assign_records(self.cursor, overlay, table, foreign_rows, unknown_rows)
+        self._renew_branch(overlay.branch, table)
+
     def assign_rows(self, branch: str, added: Insert, removed: Insert) -> None:
         """Give one table of a branch its difference from master. See `find_difference`."""
         table = self._tables[added.table]
@@ -136,9 +148,12 @@ class Replay:
             stage_rows(self.cursor, table, removed, "##removed") as removed_rows,
         ):
             if assign_difference(self.cursor, overlay, table, Difference(added_rows, removed_rows)):
-                self._advance_branch(overlay.branch)
-                self.renewed.add(branch)
-                self.of_branches.effects.setdefault(table.name, Effect())
+                self._renew_branch(overlay.branch, table)
+
+    def _renew_branch(self, branch: Branch, table: TableSchema) -> None:
+        self._advance_branch(branch)
+        self.renewed.add(branch.name)
+        self.of_branches.effects.setdefault(table.name, Effect())
 
     def _remove_copies(self, table: TableSchema, surplus: str) -> None:
         if not has_any(self.cursor, surplus):

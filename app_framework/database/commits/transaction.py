@@ -116,9 +116,13 @@ class Transaction:
             rowids = [*self._indexes.find_rows(self._cursor, table, KeyQuery.of_batch(table, BATCH))]
         same = " AND ".join(f"{BATCH}.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
         self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} WHERE {same})"), rowids, target)  # noqa: S608
+        if isinstance(target, Overlay) and target.branch.follows:
+            target.settle_inserts(table, BATCH, rowids)
 
     def _delete_where(self, table: TableSchema, condition: Condition, target: Trunk | Overlay) -> int:
         """Remove the rows that satisfy a condition. If it names a few keys, the index finds them."""
+        if isinstance(target, Overlay) and target.branch.follows:
+            target.settle_deletes(table, condition)
         if not isinstance(condition, KeyCondition) or len(condition.keys) > FEW_KEYS or not has_rowids(table):
             return self._delete(table, condition, None, target)
         columns = condition.columns

@@ -37,9 +37,10 @@ from app_framework.database.model.changes import Change, Commit, Delete, OnError
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema, is_elsewhere, is_logged, placement_of
+from app_framework.database.versions.approval import check_conflicts, select_replaced_ids
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
 from app_framework.database.versions.history import Effect, compact, tables_with_history
-from app_framework.database.versions.receipt import Receipts
+from app_framework.database.versions.receipt import LOG_POSITION, Receipts
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import Branch, Ledger, LedgerEntries
@@ -389,45 +390,70 @@ class Writer:
 
         return self._transact(cursor, delete)
 
-    def fast_forward(self, cursor: Cursor, name: str, expected: int | None) -> Branch:
+    def fast_forward(self, cursor: Cursor, name: str, expected: int | None, is_shared: Callable[[str], bool]) -> Branch:
         """Apply the changes of a branch to master. The branch is then based on the new version, without changes.
 
+        Args:
+            cursor: the writer's cursor.
+            name: the branch.
+            expected: a version since which the branch must have no change of its own.
+            is_shared: returns whether other nodes have a copy of a table.
+
         Raises:
-            BranchConflictError: master has changed since the branch was created, or the branch is not at version
-                `expected`.
+            BranchConflictError: master has changed since a frozen branch was created, or has changed the rows of a
+                following one, or the branch has changed since `expected`.
             InvalidRowsError: master would violate a constraint of the model.
         """
 
         def forward(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
             branch = ledger.branch(name)
             newest = ledger.version()
-            if branch.follows:
-                raise BranchConflictError(name, "it follows master and cannot be applied; write its rows to master")
             if branch.base != newest:
                 reason = (
                     f"master was changed since: it is at version {newest}, and the branch is based on {branch.base}"
                 )
                 raise BranchConflictError(name, reason)
-            if expected not in (None, branch.version):
+            if expected is not None and not branch._is_unchanged_since(expected):
                 raise BranchConflictError(name, f"it is at version {branch.version}, not at {expected}")
-            if branch.version == branch.base:
+            overlay = Overlay(cursor, branch, self._tables)
+            written = sorted(overlay.written_tables & self._tables.keys())
+            if not written if branch.follows else branch.version == branch.base:
                 return branch, TransactionResult()
+            self._check_applicable(cursor, overlay, written, is_shared)
             version = self._advance(ledger, 1)
-            effects = Overlay(cursor, branch, self._tables).apply(version)
-            if logged := [table for table in effects if is_logged(self._tables[table])]:
-                raise BranchConflictError(
-                    name,
-                    f"it is not logged, or has also changed tables without a log, so no commit can apply it to table"
-                    f" {logged[0]!r} on all nodes. Export its rows with a drillthrough, and write them to master",
-                )
-            self.check_writable(effects)
+            effects = overlay.apply(version, partial(select_replaced_ids, cursor, overlay) if branch.follows else None)
             self.constraints.check(cursor, effects.keys(), version)
-            moved = Branch(name, version, version)
+            changed = ledger.advance_branch() if branch.follows else 0
+            moved = Branch(name, version, changed or version, changed)
             ledger.set_branch(moved)
-            news = CommitNews(MASTER, version, frozenset(effects)), CommitNews(name, version)
-            return moved, TransactionResult(news, effects, on_commit=partial(self._note_own_write, name, version))
+            news = CommitNews(MASTER, version, frozenset(effects)), CommitNews(name, moved.version)
+            on_commit = partial(self._note_own_write, name, moved.version)
+            return moved, TransactionResult(news, effects, renewed=[name], on_commit=on_commit)
 
         return self._transact(cursor, forward)
+
+    def _check_applicable(
+        self, cursor: Cursor, overlay: Overlay, written: Sequence[str], is_shared: Callable[[str], bool]
+    ) -> None:
+        """Refuse a branch whose changes to some tables this node cannot apply to master by itself."""
+        name = overlay.branch.name
+        if logged := [table for table in written if is_logged(self._tables[table])]:
+            raise BranchConflictError(
+                name,
+                f"it is not logged, or has also changed tables without a log, so no commit can apply it to table"
+                f" {logged[0]!r} on all nodes. Export its rows with a drillthrough, and write them to master",
+            )
+        self.check_writable(written)
+        if not overlay.branch.follows:
+            return
+        if shared := [*filter(is_shared, written)]:
+            raise BranchConflictError(
+                name,
+                f"it has changed table {shared[0]!r}, which has no log, so no commit can apply it on all nodes."
+                " Export its rows with a drillthrough, and write them to master",
+            )
+        has_log = bool(Receipts(cursor).of(LOG_POSITION))
+        check_conflicts(cursor, overlay, [self._tables[table] for table in written], has_log=has_log)
 
     def maintain(self, cursor: Cursor, idle_s: float) -> float | None:
         """Make a checkpoint and renew indexes if that is due, after some time without a job.

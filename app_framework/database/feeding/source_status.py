@@ -62,6 +62,9 @@ class CopyWarnings(Protocol):
     def list_known_branches(self) -> Collection[str]:
         """Return the branches that other nodes of a cluster with a log have, and that this node may lack."""
 
+    def is_shared(self, table: str) -> bool:
+        """Return whether other nodes should have the same rows of a table."""
+
 
 class SourceStatuses:
     """The statuses of one database. Any thread may read them.
@@ -86,6 +89,10 @@ class SourceStatuses:
     def compare_copies(self, copies: CopyWarnings) -> None:
         """Let a comparison with the tables of other nodes add its warnings to those of the sources."""
         self.copies = copies
+
+    def is_shared(self, table: str) -> bool:
+        """Return whether other nodes should have the same rows of a table."""
+        return self.copies is not None and self.copies.is_shared(table)
 
     def get(self, table: str) -> SourceStatus:
         """Return the status of a table, or an empty one if it follows nothing."""

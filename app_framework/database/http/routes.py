@@ -265,8 +265,8 @@ async def fast_forward_branch(
 ) -> Response:
     """Apply a branch to master in one commit.
 
-    This is refused if master has changed since the branch was created, or if the branch does not have the given
-    version.
+    This is refused if the branch has changed since the given version, or if master has changed since the branch was
+    created. A branch that follows master is refused only if master has changed the same rows after it.
     """
     branch = await core_of(database).fast_forward(name, body.version, Sender(principal_of(request))).wait()
     versions = {context.node_name: database.version}

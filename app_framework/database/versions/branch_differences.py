@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.model.changes import Condition
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.version_columns import FROM, ID
+from app_framework.database.versions.branches import write_equality
 from app_framework.database.versions.history import number_rows, present_rows, removed_rows, rows_at, rows_lost
 
 if TYPE_CHECKING:
@@ -49,11 +50,6 @@ def compare_rows(table: TableSchema, new: Iterable[str], old: Iterable[str]) -> 
     new_rows = _unite(table, new)
     old_rows = _unite(table, old)
     return Difference(f"({new_rows} EXCEPT ALL {old_rows})", f"({old_rows} EXCEPT ALL {new_rows})")
-
-
-def _match_columns(columns: Iterable[str], left: str, right: str) -> str:
-    """Return the condition that two aliases have equal values, where null equals null."""
-    return " AND ".join(f"{left}.{quote(name)} IS NOT DISTINCT FROM {right}.{quote(name)}" for name in columns)
 
 
 def find_difference(overlay: Overlay, table: TableSchema) -> Difference | None:
@@ -103,13 +99,13 @@ def pick_rows(table: TableSchema, rows: str, wanted: str, *, is_newest: bool = F
     Among equal rows, a following branch always hides the oldest ones, because its delete finds all that exist.
     """
     columns = table.key or [*table.columns]
-    candidates = f"(FROM {rows} AS own SEMI JOIN {wanted} AS wanted ON {_match_columns(columns, 'own', 'wanted')})"
+    candidates = f"(FROM {rows} AS own SEMI JOIN {wanted} AS wanted ON {write_equality(columns, 'own', 'wanted')})"
     if table.key:
         return candidates
     nth = f"row_number() OVER (PARTITION BY {names(columns)}) AS {quote(_NTH)}"
     order = f"ORDER BY {quote(ID)} {'DESC' if is_newest else 'ASC'}"
     nth_by_age = f"row_number() OVER (PARTITION BY {names(columns)} {order}) AS {quote(_NTH)}"
-    same = _match_columns([*columns, _NTH], "own", "wanted")
+    same = write_equality([*columns, _NTH], "own", "wanted")
     return (
         f"(FROM (SELECT *, {nth_by_age} FROM {candidates}) AS own"
         f" SEMI JOIN (SELECT *, {nth} FROM {wanted}) AS wanted ON {same})"

@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
@@ -40,6 +40,9 @@ MASTER = "master"
 GAPS_MAX = 16
 """The most ranges of ids that a scan tests. Unlike a join, they cost nothing in blocks without a hidden row."""
 
+NO_ROW = 0
+"""The id of a row that a following branch has hidden, and that stands for no row of master."""
+
 _ADDED = "+"
 _LEFT_OUT = "~"
 _FOLLOWS = ">"
@@ -59,11 +62,11 @@ class OwnRows:
         """Return those of master's rows that the branch keeps. They must have their ids."""
         if self.ids is not None and len(gaps := _write_gaps(self.ids)) <= GAPS_MAX:
             return f"(FROM {rows} WHERE {quote(ID)} IS NULL OR {' OR '.join(gaps)})"
-        return _match(rows, "ANTI", self.hidden, self.columns)
+        return match_rows(rows, "ANTI", self.hidden, self.columns)
 
     def intersect(self, rows: str) -> str:
         """Return those of master's rows that the branch leaves out. They must have their ids."""
-        return _match(rows, "SEMI", self.hidden, self.columns)
+        return match_rows(rows, "SEMI", self.hidden, self.columns)
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,24 +187,50 @@ class Overlay:
         `rowids` are those of master's present rows that satisfy the condition, if an index has found them.
         """
         base = self.branch.base
-        present = present_rows(table)
-        sought = condition
-        if rowids is not None:
-            sought = Condition(f"rowid IN (SELECT unnest(CAST('{[*rowids]}' AS BIGINT[])))")
-            present = f"(FROM {present} WHERE {sought.sql} OFFSET 0)"
+        sought = condition if rowids is None else _match_rowids(rowids)
         number_rows(self._cursor, table, present_rows(table), sought)
         lost = Condition(f"{quote(TO)} > {base} AND ({condition.sql})", condition.parameters)
         number_rows(self._cursor, table, removed_rows(table), lost)
-        remaining = self._select_remaining_rows(table, present)
+        remaining = self._select_remaining_rows(table, _select_present(table, rowids))
         bound = tuple(condition.parameters)
         where = f"AS {quote(table.name)} WHERE {condition.sql}"
         hide = f"INSERT INTO {self._left_out(table)} BY NAME"
         columns = self._list_left_out_columns(table)
         left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {remaining} {where}", bound)
         if self.branch.follows and table.key:  # master may have these keys by now, or get them later
-            own = _match(self._added(table), "ANTI", self._left_out(table), table.key)
-            self._cursor.execute(f"{hide} SELECT * FROM {own} {where}", bound)
+            own = match_rows(self._added(table), "ANTI", self._left_out(table), table.key)
+            self._cursor.execute(f"{hide} SELECT *, {NO_ROW} AS {quote(ID)} FROM {own} {where}", bound)
         return left_out + self._cursor.count(f"DELETE FROM {self._added(table)} {where}", bound)
+
+    def settle_deletes(self, table: TableSchema, condition: Condition) -> None:
+        """Before a following branch deletes rows of its own, end their conflicts if master has deleted them too."""
+        left_out = self._left_out(table)
+        own = f"(FROM {self._added(table)} AS {quote(table.name)} WHERE {condition.sql})"
+        bound = tuple(condition.parameters)
+        if not self._cursor.rows(f"SELECT 1 FROM {own} LIMIT 1", bound):
+            return
+        same = write_equality(table.key or table.columns, "own", "hidden")
+        remaining = write_equality(table.key or [ID], "present", "hidden")
+        self._cursor.execute(
+            f"UPDATE {left_out} AS hidden SET {quote(ID)} = {NO_ROW} WHERE EXISTS (FROM {own} AS own WHERE {same})"
+            f" AND NOT EXISTS (FROM {present_rows(table)} AS present WHERE {remaining})",
+            bound,
+        )
+
+    def settle_inserts(self, table: TableSchema, batch: str, rowids: Sequence[int] | None) -> None:
+        """After a following branch has hidden the keys of a batch, end the conflicts of the rows that equal master's.
+
+        `rowids` are those of master's rows with these keys, if an index has found them.
+        """
+        same = write_equality(table.columns, "present", "new")
+        equal = f"(FROM {_select_present(table, rowids)} AS present SEMI JOIN {batch} AS new ON {same})"
+        if rowids == [] or not self._cursor.rows(f"SELECT 1 FROM {equal} LIMIT 1"):
+            return
+        left_out = self._left_out(table)
+        key = names(table.key)
+        self._cursor.execute(f"DELETE FROM {left_out} WHERE ({key}) IN (SELECT {key} FROM {equal})")
+        columns = self._list_left_out_columns(table)
+        self._cursor.execute(f"INSERT INTO {left_out} BY NAME SELECT {columns} FROM {equal}")
 
     def insert_rows(self, table: TableSchema, batch: str) -> int:
         """Add the rows of a batch in their order, and return their number."""
@@ -213,8 +242,12 @@ class Overlay:
         """Add rows, in their order."""
         self._cursor.append(self._added(table), [*table.columns], rows)
 
-    def apply(self, version: int) -> dict[str, Effect]:
+    def apply(self, version: int, select_ids: Callable[[TableSchema], str] | None = None) -> dict[str, Effect]:
         """Apply the changes of the branch to master, as part of its new version. The branch is empty afterwards.
+
+        Args:
+            version: the new version.
+            select_ids: returns the SQL for the ids of the rows that master gives up; by default the stored ones.
 
         Returns:
             the changes of each table.
@@ -223,7 +256,8 @@ class Overlay:
         for name in sorted(self._written & self._tables.keys()):
             table = self._tables[name]
             columns = names(table.columns)
-            chosen = f"{quote(ID)} IN (SELECT {quote(ID)} FROM {self._left_out(table)})"
+            ids = select_ids(table) if select_ids else self._left_out(table)
+            chosen = f"{quote(ID)} IN (SELECT {quote(ID)} FROM {ids})"
             removed = remove_rows(self._cursor, table, chosen, (), version, inserted=False)
             # Rows keep their order without ORDER BY rowid, which would sort by a column with this name.
             added = self._cursor.count(
@@ -263,7 +297,7 @@ class Overlay:
         hidden = self._left_out(table)
         if keys is None:
             return own
-        numbered = f"SELECT {quote(ID)} FROM {hidden} WHERE {quote(ID)} IS NOT NULL LIMIT {IDS_MAX + 1}"
+        numbered = f"SELECT {quote(ID)} FROM {hidden} WHERE {quote(ID)} > {NO_ROW} LIMIT {IDS_MAX + 1}"
         stored = keys.find_stored_ids(self.branch, table.name, partial(self._cursor.rows, numbered))
         if ID in own.columns:
             return replace(own, ids=stored)
@@ -272,7 +306,7 @@ class Overlay:
             rows = present_rows(table) if changed <= self.branch.base else rows_at(table, self.branch.base, ID, FROM)
             rows = rows if since is None else f"(FROM {rows} WHERE {quote(FROM)} > {since})"
             rows = own.intersect(rows)
-            rows = _match(rows, "ANTI", self._left_out(table), [ID]) if stored is None else rows
+            rows = match_rows(rows, "ANTI", self._left_out(table), [ID]) if stored is None else rows
             found = self._cursor.rows(f"SELECT {quote(ID)} FROM {rows} LIMIT {2 * IDS_MAX + 1}")
             return [row for row in found if row[0] not in (stored or ())]
 
@@ -350,10 +384,26 @@ def _write_gaps(ids: frozenset[int]) -> list[str]:
     return [*inner, f"{quote(ID)} > {ends[-1]}"]
 
 
-def _match(rows: str, join: Literal["SEMI", "ANTI"], hidden: str, columns: Sequence[str]) -> str:
+def match_rows(rows: str, join: Literal["SEMI", "ANTI"], hidden: str, columns: Sequence[str]) -> str:
     """Return the rows that equal a hidden row in some columns, or the others, as SQL."""
     same = " AND ".join(f"left_out.{quote(column)} = base.{quote(column)}" for column in columns)
     return f"(FROM {rows} AS base {join} JOIN {hidden} AS left_out ON {same})"
+
+
+def write_equality(columns: Iterable[str], left: str, right: str) -> str:
+    """Return the condition that two aliases have equal values, where null equals null."""
+    return " AND ".join(f"{left}.{quote(name)} IS NOT DISTINCT FROM {right}.{quote(name)}" for name in columns)
+
+
+def _match_rowids(rowids: Sequence[int]) -> Condition:
+    return Condition(f"rowid IN (SELECT unnest(CAST('{[*rowids]}' AS BIGINT[])))")
+
+
+def _select_present(table: TableSchema, rowids: Sequence[int] | None) -> str:
+    """Return the present rows of master with some rowids, or all of them, as SQL."""
+    if rowids is None:
+        return present_rows(table)
+    return f"(FROM {present_rows(table)} WHERE {_match_rowids(rowids).sql} OFFSET 0)"
 
 
 def _select_stored(table: TableSchema, batch: str) -> str:

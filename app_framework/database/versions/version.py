@@ -46,6 +46,10 @@ class Branch:
         """Return the branch as it is while master has a version."""
         return replace(self, base=master, version=max(self._changed, master)) if self.follows else self
 
+    def _is_unchanged_since(self, version: int) -> bool:
+        """Return whether the branch has had a version, and no change of its own since."""
+        return (self._changed or self.version) <= version <= self.version
+
     def _list_states(self, retained: tuple[int, ...]) -> dict[int, Branch]:
         """Return the states that can be read while master keeps some versions, by version, newest last."""
         return {state.version: state for state in map(self._rebase, retained)}

@@ -148,6 +148,10 @@ class CopyComparison:
         names = {name for record in others for name, own in record.branches.items() if not (own.id and is_current)}
         return names - self._holds.keys()
 
+    def is_shared(self, table: str) -> bool:
+        """Return whether other nodes should have the same rows of a table."""
+        return table in self.tables and not self._is_alone
+
     def list_unaware(self, branch: str) -> list[str]:
         """Return the nodes whose records lack a logged branch of this node."""
         if (id_ := self._core.writer.logged_branches.get(branch)) is None:
@@ -174,6 +178,10 @@ class CopyComparison:
         """The records by node. That of this node may be newer than the stored one."""
         found = self.read_others()
         return {**found, self.node: own[1]} if (own := self._own) else found
+
+    @property
+    def _is_alone(self) -> bool:
+        return self.listed | self.records.keys() <= {self.node}
 
     @property
     def is_ready(self) -> bool:
@@ -241,7 +249,7 @@ class CopyComparison:
         """Return the tables with rows on this node that have not been compared with those of another one."""
         own = self._own
         records = self.records
-        if self.listed | records.keys() <= {self.node}:
+        if self._is_alone:
             return ()
         if branch != MASTER:
             state = self.database.branches.get(branch)

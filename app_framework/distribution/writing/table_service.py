@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator
 from contextlib import ExitStack, aclosing, contextmanager
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -80,7 +81,7 @@ class TableService:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
         is_copied = write.branch != MASTER and self.database.tables[write.table].parts
         core = core_of(self.database)
-        submit = core.submit_copy if is_copied else core.submit_write
+        submit = core.submit_copy if is_copied else partial(core.submit_write, is_sent_to_all=True)
         timeout_s = min(timeout_s, self.database.limits.commit_timeout_s)
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")

@@ -9,6 +9,7 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.model.quoting import quote
+from app_framework.database.versions.approval import select_records
 from app_framework.database.versions.branch_differences import Difference, find_difference
 from app_framework.distribution.written.payloads import measure_rows, pack_rows, unpack_change
 from app_framework.distribution.written.records import BranchState, Columns, Payload, Step
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
     from app_framework.database.model.schema import TableSchema
     from app_framework.database.versions.branches import Overlay
 
+_RECORDS = "{}/records"
+"""Names the result of `select_records` among the branches of a table. Release 0.8 ignores it, and writes none."""
+
 
 @dataclass(frozen=True, slots=True)
 class TableRows:
@@ -29,6 +33,10 @@ class TableRows:
     branches: Mapping[str, tuple[bytes, bytes]] = field(default_factory=dict)  # a `Difference` for some ids
     columns: Columns = field(default_factory=dict)  # those with a value
     size: int = 0
+
+    def find_records(self, id_: str) -> tuple[bytes, bytes] | None:
+        """Return the result of `select_records` for a following branch, if it is stored."""
+        return self.branches.get(_RECORDS.format(id_))
 
     def pack(self) -> Payload:
         """Return a line of JSON, followed by the streams."""
@@ -69,16 +77,24 @@ def export_table(
         if added.count or removed.count:
             branches[id_] = added.data, removed.data
             payloads += [added, removed]
+        if overlays[id_].branch.follows:
+            foreign, unknown = (pack(cursor, table, rows) for rows in select_records(overlays[id_], table))
+            if foreign.count or (table.key and removed.count):
+                branches[_RECORDS.format(id_)] = foreign.data, unknown.data
+                payloads += [] if table.key else [foreign]  # with a key, these rows are among the removed ones
     columns = {name: kind for payload in payloads for name, kind in payload.columns.items()}
     return TableRows(master.data, branches, columns, sum(payload.size for payload in payloads))
 
 
 def measure_table(cursor: Cursor, table: TableSchema, overlays: Mapping[str, Overlay]) -> dict[str, int]:
     """Return the size of the rows that each branch stores in a snapshot."""
-    return {
-        key: measure_rows(cursor, table, difference.added) + measure_rows(cursor, table, difference.removed)
-        for key, difference in list_differences(table, overlays)
-    }
+    sizes = {}
+    for key, difference in list_differences(table, overlays):
+        stored = [difference.added, difference.removed]
+        if overlays[key].branch.follows and not table.key:
+            stored.append(select_records(overlays[key], table)[0])
+        sizes[key] = sum(measure_rows(cursor, table, rows) for rows in stored)
+    return sizes
 
 
 def load_master(replay: Replay, table: TableSchema, rows: TableRows) -> None:
@@ -91,6 +107,8 @@ def load_branches(replay: Replay, table: TableSchema, rows: TableRows, branches:
     for name, state in branches.items():
         added, removed = rows.branches.get(state.id, (b"", b""))
         replay.assign_rows(name, _unpack_rows(table, added), _unpack_rows(table, removed))
+        if records := rows.find_records(state.id):
+            replay.assign_records(name, *(_unpack_rows(table, data) for data in records))
 
 
 def apply_step(replay: Replay, tables: Mapping[str, TableSchema], step: Step, data: bytes) -> None:

@@ -61,7 +61,5 @@ def test_what_cannot_follow_is_refused() -> None:
         database.create_branch("live", follow=True).result()
         with pytest.raises(BranchConflictError, match="could add a second row"):
             database.commit([Insert("stock", [{"item": "a", "n": 1}])], branch="live")
-        with pytest.raises(BranchConflictError, match="cannot be applied"):
-            database.fast_forward("live").result()
         with pytest.raises(BranchConflictError, match="choose one"):
             database.create_branch("both", database.version, follow=True).result()

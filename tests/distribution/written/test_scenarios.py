@@ -2,6 +2,8 @@
 
 import pytest
 
+from app_framework.database import Database, Insert
+from app_framework.database.errors import ReadOnlyTableError
 from tests.distribution.written.committing import app
 from tests.distribution.written.planning import configure, read_total, save, send, write
 
@@ -56,6 +58,29 @@ def test_a_rebuilt_scenario_is_marked_only_where_it_lacks_rows_of_a_table_withou
     assert "outdated on c" in a.client.get("/api/cluster").text
     c.client.delete("/cubes/plans/branches/offer").raise_for_status()
     distribution.until(lambda: a.client.get("/api/cluster").json()["health"] == "healthy", "10s")
+
+
+def test_a_write_to_a_scenario_that_would_stay_on_one_node_is_refused(distribution, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "rates.csv").write_text("id,tag,amount\n1,x,1\n")
+    settings = configure(tables=["plans", "rates", "events"])
+    settings["database"]["tables"]["rates"]["source"] = {"csv": "rates.csv"}
+    del settings["distribution"]["placement"]["events"]
+    save(tmp_path, settings)
+    a, b, _ = nodes = distribution.cluster(app)
+    assert (create(a, "close"), create(a, "offer", follow=True)) == (False, True)
+    row = [{"id": 2, "amount": 20}]
+    for table, branch, total in (("rates", "offer", 21), ("plans", "close", 20)):
+        for action, body in (("rows", row), ("delete", {"where": {}})):
+            refused = b.client.post(f"/database/tables/{table}/{action}?branch={branch}", json=body)
+            assert (refused.status_code, f"/cubes/{{cube}}/tables/{table}/{action}" in refused.text) == (409, True)
+        with pytest.raises(ReadOnlyTableError, match="only this node"):
+            b[Database].submit_commit([Insert(table, row)], branch=branch)
+        write(b.client, row, table, params={"branch": branch})
+        assert [read_total(node.client, table, branch=branch) for node in nodes] == [total] * 3
+    create(a, "visits", follow=True)
+    write(b.client, row, "events", params={"branch": "visits"})
+    assert "'events', which has no log" in a.client.post("/database/branches/visits/fast-forward", json={}).text
 
 
 def test_a_node_without_a_scenario_that_is_not_logged_forwards_or_marks(start, distribution):

@@ -1,0 +1,145 @@
+"""The approval of a following branch: its conflicts with master, and the changes that master gets.
+
+Such a branch stores each row of master that it has replaced or deleted, as it was then. With a key, a conflict is a
+key for which master has other values now, so all copies of a table agree on it. Without a key, it is a *lost* row: one
+that the branch hides and master no longer has.
+"""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import BranchConflictError
+from app_framework.database.model.changes import Condition
+from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.version_columns import ID
+from app_framework.database.versions.branch_differences import Difference, has_any, pick_rows
+from app_framework.database.versions.branches import NO_ROW, match_rows
+from app_framework.database.versions.history import number_rows, present_rows
+from app_framework.database.versions.version import META
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.model.schema import TableSchema
+    from app_framework.database.versions.branches import Overlay
+
+NAMED_MAX = 10
+"""The most rows of one table that a refusal names."""
+VALUE_CHARS_MAX = 40
+_ID = quote(ID)
+_NEW_ID = f"nextval('{META}.rows')"
+_HINT = (
+    "To settle a row, write it to the branch as master has it, or write it and delete it if master has none. Then"
+    " change it again"
+)
+
+
+def check_conflicts(cursor: Cursor, overlay: Overlay, tables: Iterable[TableSchema], *, has_log: bool) -> None:
+    """Refuse a following branch whose changes to some tables would overwrite later ones of master.
+
+    Args:
+        cursor: the cursor of a transaction.
+        overlay: the rows of the branch.
+        tables: tables to which it has written.
+        has_log: whether the database has ever followed a log. Only then a stored row without an id may be master's.
+
+    Raises:
+        BranchConflictError: it names the rows.
+    """
+    reasons = []
+    for table in tables:
+        if not table.key:
+            if lost := _name_rows(cursor, table, _select_lost(overlay, table)):
+                reasons.append(f"master no longer has rows that it has deleted, {lost}")
+            continue
+        changed = _select_changed_keys(overlay, table)
+        if has_log:
+            unknown = _select_unknown(overlay, table)
+            changed = match_rows(changed, "ANTI", unknown, table.key)
+            if keys := _name_rows(cursor, table, unknown):
+                reasons.append(f"release 0.8 has not recorded whether master has changed its rows {keys}")
+        if keys := _name_rows(cursor, table, changed):
+            reasons.append(f"master has changed rows after the branch has changed them, {keys}")
+    if reasons:
+        raise BranchConflictError(overlay.branch.name, f"{'; '.join(reasons)}. {_HINT}")
+
+
+def find_changes(overlay: Overlay, table: TableSchema) -> Difference:
+    """Return the rows that a following branch adds to master, and the present rows that it removes."""
+    own = overlay._describe_own_rows(table)
+    return Difference(own.added, own.intersect(present_rows(table)))
+
+
+def select_replaced_ids(cursor: Cursor, overlay: Overlay, table: TableSchema) -> str:
+    """Return the ids of the rows that master gives up for a following branch without conflicts, as SQL.
+
+    Of equal rows, those are the newest ones, as in a log, which knows only values.
+    """
+    removed = find_changes(overlay, table).removed
+    if table.key:
+        keys = f"({names(table.key)}) IN (SELECT {names(table.key)} FROM {overlay._left_out(table)})"
+        number_rows(cursor, table, present_rows(table), Condition(keys))
+        return f"(SELECT {_ID} FROM {removed})"
+    return f"(SELECT {_ID} FROM {pick_rows(table, present_rows(table), removed, is_newest=True)})"
+
+
+def select_records(overlay: Overlay, table: TableSchema) -> tuple[str, str]:
+    """Return what `check_conflicts` needs beside the difference of a following branch, as SQL without row ids.
+
+    Returns:
+        the hidden rows that are not master's: with a key the branch's own, and otherwise the lost ones. Then those of
+        which that is unknown.
+    """
+    left_out = overlay._left_out(table)
+    if table.key:
+        return f"(FROM {left_out} WHERE {_ID} = {NO_ROW})", _select_unknown(overlay, table)
+    return _select_lost(overlay, table), f"(FROM {left_out} LIMIT 0)"
+
+
+def assign_records(cursor: Cursor, overlay: Overlay, table: TableSchema, foreign: str, unknown: str) -> None:
+    """Give a branch a result of `select_records`, after its difference. Master's rows get ids that no row has."""
+    overlay.prepare(table)
+    left_out = overlay._left_out(table)
+    if not table.key:
+        cursor.execute(f"INSERT INTO {left_out} BY NAME SELECT *, {_NEW_ID} AS {_ID} FROM {foreign}")
+        return
+    key = names(table.key)
+    cursor.execute(f"UPDATE {left_out} SET {_ID} = {NO_ROW} WHERE ({key}) IN (SELECT {key} FROM {foreign})")
+    others = f"(SELECT {key} FROM {left_out} WHERE {_ID} IS NULL EXCEPT SELECT {key} FROM {unknown})"
+    cursor.execute(f"UPDATE {left_out} SET {_ID} = {_NEW_ID} WHERE ({key}) IN {others}")
+
+
+def _select_lost(overlay: Overlay, table: TableSchema) -> str:
+    return match_rows(f"(FROM {overlay._left_out(table)} WHERE {_ID} > {NO_ROW})", "ANTI", present_rows(table), [ID])
+
+
+def _select_unknown(overlay: Overlay, table: TableSchema) -> str:
+    return f"(FROM {overlay._left_out(table)} WHERE {_ID} IS NULL)"
+
+
+def _select_changed_keys(overlay: Overlay, table: TableSchema) -> str:
+    columns = names(table.columns)
+    then = f"SELECT {columns} FROM {overlay._left_out(table)} WHERE {_ID} > {NO_ROW}"
+    now = f"SELECT {columns} FROM {find_changes(overlay, table).removed}"
+    return f"(SELECT DISTINCT {names(table.key)} FROM (({then} EXCEPT {now}) UNION ALL ({now} EXCEPT {then})))"
+
+
+def _name_rows(cursor: Cursor, table: TableSchema, rows: str) -> str:
+    """Return the keys of the first rows, or all their values, with the number of the others; empty without rows."""
+    if not has_any(cursor, rows):
+        return ""
+    columns = table.key or [*table.columns]
+    texts = ", ".join(f"left(CAST(named.{quote(name)} AS VARCHAR), {VALUE_CHARS_MAX + 1})" for name in columns)
+    order = ", ".join(f"named.{quote(name)}" for name in columns)
+    found = cursor.rows(f"SELECT {texts} FROM {rows} AS named ORDER BY {order} LIMIT {NAMED_MAX}")
+    listed = ", ".join(f"({', '.join(map(_show_value, row))})" for row in found)
+    more = cursor.count(f"SELECT count(*) FROM {rows}") - len(found)
+    return f"in table {table.name!r} with ({', '.join(columns)}) = {listed}{f' and {more:,} more' if more else ''}"
+
+
+def _show_value(text: object) -> str:
+    shown = "null" if text is None else str(text)
+    return shown if len(shown) <= VALUE_CHARS_MAX else f"{shown[:VALUE_CHARS_MAX]}…"
