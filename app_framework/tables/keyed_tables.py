@@ -236,15 +236,18 @@ class KeyedTables(WaitingStorage):
     async def _supervise(self) -> None:
         """Measure the tables of this node. On the leader, also improve the placement of all tables."""
         loop = asyncio.get_running_loop()
-        began_s = loop.time()
+        connected_s = loop.time()
         while True:
             await self._nodes.measure(self._owned.measure)
             partitions = (partition for table in self.records.values() for partition in table.partitions)
             self._nodes.report_missing(node for partition in partitions for node, _ in partition.active)
             self._report_refusals(loop.time())
-            if not self._nodes.leads():
-                began_s = loop.time()
-            elif loop.time() - began_s > SILENCE_S:  # a new leader first hears of everybody that is alive
+            leads = self._nodes.leads()
+            if not leads and 2 * len(self._nodes.silent()) >= len(self._nodes.members()):
+                connected_s = loop.time()  # it may be cut off, so the silence of others means nothing
+            # A leader must first have heard everybody that is alive. The time before its election counts.
+            listening_s = loop.time() - max(connected_s, self._nodes.beacon.listening_since_s)
+            if leads and listening_s > SILENCE_S:
                 for record in tuple(self.records.values()):
                     try:
                         await self._engine_of(record).place(record)
