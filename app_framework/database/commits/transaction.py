@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.commits.key_index import KeyIndexes, KeyQuery, has_rowids
-from app_framework.database.commits.request import CheckedRows, find_key_places
+from app_framework.database.commits.merging import FEW_CHANGES, ChangeMerger
+from app_framework.database.commits.request import CheckedRows, check_few_rows, find_key_places
 from app_framework.database.commits.staging import BATCH, Staging, explain_unreadable, find_unique_references
 from app_framework.database.errors import DatabaseError, EngineError
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
@@ -48,6 +50,26 @@ class Transaction:
         self._references = references
         self._indexes = indexes
         self._collected: dict[str, dict[object, tuple[Bound, ...]]] = {}  # each row ends with its version
+
+    def apply_all(
+        self, changes: Sequence[Change | CheckedRows], target: Trunk | Overlay, rejected_max: int | None
+    ) -> tuple[int, ...]:
+        """Apply the changes of a commit, and return the number of rows that each added or removed."""
+        apply = partial(self.apply, target=target, rejected_max=rejected_max)
+        if len(changes) <= FEW_CHANGES:
+            return tuple(map(apply, changes))
+
+        def select_rows(table: TableSchema) -> str:
+            self.widened += target.prepare(table)
+            self.flush()
+            return target.source(table)
+
+        # The caller has not checked the inserts if they have many rows together.
+        checked = [
+            check_few_rows(self._tables, [change])[0] if isinstance(change, Insert) else change for change in changes
+        ]
+        merger = ChangeMerger[Change](self._cursor, self._tables, self._references, select_rows, apply)
+        return tuple(merger.apply(checked))
 
     def apply(self, change: Change | CheckedRows, target: Trunk | Overlay, rejected_max: int | None) -> int:
         """Apply one change, and return the number of rows that it added or removed."""

@@ -529,7 +529,7 @@ class Writer:
                 request.branch, {change.table for change in changes if not isinstance(change, Delete)}
             )
         rejected_max = self._rejects.rows_max if self._rejects and request.on_error == "reject" else None
-        rows = tuple(transaction.apply(change, target, rejected_max) for change in changes)
+        rows = transaction.apply_all(changes, target, rejected_max)
         receipts = [*request.record_rejects(transaction.rejected, version)] if request.record_rejects else []
         is_forced = request.new_version or bool(receipts)
         changed = frozenset(change.table for change, count in zip(changes, rows, strict=True) if count or is_forced)

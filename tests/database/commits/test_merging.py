@@ -1,0 +1,111 @@
+"""A commit of many small changes has the result of these changes one by one, with few statements."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+
+from app_framework.database import Condition, Database, Delete, Insert, InvalidRowsError, Table
+from app_framework.database.engine.duckdb import Cursor
+from app_framework.olap import delete_where
+
+COLUMNS = {"id": "bigint", "day": "date", "tag": "text", "amount": "decimal(9,2)"}
+TABLES = [
+    Table("plans", columns=COLUMNS, key=("id",)),
+    Table("days", columns=COLUMNS, key=("day", "id")),
+    Table("events", columns=COLUMNS),
+]
+DAYS = ["2025-01-01", "2025-01-02"]
+
+
+def open_database(**options):
+    return Database.open(tables=TABLES, inline=True, **options)
+
+
+def read_rows(database, table, branch="master"):
+    def read(cursor):
+        return database.read(
+            cursor, lambda view: cursor.rows(f"FROM {view.sources.get(table) or table}"), branch=branch
+        )
+
+    return Counter(database.submit_job(read).result())
+
+
+def draw_row(draw, id_):
+    return {"id": id_, "day": draw.choice(DAYS), "tag": draw.choice(["x", "y", None]), "amount": draw.randrange(3)}
+
+
+def draw_change(draw, table):
+    if draw.random() < 0.6:
+        return Insert(table.name, [draw_row(draw, id_) for id_ in draw.sample(range(12), draw.randrange(4))])
+    filters = [
+        {"id": draw.randrange(12)},
+        {"id": [draw.randrange(12), None, 2**70], "day": draw.choice(DAYS)},
+        {"id": draw.sample(range(12), 2), "day": DAYS},
+        {"id": []},
+        {"tag": draw.choice(["x", None]), "amount": {"from": 2}},
+    ]
+    if draw.random() < 0.03:
+        return Delete(table.name, Condition("amount > (SELECT avg(amount) FROM events)"))
+    return delete_where(table, {} if draw.random() < 0.03 else draw.choice(filters))
+
+
+@pytest.mark.parametrize("branch", ["master", "frozen", "following"])
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(0, marks=pytest.mark.slow), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 6))],
+)
+def test_merged_changes_have_the_counts_and_the_rows_of_single_ones(seed, branch):
+    draw = Random(f"{seed} {branch}")
+    with open_database() as merged, open_database() as single:
+
+        def fill_master():
+            rows = [draw_row(draw, id_) for id_ in draw.sample(range(12), 9)]
+            for database in (merged, single):
+                database.commit([Insert(table.name, rows) for table in TABLES])
+
+        fill_master()
+        for database in (merged, single):
+            database.create_branch("frozen").result()
+            database.create_branch("following", follow=True).result()
+        for _ in range(2):
+            changes = [draw_change(draw, draw.choice([*merged.tables.values()])) for _ in range(50)]
+            counts = tuple(single.commit([change], branch=branch).rows[0] for change in changes)
+            assert merged.commit(changes, branch=branch).rows == counts
+            for _ in range(2):  # a following branch also hides keys that master gets later
+                for table in TABLES:
+                    assert read_rows(merged, table.name, branch) == read_rows(single, table.name, branch)
+                fill_master()
+
+
+def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch):
+    statements = Counter()
+    with open_database() as database:
+        plans = database.tables["plans"]
+        changes = []
+        for id_ in range(100):
+            changes += [Insert("plans", [{"id": id_}]), delete_where(plans, {"id": id_ - 1})]
+        for name in ("execute", "rows", "count", "append"):
+            monkeypatch.setattr(Cursor, name, count_calls(getattr(Cursor, name), statements))
+        assert database.commit(changes).rows == (1, 0, *[1] * 198)
+        assert statements.total() < 100
+        assert database.query("SELECT id FROM plans") == [(99,)]
+
+
+def count_calls(method, calls):
+    def call(*arguments, **options):
+        calls[method.__name__] += 1
+        return method(*arguments, **options)
+
+    return call
+
+
+@pytest.mark.slow
+def test_an_invalid_row_among_many_changes_is_named_by_its_place_in_its_insert():
+    valid = [Insert("plans", [{"id": id_, "tag": f"tag {id_}"}]) for id_ in range(20)]
+    with open_database(references=["events.tag -> plans.tag"]) as database:
+        for row in ({"id": "x"}, {"id": 21, "tag": "tag 3"}):
+            with pytest.raises(InvalidRowsError) as refusal:
+                database.commit([*valid, Insert("plans", [{"id": 20}, row]), *valid])
+            assert [problem.row for problem in refusal.value.problems] == [2]
+        assert database.query("FROM plans") == []
