@@ -289,6 +289,11 @@ class NoSuchBranchError(NoSuchNameError):
     kind = "branch"
     field = "branch"
 
+    def __str__(self) -> str:
+        if self.name == "master":
+            return "Branch 'master' cannot be deleted or fast-forwarded. Name another branch."
+        return super().__str__()
+
 
 @dataclass(eq=False)
 class BranchConflictError(UserError):

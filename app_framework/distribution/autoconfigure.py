@@ -11,6 +11,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import KW_ONLY, dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
@@ -427,12 +428,20 @@ async def open_distribution(
         distribution._followed = _list_followed(environment) if properties.placement else {}
         distribution._unsourced = {name for name, table in tables.items() if table.source is None}
         distribution._log_store = log_store
+        distribution._set_readiness = partial(_set_readiness, context)
         distribution._local_tables = properties.local_tables
         if environment.contains("olap.max-rows"):  # its default must not undo a larger `distribution.limits.rows`
             distribution._answer_rows_max = environment.bind(OlapProperties).olap.max_rows
         yield distribution
     finally:
         await store.close()
+
+
+def _set_readiness(context: ApplicationContext, refusal: str) -> None:
+    if refusal:
+        context.availability.readiness.refuse(refusal, owner="distribution")
+    else:
+        context.availability.readiness.accept(owner="distribution")
 
 
 def connect_distribution(

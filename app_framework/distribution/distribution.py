@@ -128,6 +128,7 @@ class Distribution(CubeSource):
         self._followed: Mapping[str, FollowedSource] = {}  # by table
         self._unsourced: Collection[str] = ()  # the tables that have only written rows
         self._log_store: LogStore | None = None  # None without keyed tables
+        self._set_readiness: Callable[[str], None] = lambda _: None  # see `ClusterLog`
         self._answer_rows_max: int | None = None  # `olap.max-rows`, if it is set
         self._local_tables: Sequence[str] = ()  # those of `distribution.local-tables`
         self._shared: SharedTables | None = None  # None without placement
@@ -503,7 +504,14 @@ class Distribution(CubeSource):
         assert self._messengers is not None, "the start reports it"
         messenger = self._messengers.get("")
         log = ClusterLog(
-            self.node, database, self._log_store, messenger, self._guard, self.limits, comparison.read_others
+            self.node,
+            database,
+            self._log_store,
+            messenger,
+            self._guard,
+            self.limits,
+            comparison.read_others,
+            self._set_readiness,
         )
         from_files = core_of(database).file_sources.keys() - self._followed
         can_freeze = all(

@@ -1,25 +1,30 @@
-"""Appends requests in their order. Small inserts that are waiting share an entry."""
+"""Appends requests in their order. Small inserts that are waiting share an entry.
+
+The queue waits only for the store and for this node's database. Replies wait for the other nodes, outside of the queue.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from app_framework._internal.concurrency.background import loop_time_s
+from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
+from app_framework.database.commits.merging import FEW_CHANGES
 from app_framework.database.commits.request import CheckedRows, check_few_rows
 from app_framework.database.commits.request_keys import KeyReusedError, RequestKey
-from app_framework.database.database import core_of
-from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
+from app_framework.database.errors import InvalidRowsError, MemoryLimitError, ResultTooLargeError, TooManyCommitsError
 from app_framework.database.model.changes import Delete, Insert
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.writing.table_service import is_plain_json, read_change
 from app_framework.distribution.written import row_log
 from app_framework.distribution.written.former_log import FormerLog
 from app_framework.distribution.written.payloads import pack_insert
+from app_framework.distribution.written.progress import Waits, tag_request
 from app_framework.distribution.written.records import Head, Payload
 from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.distribution.written.resolver import PackedRows, ReadChange, Resolution, Resolver, merge_inserts
@@ -62,6 +67,9 @@ class Appender:
         compactor: shortens the log.
         catch_up: lets this node apply the newest entries.
         update_copies: lets all running nodes apply them, and returns the versions of those that have some requests.
+
+    Attributes:
+        requests: those without a reply, by their tags.
     """
 
     def __init__(
@@ -79,6 +87,8 @@ class Appender:
         self._compactor = compactor
         self._catch_up = catch_up
         self._update_copies = update_copies
+        self.requests = Waits()
+        self._replies = BackgroundTasks("the appender")
         self._waiting: deque[_Waiting] = deque()
         self._arrived = asyncio.Event()
         self._reading_large = asyncio.Lock()
@@ -95,12 +105,13 @@ class Appender:
         if len(self._waiting) >= WAITING_MAX:
             raise TooManyCommitsError(WAITING_MAX)
         is_long = any(len(write.body) > LONG_BYTES for write in request.writes)
-        key = await run_off_loop(request.identify, if_long=is_long)
-        changes = [await self._read_write(write, request) for write in request.writes]
-        waiting = _Waiting(request, key, changes, asyncio.get_running_loop().create_future())
-        self._waiting.append(waiting)
-        self._arrived.set()
-        return await waiting.result
+        with self.requests.waiting(tag_request(request.id)):
+            key = await run_off_loop(request.identify, if_long=is_long)
+            changes = await self._read_writes(request)
+            waiting = _Waiting(request, key, changes, asyncio.get_running_loop().create_future())
+            self._waiting.append(waiting)
+            self._arrived.set()
+            return await waiting.result
 
     async def run(self) -> None:
         """Append the waiting requests, until cancelled."""
@@ -113,37 +124,56 @@ class Appender:
                 await self._arrived.wait()
         finally:
             _fail([*group, *self._waiting], ServiceUnavailableError("it is stopping"))
+            await self._replies.stop()
 
     def _check_able(self, request: LogRequest) -> None:
         follower = self._follower
         if not follower.is_near_head or follower.stall:
-            raise ServiceUnavailableError("it has no current copy of the log")
+            raise ServiceUnavailableError(follower.stall or "it has no current copy of the log")
         for table in request.tables:
             if table.casefold() in follower.obstacles or table not in self._copy.database.tables:
                 raise ServiceUnavailableError(f"it has no current copy of table {table!r}")
             if table.casefold() not in self._copy.tables:
                 raise ServiceUnavailableError(f"it has no copy of table {table!r}")
 
-    async def _read_write(self, write: TableWrite, request: LogRequest) -> ReadChange:
-        """Read and check a write by itself. Other requests do not wait for that, however large it is."""
+    async def _read_writes(self, request: LogRequest) -> list[ReadChange]:
+        """Read and check each write by itself. Other requests do not wait for that, however large it is."""
+        read_here = [write for write in request.writes if self._needs_no_engine(write, request)]
+        is_long = len(read_here) > FEW_CHANGES or sum(len(write.body) for write in read_here) > SMALL_BYTES
+        checked = await run_off_loop(
+            lambda: [self._check_write(write, request) for write in request.writes], if_long=is_long
+        )
+        pairs = zip(checked, request.writes, strict=True)
+        return [change or await self._pack_write(write, request) for change, write in pairs]
+
+    def _needs_no_engine(self, write: TableWrite, request: LogRequest) -> bool:
+        if write.format is None:
+            return True
+        table = self._copy.database.tables[write.table]
+        return len(write.body) <= SMALL_BYTES and request.action == "commit" and is_plain_json(write, table)
+
+    def _check_write(self, write: TableWrite, request: LogRequest) -> CheckedRows | Delete | None:
+        """Return a delete, or a few valid rows. None if the engine has to read the rows."""
+        if not self._needs_no_engine(write, request):
+            return None
+        database = self._copy.database
+        with read_change(database, write) as change:
+            (checked,) = check_few_rows(database.tables, [change])
+        return None if isinstance(checked, Insert) else checked
+
+    async def _pack_write(self, write: TableWrite, request: LogRequest) -> PackedRows:
         database = self._copy.database
         table = database.tables[write.table]
-        is_small = len(write.body) <= SMALL_BYTES
-        if write.format is None or (is_small and request.action == "commit" and is_plain_json(write, table)):
-
-            def read_few() -> ReadChange | Insert:
-                with read_change(database, write) as change:
-                    return check_few_rows(database.tables, [change])[0]
-
-            if isinstance(change := await run_off_loop(read_few, if_long=not is_small), CheckedRows | Delete):
-                return change
 
         def pack(cursor: Cursor) -> Payload:
             with read_change(database, write) as insert:
                 return pack_insert(cursor, table, cast("Insert", insert))
 
         async with self._reading_large if len(write.body) > LARGE_BYTES else nullcontext():
-            payload = await core_of(database).submit_job(pack, database.limits.commit_timeout_s).wait()
+            try:
+                payload = await self._copy.readings.run(pack, database.limits.commit_timeout_s)
+            except ResultTooLargeError as error:
+                raise MemoryLimitError(None, "commit") from error
         head = self._follower.head
         if head is None or request.action != "commit" or len(payload.data) <= row_log.PIECE_BYTES:
             return PackedRows(write.table, payload)
@@ -172,15 +202,26 @@ class Appender:
     async def _append_and_resolve(self, group: Sequence[_Waiting]) -> None:
         try:
             outcomes = await self._append_once(group)
-            if not (versions := await self._update_copies([waiting.request for waiting in group])):
-                raise ServiceUnavailableError("it has stored the write, but no node has applied it yet")
         except Exception as error:
-            if len(group) > 1 and isinstance(error, InvalidRowsError | WriteRefusedError):
+            if len(group) > 1 and isinstance(error, InvalidRowsError | WriteRefusedError | MemoryLimitError):
                 for waiting in group:  # each gets its own outcome
                     await self._append_and_resolve([waiting])
             else:
                 _fail(group, error)
             return
+        for skips_copies in (True, False):
+            if alike := [waiting for waiting in group if waiting.request.skips_copies == skips_copies]:
+                reply = self._replies.start(self._reply(alike, outcomes), "a reply")
+                reply.add_done_callback(partial(_fail_unanswered, alike))
+        with suppress(ServiceUnavailableError):
+            await self._catch_up()  # the replies share this reading, and the next request needs it
+
+    async def _reply(self, group: Sequence[_Waiting], outcomes: Mapping[str, Outcome]) -> None:
+        versions: Mapping[str, int] = {}
+        with suppress(ServiceUnavailableError):
+            versions = await self._update_copies([waiting.request for waiting in group])
+        if not versions:
+            return  # `_fail_unanswered` responds, as it does when the node stops
         for waiting in (waiting for waiting in group if not waiting.result.done()):
             outcome = outcomes[waiting.key.name]
             if outcome is _SAME_RECEIPT:
@@ -274,6 +315,10 @@ class Appender:
             has_any = await store.has_log(table) and await store.list_keys(table, name_outcome(""), 1)
             until_s = self._former_until_s[table] = loop_time_s() + FORMER_CHECK_S if has_any else None
         return until_s is not None
+
+
+def _fail_unanswered(group: Sequence[_Waiting], _reply: asyncio.Task[None]) -> None:
+    _fail(group, ServiceUnavailableError("it has stored the write, but no node has applied it yet"))
 
 
 def _fail(group: Sequence[_Waiting], error: Exception) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -27,7 +27,8 @@ from app_framework.distribution.written.checks import check_local_copy
 from app_framework.distribution.written.compactor import LogCompactor
 from app_framework.distribution.written.follower import LogFollower
 from app_framework.distribution.written.local_copy import LocalCopy
-from app_framework.distribution.written.peers import APPEND, CATCH_UP, SERVICE, Peers, TableStatus
+from app_framework.distribution.written.peers import APPEND, CATCH_UP, SERVICE, Peers, TableStatus, Workload
+from app_framework.distribution.written.progress import WatchedStore
 from app_framework.distribution.written.requests import LogReply, LogRequest, Refusal
 from app_framework.distribution.written.resolver import Resolver
 from app_framework.distribution.written.restore import restore_rows
@@ -69,6 +70,8 @@ class Membership:
 class ClusterLog:
     """Follows the log of this node's written tables, and carries out requests to it.
 
+    `set_readiness` gets the reason why this node should receive no traffic, or an empty text.
+
     Raises:
         ModelError: the rows of a table cannot enter the log.
     """
@@ -82,13 +85,15 @@ class ClusterLog:
         guard: WriteGuard,
         limits: DistributionLimits,
         read_records: Callable[[], Mapping[str, NodeRecord]],
+        set_readiness: Callable[[str], None],
     ) -> None:
         self.node = node
         self.copy = LocalCopy(database)
         self.tables = {table.name: table for table in self.copy.declared.values()}
         self.membership: Membership | None = None
         self.read_records = read_records
-        self._store = store
+        self._set_readiness = set_readiness
+        self._store = WatchedStore(store)
         self._messenger = messenger
         self._guard = guard
         self._limits = limits
@@ -117,15 +122,15 @@ class ClusterLog:
         context = QueryCubeContext(SERVICE, self.node, subjects, messenger, consensus, self._limits, AGGREGATIONS)
         placed = whole_copy_of(next(iter(self.tables.values())))
         assert placed is not None
-        peers = Peers(context, placed.nodes, self._read_statuses, self._alert)
-        follower = LogFollower(self.copy, RowLog(self._store), peers)
+        peers = Peers(context, placed.nodes, self._read_statuses, self._read_workload, self._alert)
+        follower = LogFollower(self.copy, RowLog(self._store), peers, self._update_readiness)
         compactor = LogCompactor(follower)
         resolver = Resolver(
             self.copy, self._guard, self._limits.written_bytes_max, self.read_records, lambda: follower.obstacles
         )
         appender = Appender(follower, resolver, compactor, self.catch_up, self._update_copies)
         feeds = {name: LoggedTableFeed(name, follower) for name in self.tables}
-        sender = RequestSender(peers, self._append)
+        sender = RequestSender(peers, self._append, self.copy.database.limits.commit_timeout_s)
         requests = BackgroundTasks("requests to the log", expected=(Exception,))
         running = self._running
         running.push_async_callback(follower.stop)
@@ -133,6 +138,7 @@ class ClusterLog:
             await feed.start()
             running.push_async_callback(feed.stop)
         self.membership = Membership(asyncio.get_running_loop(), peers, follower, feeds, appender, sender, requests)
+        self._update_readiness()
         for endpoint, handler in ((APPEND, self._handle_append), (CATCH_UP, self._handle_catch_up)):
             subject = subjects.of_data(self.node, SERVICE, endpoint)
             service = await messenger.serve(subject, handler, concurrency_max=WAITING_MAX)
@@ -153,6 +159,7 @@ class ClusterLog:
     async def close(self) -> None:
         """Stop. The senders of running requests retry them on another node."""
         self.membership = None
+        self._set_readiness("")
         await self._running.aclose()
 
     async def catch_up(self) -> None:
@@ -216,10 +223,19 @@ class ClusterLog:
                 await wait_briefly(self._changed, IDLE_S)
 
     async def _update_copies(self, requests: Sequence[LogRequest]) -> Mapping[str, int]:
-        """Let the running nodes apply the newest entries, and return the versions of those that do so in time."""
-        peers = self.joined.peers
+        """Return the versions for the replies to requests that were appended."""
         branch = requests[0].branch
         tables = sorted({table for request in requests for table in request.tables})
+        if requests[0].skips_copies:
+            # The other nodes begin now, so that they are done when the sender waits for them.
+            self.joined.tasks.start(self.await_copies(branch, tables, [self.node]), "the copies")
+            with suppress(ServiceUnavailableError):
+                return {self.node: await self.reach_version(branch, tables)}
+        return await self.await_copies(branch, tables)
+
+    async def await_copies(self, branch: str, tables: Sequence[str], skipped: Collection[str] = ()) -> dict[str, int]:
+        """Let the running nodes apply the newest entries, and return the versions of those that do so in time."""
+        peers = self.joined.peers
         wanted = json.dumps([branch, tables]).encode()
         versions = {}
 
@@ -228,10 +244,12 @@ class ClusterLog:
                 versions[node] = int(b"".join(await peers.call(node, CATCH_UP, wanted, CATCH_UP_S)))
 
         tasks = BackgroundTasks("the copies of the log")
-        others = [tasks.start(update(node), node) for node in peers.list_following(tables) if node != self.node]
+        nodes = [node for node in peers.list_following(tables) if node != self.node and node not in skipped]
+        others = [tasks.start(update(node), node) for node in nodes]
         try:
-            with suppress(ServiceUnavailableError):
-                versions[self.node] = await self.reach_version(branch, tables)
+            if self.node not in skipped:
+                with suppress(ServiceUnavailableError):
+                    versions[self.node] = await self.reach_version(branch, tables)
             if others:
                 await asyncio.wait(others, timeout=self._limits.suspect_s)
         finally:
@@ -286,6 +304,19 @@ class ClusterLog:
                 condition = "loading"
             tables[name] = TableStatus(condition, self._digests[name], progress, feed.obstacle)
         return tables
+
+    def _read_workload(self) -> Workload:
+        if (joined := self.membership) is None or not self._store.responds:
+            return Workload()
+        return Workload(tuple(joined.appender.requests.list_long()), self.copy.is_occupied)
+
+    def _update_readiness(self) -> None:
+        """Refuse traffic while the log has stalled, and a table has no earlier rows that results could have."""
+        if (joined := self.membership) is None:
+            return
+        stall = joined.follower.stall
+        unreadable = [table for table, feed in joined.feeds.items() if feed.state.refusal is not None]
+        self._set_readiness(f"table {unreadable[0]!r} cannot be read: {stall}" if stall and unreadable else "")
 
     def _alert(self, table: str) -> None:
         self._changed.set()

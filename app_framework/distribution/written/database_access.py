@@ -6,17 +6,19 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from concurrent.futures import CancelledError, Future
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from contextvars import Context, copy_context
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from typing_extensions import override
 
 from app_framework._internal.concurrency.background import loop_time_s
+from app_framework._internal.concurrency.deadline import Deadline, find_deadline
 from app_framework.client.cube_writes import BranchChange, CubeCommit
 from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
+from app_framework.database.commits.request import CheckedRows, check_few_rows
 from app_framework.database.commits.request_keys import name_request
 from app_framework.database.database import core_of
 from app_framework.database.engine.query_pool import PendingResult
@@ -25,6 +27,7 @@ from app_framework.database.model.changes import Change, Commit, Delete, Insert
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.writing.table_service import read_change
 from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.distribution.written.payloads import fit_rows, pack_insert
 from app_framework.distribution.written.records import create_id
@@ -32,6 +35,7 @@ from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.distribution.written.row_log import may_have_receipts
 from app_framework.distribution.written.sender import OUTCOME_TIMEOUT_S, RETRY_S
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
+from app_framework.olap.execution.row_formats import RowFormatError
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -42,6 +46,8 @@ T = TypeVar("T")
 CHANGES_MAX = 1_000
 """The most changes in one commit. An entry lists its steps in one value of the store."""
 WAIT_S = 1.0
+RESPONSE_S = 0.5
+"""A write is given up so long before the deadline of its request, whose 504 would not say that it may count."""
 
 
 class BlockingCallError(UserError):
@@ -52,6 +58,14 @@ class BlockingCallError(UserError):
             "This call needs the log of the cluster, and would block the event loop of the node. Await the result"
             " instead, as in `await database.submit_commit(changes).wait()`, or call it in a thread."
         )
+
+
+@dataclass(frozen=True, slots=True)
+class _Turn:
+    """The right of one call to send its request, before the calls that were made after it."""
+
+    end: Callable[[], Awaitable[None]]
+    find_timeout_s: Callable[[], float]  # returns the time until the deadline of its HTTP request
 
 
 class _LogResult(PendingResult[T]):
@@ -188,10 +202,10 @@ class DatabaseAccess(CommitLog):
                     " `app_framework.olap.delete_where` instead of a `Condition`."
                 )
 
-        async def commit() -> Commit:
+        async def commit(turn: _Turn) -> Commit:
             writes = await self._core.submit_job(partial(self._read_changes, changes, branch), timeout_s).wait()
             request = LogRequest("commit", create_id(), branch, writes, receipt=receipt, new_version=new_version)
-            reply = await self._send(request, timeout_s)
+            reply = await self._send_in_turn(request, turn, timeout_s)
             return Commit(self._choose_version(reply), reply.rows, repeated=reply.is_repeated)
 
         return self._submit(commit)
@@ -203,9 +217,9 @@ class DatabaseAccess(CommitLog):
         if self.log.membership is None or not self.will_log(follow=follow):
             return here()
 
-        async def create() -> Branch:
+        async def create(turn: _Turn) -> Branch:
             request = LogRequest("create", create_id(), name, caller=_find_caller(sender), follow=follow)
-            return self._describe_branch(name, await self._send(request), follow=follow)
+            return self._describe_branch(name, await self._send_in_turn(request, turn), follow=follow)
 
         return self._submit(create, here)
 
@@ -216,9 +230,9 @@ class DatabaseAccess(CommitLog):
         if self.log.membership is None or not self.may_be_logged(name):
             return here()
 
-        async def delete() -> Branch:
+        async def delete(turn: _Turn) -> Branch:
             known = self._database.branches.get(name)
-            reply = await self._send(LogRequest("delete", create_id(), name, caller=_find_caller(sender)))
+            reply = await self._send_in_turn(LogRequest("delete", create_id(), name, caller=_find_caller(sender)), turn)
             return known or self._describe_branch(name, reply)
 
         return self._submit(delete, None if name in self._database.branches else here)
@@ -230,7 +244,7 @@ class DatabaseAccess(CommitLog):
         if self.log.membership is None or not self.may_be_logged(name):
             return here()
 
-        async def forward() -> Branch:
+        async def forward(turn: _Turn) -> Branch:
             await self._catch_up()
             version, changed, written = await self.log.copy.read_branch(name)
             head = self.log.joined.follower.head
@@ -242,7 +256,8 @@ class DatabaseAccess(CommitLog):
             if expected not in (None, version):
                 raise BranchConflictError(name, f"it is at version {version} on this node, not at {expected}")
             request = LogRequest("fast-forward", create_id(), name, caller=_find_caller(sender))
-            return self._describe_branch(name, await self._send(replace(request, expected=changed if expected else "")))
+            reply = await self._send_in_turn(replace(request, expected=changed if expected else ""), turn)
+            return self._describe_branch(name, reply)
 
         return self._submit(forward)
 
@@ -276,14 +291,16 @@ class DatabaseAccess(CommitLog):
         return self.log.joined.peers.list_appending([table])[:1] == [self.log.node]
 
     def _submit(
-        self, work: Callable[[], Awaitable[T]], instead: Callable[[], PendingResult[T]] | None = None
+        self, work: Callable[[_Turn], Awaitable[T]], instead: Callable[[], PendingResult[T]] | None = None
     ) -> PendingResult[T]:
         if len(self._waiting) > (capacity := self._database.limits.commit_queue_size):
             raise TooManyCommitsError(capacity + 1)
+        find_timeout_s = partial(_find_timeout_s, find_deadline())
 
         async def work_in_turn() -> T:
-            async with self._turn:
-                return await work()
+            async with AsyncExitStack() as turn:
+                await turn.enter_async_context(self._turn)
+                return await work(_Turn(turn.aclose, find_timeout_s))
 
         pending = _LogResult(self._find_running(), work_in_turn, self._context.copy(), instead)
         self._waiting.add(pending.future)
@@ -305,12 +322,26 @@ class DatabaseAccess(CommitLog):
             raise ServiceUnavailableError("The event loop of the node does not run now.")
         return joined
 
-    async def _send(self, request: LogRequest, timeout_s: float = math.inf) -> LogReply:
+    async def _send(self, request: LogRequest) -> LogReply:
+        return await self._await_own_copy(request, await self._append(request, _find_timeout_s(find_deadline())))
+
+    async def _send_in_turn(self, request: LogRequest, turn: _Turn, timeout_s: float = math.inf) -> LogReply:
+        """Send a request, and let the next one begin before the other nodes have applied it."""
+        reply = await self._append(replace(request, skips_copies=True), min(timeout_s, turn.find_timeout_s()))
+        await turn.end()
+        with suppress(ServiceUnavailableError):  # the node is stopping, but the request counts
+            versions = await self.log.await_copies(request.branch, request.tables, reply.versions)
+            reply = replace(reply, versions=dict(sorted({**reply.versions, **versions}.items())))
+        return reply
+
+    async def _append(self, request: LogRequest, timeout_s: float) -> LogReply:
         try:
-            reply = await self.log.joined.sender.send(request, timeout_s)
+            return await self.log.joined.sender.send(request, timeout_s)
         except NoSuchBranchError:
             near = near_matches(request.branch, [MASTER, *self._database.branches.keys() - {request.branch}])
             raise NoSuchBranchError(request.branch, near) from None
+
+    async def _await_own_copy(self, request: LogRequest, reply: LogReply) -> LogReply:
         if self.log.node not in reply.versions and self.log.copy.tables and self.is_current:
             with suppress(ServiceUnavailableError):  # the appender has stopped waiting, but the caller reads here next
                 version = await self.log.reach_version(request.branch, request.tables)
@@ -322,12 +353,32 @@ class DatabaseAccess(CommitLog):
         writes = []
         for change in changes:
             table = self.log.tables[change.table]
-            if isinstance(change, Insert):
+            if isinstance(change, Delete):
+                writes.append(TableWrite.of_filters(table.name, change.condition._where or {}, branch))
+            elif write := self._write_few_rows(change, branch):
+                writes.append(write)
+            else:
                 body = fit_rows(table, pack_insert(cursor, table, change).data)
                 writes.append(TableWrite(table.name, branch, "arrow", body))
-            else:
-                writes.append(TableWrite.of_filters(table.name, change.condition._where or {}, branch))
         return tuple(writes)
+
+    def _write_few_rows(self, insert: Insert, branch: str) -> TableWrite | None:
+        """Return a small insert as JSON, which the appender reads without a statement. None if values would change."""
+        tables = self._database.tables
+        (checked,) = check_few_rows(tables, [insert])
+        if not isinstance(checked, CheckedRows):
+            return None
+        columns = tables[insert.table].columns
+        values = [*checked.rows.values()]
+        # As in `fit_rows`, a column without a value is left out, because the appender may not have it yet.
+        rows = [{name: value for name, value in zip(columns, row, strict=True) if value is not None} for row in values]
+        write = TableWrite.of_rows(insert.table, rows, branch)
+        with suppress(RowFormatError), read_change(self._database, write) as sent:
+            (received,) = check_few_rows(tables, [sent])
+            # Texts are compared, because -0.0 equals 0.0.
+            if isinstance(received, CheckedRows) and repr([*received.rows.values()]) == repr(values):
+                return write
+        return None
 
     def _choose_version(self, reply: LogReply) -> int:
         """Return the version of this node, or that of another one if this node does not have the change."""
@@ -336,6 +387,12 @@ class DatabaseAccess(CommitLog):
     def _describe_branch(self, name: str, reply: LogReply, *, follow: bool = False) -> Branch:
         version = self._choose_version(reply)
         return self._database.branches.get(name) or Branch(name, version, version, version if follow else 0)
+
+
+def _find_timeout_s(deadline: Deadline | None) -> float:
+    if deadline is None or deadline.is_lifted:
+        return math.inf
+    return max(deadline.remaining_s - RESPONSE_S, deadline.remaining_s / 2)
 
 
 def _find_caller(sender: Sender | None) -> Caller | None:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Collection, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
 from app_framework._internal.recent import RecentValues
-from app_framework.database.errors import InvalidRowsError
+from app_framework.database.errors import InvalidRowsError, OverloadedError
 from app_framework.distribution.written.admission import Admission, Obstacle
 from app_framework.distribution.written.local_copy import CopyState, LocalCopy, Update
 from app_framework.distribution.written.records import (
@@ -25,9 +25,10 @@ from app_framework.distribution.written.records import (
     list_inexact,
 )
 from app_framework.distribution.written.row_log import EntryGoneError, NewerLogError, RowLog
+from app_framework.distribution.written.stalls import FailedEntry
 from app_framework.distribution.written.table_history import read_history
 from app_framework.distribution.written.table_rows import TableRows
-from app_framework.errors import UserError
+from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
     from app_framework.distribution.written.peers import Peers
@@ -36,13 +37,9 @@ _ATTEMPTS = 5
 _HEADS_RETAINED = 64
 RESCUE_INTERVAL_S = 5.0
 """The shortest time between two attempts to get past refused rows by loading their tables."""
+_PASSING = (ServiceUnavailableError, OverloadedError)
+"""The errors that say nothing about the entries."""
 _DISCARDED = TableState("", "", (), {}, 0)
-_REFUSED_ROWS = (
-    "its model refuses rows of the log, and the node has logged why. Correct them through another node. If they are"
-    " valid beside newer rows of a table with a source, and that table is behind too, start the node with an empty"
-    " disk. That deletes what only this node has, such as its local tables"
-)
-"""The error itself may quote rows, and all readers of the cluster's status get this text."""
 
 
 class BranchClashError(UserError):
@@ -56,7 +53,7 @@ class BranchClashError(UserError):
 
 
 class LogFollower:
-    """Follows the log.
+    """Follows the log. It calls `on_stall` when `stall` has changed.
 
     Attributes:
         head: the last head that was read; None while there is no log.
@@ -68,7 +65,7 @@ class LogFollower:
         late_branches: see `CommitLog`.
     """
 
-    def __init__(self, copy: LocalCopy, log: RowLog, peers: Peers) -> None:
+    def __init__(self, copy: LocalCopy, log: RowLog, peers: Peers, on_stall: Callable[[], None]) -> None:
         self.copy = copy
         self.log = log
         self.head: Head | None = None
@@ -79,6 +76,8 @@ class LogFollower:
         self.is_current = False
         self.late_branches: frozenset[str] = frozenset()
         self._admission = Admission(copy, log, peers)
+        self._on_stall = on_stall
+        self._failed: FailedEntry | None = None
         self._applying = asyncio.Lock()
         self._last_rescue = "", -math.inf  # the id of its head, and the earliest time of the next one
         self._next: asyncio.Task[None] | None = None
@@ -109,6 +108,8 @@ class LogFollower:
     async def _read_log(self) -> None:
         async with self._applying:
             self._next = None
+            if (failed_before := self._failed) is not None:
+                failed_before.check_due()
             try:
                 await self._reach_head()
                 if not self.is_near_head:  # the writes so far have not waited for this node, so it reads once more
@@ -116,11 +117,22 @@ class LogFollower:
                     await self._reach_head()
             except Exception as error:
                 self.is_current = False
-                if isinstance(error, BranchClashError | NewerLogError | InvalidRowsError):
-                    self.stall = _REFUSED_ROWS if isinstance(error, InvalidRowsError) else str(error)
+                if isinstance(error, BranchClashError | NewerLogError):
+                    self._set_stall(str(error))
+                elif self._failed is not None and self._failed.error is error:
+                    self._failed = self._failed.postpone(failed_before)
+                    self._set_stall(self._failed.describe())
+                else:
+                    self._failed = failed_before
                 raise
             self.is_current = True
-            self.stall = ""
+            self._failed = None
+            self._set_stall("")
+
+    def _set_stall(self, stall: str) -> None:
+        if stall != self.stall:
+            self.stall = stall
+            self._on_stall()
 
     async def _reach_head(self) -> None:
         for _ in range(_ATTEMPTS + 2 * len(self.copy.tables)):  # each table may have to enter the log
@@ -147,10 +159,49 @@ class LogFollower:
         if head is None:
             return True
         state = self.copy.state
-        update = await self._plan(state, head, (self.copy.tables.keys() & head.tables.keys()) - self.obstacles.keys())
+        followed = (self.copy.tables.keys() & head.tables.keys()) - self.obstacles.keys()
+        with self._noting_failure(head.number, is_load=True):
+            update = await self._plan(state, head, followed)
         self.recent_heads.keep(head.id, head)
         if update is None:
             return True
+        try:
+            with self._noting_failure(head.number, is_load=bool(update.loads)):
+                return await self._apply(update, state, head)
+        except _PASSING:
+            raise
+        except Exception:
+            if update.loads or state.position is None:
+                raise
+            entries = await self._read_later_entries(state.position, head)
+            if entries is None or len(entries) < 2:
+                raise
+        # The appender has tried each entry by itself. Together, they may need more memory.
+        return await self._apply_singly(state.position, entries, head, followed)
+
+    async def _apply_singly(
+        self, position: Position, entries: Sequence[Entry], head: Head, followed: Collection[str]
+    ) -> bool:
+        """Apply each entry in a transaction of its own, so that the node stays before the first one that fails."""
+        for reached in [*position.list_heads(entries[:-1], head), head]:
+            state = self.copy.state
+            with self._noting_failure(reached.number, is_load=False):
+                update = await self._plan(state, reached, followed)
+                if update is not None and not await self.copy.apply(update, state):
+                    return False
+        return True
+
+    @contextmanager
+    def _noting_failure(self, number: int, *, is_load: bool) -> Iterator[None]:
+        try:
+            yield
+        except _PASSING:
+            raise
+        except Exception as error:
+            self._failed = FailedEntry(number, error, is_load)
+            raise
+
+    async def _apply(self, update: Update, state: CopyState, head: Head) -> bool:
         try:
             is_applied = await self.copy.apply(update, state)
         except InvalidRowsError:

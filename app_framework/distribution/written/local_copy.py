@@ -18,6 +18,7 @@ from app_framework.database.versions.version import Ledger
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.shared.digests import digest_rows
 from app_framework.distribution.written.payloads import list_columns, measure_rows
+from app_framework.distribution.written.progress import JobQueue
 from app_framework.distribution.written.records import Position, Step, TablePosition, TableState
 from app_framework.distribution.written.table_history import WORK_S
 from app_framework.distribution.written.table_rows import (
@@ -34,8 +35,6 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
-LARGE_BYTES = 64 << 10
-"""Larger updates are not bound by `database.commit-timeout`, because a node must get through them to follow the log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +64,7 @@ class LocalCopy:
         tables: those that this node stores, which are all or none.
         columns: the columns of each.
         state: the positions. It is replaced and never changed.
+        readings: runs jobs that read rows.
         discarded: for the tables whose copy an earlier start has given up, the id of their last change at that time.
     """
 
@@ -74,10 +74,17 @@ class LocalCopy:
         self.tables = {name: table for name, table in self.declared.items() if not is_elsewhere(table)}
         self.columns = {name: list_columns(table) for name, table in self.declared.items()}
         self._core = core_of(database)
+        self.readings = JobQueue(self._core.submit_job)
+        self._commits = JobQueue(self._core.submit_commit_job)
         self._is_unsure = False
         self.state = self._core.submit_commit_job(self._read_state).result()
         discarded = self._core.read_receipts(DISCARDED_COPY).result()
         self.discarded = {receipt.item: receipt.digest for receipt in discarded}
+
+    @property
+    def is_occupied(self) -> bool:
+        """Whether the jobs of the log have waited long for other work of the database."""
+        return self._commits.is_occupied or self.readings.is_occupied
 
     def find_position(self, table: str) -> TablePosition | None:
         """Return the position of a table; None if its rows are not from a log."""
@@ -146,16 +153,14 @@ class LocalCopy:
             self._is_unsure = False
             return True
 
-        is_large = update.loads or sum(len(data) for _, data in update.steps) > LARGE_BYTES
-        return await self._core.submit_commit_job(commit, WORK_S if is_large else None).wait()
+        # `database.commit-timeout` does not apply, because a node must get through every entry to follow the log.
+        return await self._commits.run(commit, WORK_S)
 
     async def try_changes(self, tables: Collection[str], work: Callable[[Replay], T]) -> T:
         """Run a function in a transaction of the writer that is rolled back."""
         names = [self.tables[name].name for name in tables]
         writer = self._core.writer
-        return await self._core.submit_commit_job(
-            lambda cursor: writer.replay(cursor, names, work, is_trial=True)
-        ).wait()
+        return await self._commits.run(lambda cursor: writer.replay(cursor, names, work, is_trial=True))
 
     def _replay(self, replay: Replay, update: Update) -> CopyState:
         # Master comes first, so that new frozen branches have its rows as their base.

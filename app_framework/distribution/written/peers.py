@@ -35,6 +35,14 @@ class TableStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class Workload:
+    """The work of a node's appender, for the senders of requests."""
+
+    advancing: tuple[str, ...] = ()  # the tags of the requests that have waited long, if it makes progress
+    is_occupied: bool = False  # whether other work keeps its database from the log
+
+
+@dataclass(frozen=True, slots=True)
 class PeerStatus:
     """The heartbeat of a node."""
 
@@ -42,6 +50,7 @@ class PeerStatus:
     incarnation: str
     tables: Mapping[str, TableStatus]  # empty when the node stops
     format: int  # the newest format of the log that it knows
+    workload: Workload = Workload()  # release 0.8 sends none
 
 
 class Peers:
@@ -51,6 +60,7 @@ class Peers:
         context: this node, with its messenger and its limits.
         listed: the nodes that store the tables.
         read_own: returns the status of each table on this node.
+        read_workload: returns that of this node.
         on_change: called with a table whose state has changed on some node.
 
     Attributes:
@@ -62,6 +72,7 @@ class Peers:
         context: QueryCubeContext,
         listed: Sequence[str],
         read_own: Callable[[], Mapping[str, TableStatus]],
+        read_workload: Callable[[], Workload],
         on_change: Callable[[str], None],
     ) -> None:
         self.node = context.node
@@ -70,6 +81,7 @@ class Peers:
         self.statuses: Mapping[str, PeerStatus] = {}
         self._subject = context.subjects.announcements
         self._read_own = read_own
+        self._read_workload = read_workload
         self._on_change = on_change
         self._client = DataCubeClient(context, lambda _: None)
         self._beacon = Beacon[str](context.messenger, context.limits.heartbeat_s, context.limits.suspect_s)
@@ -117,8 +129,14 @@ class Peers:
                 has_other_columns = any(
                     name in own and table.columns != own[name].columns for name, table in stored.items()
                 )
-                ranks[node] = any(table.state != "current" for table in stored.values()), has_other_columns, node
+                is_behind = any(table.state != "current" for table in stored.values())
+                ranks[node] = is_behind, has_other_columns, status.workload.is_occupied, node
         return sorted(ranks, key=ranks.__getitem__)
+
+    def find_workload(self, node: str) -> Workload:
+        """Return the workload in the last heartbeat of a node."""
+        status = self.statuses.get(node)
+        return status.workload if status else Workload()
 
     def list_statuses(self, table: str) -> dict[str, TableStatus]:
         """Return the status of a table on the running nodes that store it."""
@@ -141,7 +159,8 @@ class Peers:
                 await self._announce()  # a node that starts need not wait for the next heartbeat
 
     async def _announce(self) -> None:
-        self._note(status := PeerStatus(self.node, self._incarnation, self._read_own(), FORMAT))
+        status = PeerStatus(self.node, self._incarnation, self._read_own(), FORMAT, self._read_workload())
+        self._note(status)
         for node in filter(self._beacon.is_silent, [*self._beacon.heard_s]):
             self._beacon.forget(node)
             self._replace(node, None)

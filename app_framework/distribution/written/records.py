@@ -6,7 +6,7 @@ Tables and columns have their names in lower case, because the database ignores 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -222,6 +222,19 @@ class Position:
     tables: Mapping[str, str]  # for each table that has followed the log up to here, the id of its last change
     left: Mapping[str, str]  # the same for tables that it has followed until they lost their placement
     sources: tuple[str, ...]
+
+    def list_heads(self, entries: Iterable[Entry], last: Head) -> Iterator[Head]:
+        """Yield the head after each of the entries that follow, as far as a node needs it to apply them.
+
+        The log stores only the `last` one. The entries must not load or remove a table that has followed up to here.
+        """
+        tables = {name: replace(last.tables[name], id=id_) for name, id_ in self.tables.items() if name in last.tables}
+        head = replace(last, id=self.id, number=self.number, tables=tables, branches=self.branches, master=self.number)
+        no_rows = Payload(b"", {}, 0, 0)
+        for entry in entries:
+            steps = [step for step in entry.steps if not step.table or step.table in tables]
+            head = head.add(entry.id, [Draft(step, no_rows) for step in steps], {})
+            yield head
 
 
 def create_id() -> str:

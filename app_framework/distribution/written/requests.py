@@ -58,6 +58,7 @@ class LogRequest:
     new_version: bool = False
     follow: bool = False
     expected: str = ""  # for a fast-forward, the last entry of the branch that the caller has seen
+    skips_copies: bool = False  # whether the sender waits for the other nodes itself, so that the reply need not
     lengths: tuple[int, ...] = ()  # those of the bodies, while it is sent
 
     @property

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from app_framework.database.commits.merging import ChangeMerger, MergedDelete
 from app_framework.database.commits.replay import Replay, stage_rows, store_rows
 from app_framework.database.commits.request import CheckedRows
 from app_framework.database.commits.staging import find_unique_references
@@ -117,13 +119,19 @@ class Resolver:
         if branch != MASTER and head.branches[branch].follows:
             core_of(self.copy.database).writer.check_followable(branch, inserted)
         resolution = Resolution()
-        for change in changes:
+
+        def apply(change: ReadChange | Insert) -> int:
             step, payload = self._pack(replay, head, branch, change)
-            resolution.counts.append(payload.count)
             if payload.count:
                 resolution.drafts.append(Draft(step, payload))
                 self._apply(replay, resolution.drafts[-1])
-        if request.new_version and not resolution.drafts:
+            return payload.count
+
+        database = self.copy.database
+        select_rows = partial(replay.select_rows, branch)
+        merger = ChangeMerger[PackedRows](replay.cursor, database.tables, database.references, select_rows, apply)
+        resolution.counts = merger.apply(changes)
+        if (request.new_version or any(resolution.counts)) and not resolution.drafts:
             resolution.drafts = [
                 Draft(Step("change", table.casefold(), branch), Payload(b"", {}, 0, 0)) for table in request.tables
             ]
@@ -133,15 +141,16 @@ class Resolver:
         resolution.measured = {name: self._check_size(replay, head, request, self.copy.tables[name]) for name in large}
         return resolution
 
-    def _pack(self, replay: Replay, head: Head, branch: str, change: ReadChange) -> tuple[Step, Payload]:
+    def _pack(self, replay: Replay, head: Head, branch: str, change: ReadChange | Insert) -> tuple[Step, Payload]:
         name = change.table.casefold()
         table = self.copy.tables[name]
         if isinstance(change, PackedRows):
             return Step("change", name, branch, blob=change.blob), change.payload
-        if isinstance(change, CheckedRows):
-            return Step("change", name, branch), pack_insert(replay.cursor, table, change.insert)
+        if not isinstance(change, Delete):
+            insert = change.insert if isinstance(change, CheckedRows) else change
+            return Step("change", name, branch), pack_insert(replay.cursor, table, insert)
         rows = replay.select_rows(branch, table)
-        filtered = [*(change.condition._where or ())]
+        filtered = change.columns if isinstance(change, MergedDelete) else [*(change.condition._where or ())]
         self._find_complete(head, name, [column.casefold() for column in table.key or filtered])
         payload = pack_delete(replay.cursor, table, rows, change.condition, filtered, is_measured=bool(head.branches))
         return Step("change", name, branch, payload.columns), payload
