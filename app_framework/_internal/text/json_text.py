@@ -17,6 +17,7 @@ from typing import Any, NoReturn
 NESTING_MAX = 100
 quoted: Callable[[str], str] = encode_basestring
 """Returns a text as a JSON string."""
+_TEXT = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"?'
 _CONSTANTS = {None: "null", True: "true", False: "false"}
 
 
@@ -48,6 +49,28 @@ def write(value: object, *, sort_fields: bool = False) -> str:
     parts: list[str] = []
     _write(value, sort_fields, parts.append, 0)
     return "".join(parts)
+
+
+def has_more_values(text: str | bytes, values_max: int, signs: str = ",") -> bool:
+    """Return whether JSON has more than a number of some signs outside of its texts. It may end anywhere.
+
+    >>> has_more_values('["a,b,c", "d,e', 1), has_more_values(b"[1,2,3]", 1)
+    (False, True)
+    """
+    if len(text) <= values_max:
+        return False
+    if isinstance(text, bytes):
+        if sum(map(text.count, signs.encode())) <= values_max:
+            return False
+        text = text.decode("latin-1")  # no byte of a longer character in UTF-8 looks like a sign
+    elif sum(map(text.count, signs)) <= values_max:
+        return False
+    values = 0
+    for number, token in enumerate(re.finditer(f"[{re.escape(signs)}]|{_TEXT}", text, re.DOTALL)):
+        values += text[token.start()] != '"'
+        if values > values_max or number > 4 * values_max:  # only a value and its name can be texts
+            return True
+    return False
 
 
 def is_too_deep(value: object) -> bool:

@@ -8,6 +8,7 @@ from itertools import islice
 from pathlib import Path
 from typing import IO, cast
 
+from app_framework._internal.text.json_text import has_more_values
 from app_framework.database.files.encoding import text_form
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.settings import FileSettings
@@ -118,20 +119,24 @@ def _explain_error(error: Exception) -> str:
     return "it is nested too deeply" if isinstance(error, RecursionError) else str(error).partition(": line ")[0]
 
 
+class LargeRowError(json.JSONDecodeError):
+    """Raised when a row does not end within the limits, so it is unknown whether it is valid."""
+
+
 class JsonDocument:
     """A JSON document that is read value by value, with only a piece of its text in memory.
 
     Args:
         text: the document.
         decoder: decodes single values.
-        commas_max: the largest number of commas in one value, because values take many times the memory of their text;
+        values_max: the largest number of values inside of one, because they take many times the memory of their text;
             None for any number.
     """
 
-    def __init__(self, text: IO[str], decoder: json.JSONDecoder, commas_max: int | None = None) -> None:
+    def __init__(self, text: IO[str], decoder: json.JSONDecoder, values_max: int | None = None) -> None:
         self._file = text
         self._decoder = decoder
-        self._commas_max = commas_max
+        self._values_max = values_max
         self._text = ""
         self._at = 0
         self._lines = 0
@@ -231,10 +236,10 @@ class JsonDocument:
             return False
         waiting = len(self._text) - self._at
         if waiting > ROW_CHARS_MAX:
-            raise self.error(f"No row ends within {ROW_CHARS_MAX:,} characters")
-        most = self._commas_max
-        if most is not None and waiting > most and self._text.count(",", self._at) > most:
-            raise self.error(f"No row ends within {most:,} commas")
+            raise LargeRowError(f"No row ends within {ROW_CHARS_MAX:,} characters", self._text, self._at)
+        most = self._values_max
+        if most is not None and waiting > most and has_more_values(self._text[self._at :], most):
+            raise LargeRowError(f"No row ends within {most:,} values", self._text, self._at)
         more = self._file.read(max(CHUNK_CHARS, waiting))
         self._ended = not more
         self._text += more

@@ -13,13 +13,14 @@ from decimal import Decimal
 from itertools import islice
 from typing import IO, Literal, Protocol, TypeGuard, get_args
 
+from app_framework._internal.text.json_text import has_more_values
 from app_framework.database.errors import InvalidRowsError, RowProblem
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.parsing.csv_layout import known_names
-from app_framework.database.parsing.json_rows import ROW_CHARS_MAX, JsonDocument
+from app_framework.database.parsing.json_rows import ROW_CHARS_MAX, JsonDocument, LargeRowError
 from app_framework.errors import UserError, near_matches
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 
@@ -130,6 +131,8 @@ def _read_json_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
                 raise document.error("Extra data")
         except RecursionError:
             raise RowFormatError("json", "is not JSON: it is nested too deeply") from None
+        except LargeRowError as error:
+            raise RowFormatError("json", f"is too large: {error.msg}: {document.place(error)}") from None
         except json.JSONDecodeError as error:
             raise RowFormatError("json", f"is not JSON: {error.msg}: {document.place(error)}") from None
         except ValueError as error:
@@ -146,8 +149,8 @@ def _read_ndjson_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
     while line := file.readline(ROW_CHARS_MAX):
         if len(line) == ROW_CHARS_MAX:
             raise RowFormatError("ndjson", f"has a line of more than {ROW_CHARS_MAX:,} bytes")
-        if len(line) > ROW_VALUES_MAX and line.count(b",") > ROW_VALUES_MAX:
-            raise RowFormatError("ndjson", f"has a line of more than {ROW_VALUES_MAX:,} commas")
+        if len(line) > ROW_VALUES_MAX and has_more_values(line, ROW_VALUES_MAX):
+            raise RowFormatError("ndjson", f"has a line of more than {ROW_VALUES_MAX:,} values")
         if not line.strip():
             continue
         try:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, cast
 
 import orjson
 
+from app_framework._internal.text.json_text import has_more_values
 from app_framework.web.errors import BodyTooLargeError, InvalidBodyError, TooManyValuesError
 
 if TYPE_CHECKING:
@@ -63,8 +64,7 @@ def loads(body: bytes, values_max: int = VALUES_MAX) -> object:
         ValueError: if it is not JSON; the message has line and column.
         TooManyValuesError: if it contains more values than the limit.
     """
-    # This also counts characters inside of texts. The limit is high enough for that.
-    if len(body) > values_max and body.count(b",") + body.count(b"[") + body.count(b"{") > values_max:
+    if len(body) > values_max and has_more_values(body, values_max, ",[{"):
         raise TooManyValuesError(values_max)
     value: object = orjson.loads(body)
     if body.count(b"[") + body.count(b"{") > NESTING_MAX and _is_deeper(value, NESTING_MAX):
