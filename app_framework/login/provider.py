@@ -50,6 +50,8 @@ ENTRA_VERSION_1 = (
     ". This is a version 1 token of Entra ID: set requestedAccessTokenVersion to 2 in the manifest of the API's app"
     " registration, and use its application (client) ID as security.oidc.audience"
 )
+_CLIENT_REFUSED = (httpx.codes.BAD_REQUEST, httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN)
+"""The statuses with which providers refuse a client, some without saying why."""
 _BAD_RESPONSE = (httpx.HTTPError, httpx.InvalidURL, ValueError, KeyError, TypeError)
 
 
@@ -153,15 +155,22 @@ class IdentityProvider:
         """
         address = await self.required_address("token_endpoint")
         supported = self._addresses.get("token_endpoint_auth_methods_supported") or (BASIC, POST)
+        # Some providers do not decode the header as RFC 6749 says, and refuse such a client with any status.
+        is_encoded = any(quote(part, safe="") != part for part in (client_id, client_secret))
+        refusal = ""
         # A provider that supports both methods may accept only the one with which the client was registered.
         for method in [offered for offered in (BASIC, POST) if offered in supported] or [BASIC]:
             status, document = await self._request_tokens(address, form, method, client_id, client_secret)
-            if status != httpx.codes.UNAUTHORIZED and document.get("error") != "invalid_client":
+            if status == httpx.codes.OK:
                 break
+            if document and status != httpx.codes.UNAUTHORIZED and document.get("error") != "invalid_client":
+                refusal = describe_refusal(document)
+                if not is_encoded:
+                    raise UnauthenticatedError(refusal)
         else:
-            raise UnauthenticatedError("the identity provider refuses security.oidc.client-id or client-secret")
-        if status != httpx.codes.OK:
-            raise UnauthenticatedError(describe_refusal(document))
+            raise UnauthenticatedError(
+                refusal or "the identity provider refuses security.oidc.client-id or client-secret"
+            )
         id_token = document.get("id_token")
         access_token = document.get("access_token")
         if not isinstance(id_token, str):
@@ -205,7 +214,7 @@ class IdentityProvider:
                 response = await self._client.post(
                     address, data={**form, "client_id": client_id, "client_secret": secret}
                 )
-            if response.status_code == httpx.codes.UNAUTHORIZED and not response.content:
+            if response.status_code in _CLIENT_REFUSED and not response.content.lstrip().startswith(b"{"):
                 return response.status_code, {}
             if response.is_server_error:
                 raise ValueError(f"status {response.status_code}, {response.text[:RESPONSE_CHARS]!r}")
