@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import Enum
+from hashlib import sha256
 from typing import Any, ParamSpec, TypeVar
 
 P = ParamSpec("P")
@@ -40,6 +41,17 @@ def find_user(loop: asyncio.AbstractEventLoop | None) -> Any:
     if user is not NoUser.UNKNOWN or threading.current_thread() is not threading.main_thread():
         return user
     return user if loop is not None and asyncio._get_running_loop() is loop else NoUser.APPLICATION
+
+
+def identify_user(user: Any) -> str:
+    """Return a text that differs for any two users, also of the same name. Idempotency keys belong to it.
+
+    Args:
+        user: a value of `CURRENT_USER`. The application shares its keys with requests that have no login.
+    """
+    if user is None or isinstance(user, NoUser):
+        return "nobody"
+    return sha256(ascii(user._account or f"user {user.name}").encode()).hexdigest()[:32]
 
 
 @contextmanager

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
@@ -45,6 +46,8 @@ from app_framework.feeds.autoconfigure import check_fed_tables
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.messengers import Messengers
+from app_framework.olap.access.restricted_model import rule_problems
+from app_framework.olap.autoconfigure import check_access_rules
 from app_framework.olap.builder.admission import admit_models
 from app_framework.olap.builder.partial_check import PartialCheck
 from app_framework.olap.catalog import CubeSource
@@ -54,6 +57,11 @@ from app_framework.olap.model.definition import CatalogDefinition, CubeDefinitio
 from app_framework.olap.model.reader import read_model
 from app_framework.olap.modeler import Modeler, catalog_problems
 from app_framework.olap.properties import OlapProperties
+from app_framework.olap.protected_tables import Origins, table_origins
+from app_framework.security import AccessRules, Authenticator
+from app_framework.security.autoconfigure import build_cube_rules
+from app_framework.security.cube_rules import CubeRules
+from app_framework.security.properties import SecurityProperties
 
 
 @dataclass(slots=True)
@@ -143,7 +151,8 @@ class DryRun:
             self._plan = core_of(database).plan
             if problems := find_keep_problems(properties, database):
                 raise ModelError(problems)
-            await self._check_cubes(database, opener.references, folder)
+            cubes = await self._check_cubes(database, opener.references, folder)
+            self._check_access_rules(database, cubes)
             if self._is_configured("feeds"):
                 check_fed_tables(database, self._replace_messengers(), self._context.environment)
             self._count_rows(database)
@@ -182,30 +191,62 @@ class DryRun:
             return None
         return _UnconnectedMessengers(Messenger(MemoryNetwork(transcript_max=0).bus(self._context.node_name)))
 
-    async def _check_cubes(self, database: Database, references: Sequence[str | Reference], folder: Path) -> None:
+    async def _check_cubes(
+        self, database: Database, references: Sequence[str | Reference], folder: Path
+    ) -> Collection[str] | None:
+        """Build the cubes with their rules, and return their names; None if only a node knows all of them."""
+        rules = self._find_cube_rules()
         managers = self._list_definitions(Manager)
         if not managers or not all(map(is_ours, managers)):  # the application's own may build cubes in another way
-            return
+            return None
         properties = self._context.environment.bind(OlapProperties)
         model = read_model(properties.schemas, properties.catalogs)
         cubes = [*model.cubes, *self._components.get(list[CubeDefinition])]
         if pending := [table.name for table in self._tables if table._is_pending]:
             PartialCheck(cubes).run(database, list_uncertain(pending, references))
-            return
+            return None
         sources = self._list_definitions(CubeSource)
         catalogs = [*model.catalogs, *self._components.get(list[CatalogDefinition])]
         outside = next(iter(self._components.get(list[OutsideTables])), None)
         if self._is_configured("distribution") and all(map(is_ours, sources)):
-            await self._check_distribution(database, model, outside, folder)
-            return
+            return await self._check_distribution(database, model, outside, rules, folder)
         # Only a node knows the cubes of sources.
-        problems = [] if sources else catalog_problems(catalogs, [cube.name for cube in cubes])
-        admit_models(cubes, database, outside=outside, known=problems)
+        names = [cube.name for cube in cubes]
+        problems = [] if sources else catalog_problems(catalogs, names)
+        check = partial(
+            rule_problems, rules, others=rules.by_cube if sources else (), origins=self._list_origins(rules)
+        )
+        admit_models(cubes, database, outside=outside, known=problems, check=check)
+        return None if sources else names
+
+    def _find_cube_rules(self) -> CubeRules:
+        """Return the cube rules. Their bean would also create the authenticator, which may connect to a server."""
+        definitions = self._list_definitions(CubeRules)
+        if not all(map(is_ours, definitions)):
+            return self._components.get(CubeRules)
+        if not definitions:
+            return CubeRules()
+        return build_cube_rules(self._context.environment.bind(SecurityProperties), has_logins=self._has_logins)
+
+    def _list_origins(self, rules: CubeRules) -> Origins:
+        tables = list_tables(self._properties, self._components.get(list[Table]))
+        return table_origins(self._properties, tables) if rules else {}
+
+    @property
+    def _has_logins(self) -> bool:
+        return bool(self._list_definitions(Authenticator))
+
+    def _check_access_rules(self, database: Database, cubes: Collection[str] | None) -> None:
+        if self._has_logins and self._list_definitions(AccessRules):
+            rules = self._components.get(AccessRules)
+            rules._warn_of_incomplete()
+            beans = self._components.get(list[Table])
+            check_access_rules(rules, database.tables, beans, cubes, self._context.environment)
 
     async def _check_distribution(
-        self, database: Database, model: ModelDefinition, outside: OutsideTables | None, folder: Path
-    ) -> None:
-        """Build the cubes together with the data cubes and query cubes, which are not opened."""
+        self, database: Database, model: ModelDefinition, outside: OutsideTables | None, rules: CubeRules, folder: Path
+    ) -> Collection[str]:
+        """Build the cubes together with the data cubes and query cubes, which are not opened. Return their names."""
         components = self._components
         async with open_distribution(
             self._context,
@@ -214,7 +255,7 @@ class DryRun:
             components.get(list[QueryCubeDefinition]),
             self._replace_messengers(),
             lambda: decision_store(None, folder / "distribution" / DECISIONS),
-            rules=None,
+            rules=rules,
             clock=core_of(database).clock,
             # Only open cubes read or write the log.
             log_store=cast("LogStore", SimpleNamespace()) if self._list_definitions(LogStore) else None,
@@ -224,11 +265,15 @@ class DryRun:
                 components.get(list[CubeDefinition]),
                 catalogs=components.get(list[CatalogDefinition]),
                 sources=[distribution],
+                rules=rules,
                 outside=outside,
+                origins=self._list_origins(rules),
             )
             try:
                 catalogs, _ = modeler.apply(model)
-                connect_distribution(distribution, Manager(catalogs), database, self._context.environment)
+                manager = Manager(catalogs)
+                connect_distribution(distribution, manager, database, self._context.environment)
+                return list(manager.cubes)
             finally:
                 for cube in modeler.cubes:
                     cube.close()

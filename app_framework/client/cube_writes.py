@@ -66,12 +66,6 @@ class BranchChange:
     name: str
     follow: bool = False
 
-    @property
-    def route(self) -> tuple[str, str]:
-        """The method and the path of the request to one node, whose rights it needs."""
-        path = "/database/branches"
-        return ("POST", path) if self.action == "create" else ("DELETE", f"{path}/{self.name}")
-
 
 class WrittenVersions:
     """The versions of a client's recent writes. Several threads may use it."""

@@ -48,7 +48,7 @@ from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import Reference, TableSchema, is_logged, whole_copy_of
 from app_framework.database.model.source import Source
-from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.branches import MASTER, Overlay
 from app_framework.database.versions.history import UNCHANGED, DataView
 from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.database.versions.row_origins import RowOrigins
@@ -375,7 +375,12 @@ class DatabaseCore:
 
     def fast_forward(self, name: str, expected: int | None, sender: Sender | None = None) -> PendingResult[Branch]:
         """Apply a branch to master, in the log or on this node."""
-        forward = partial(self.writer.fast_forward, name=name, expected=expected, is_shared=self.sources.is_shared)
+
+        def forward(cursor: Cursor) -> Branch:
+            if sender is not None and (branch := self.snapshots.branches.get(name)):
+                sender.check_tables(Overlay(cursor, branch, self.tables).written_tables)
+            return self.writer.fast_forward(cursor, name, expected, is_shared=self.sources.is_shared)
+
         here = partial(self.submit_commit_job, forward)
         return self.log.fast_forward(name, expected, sender, here) if self.log else here()
 

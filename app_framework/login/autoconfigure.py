@@ -6,6 +6,7 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
@@ -150,7 +151,7 @@ class LoginAutoConfiguration:
         """The sessions of browsers. All nodes of a cluster recognise them."""
         from app_framework.cluster.decision_store import decision_store
         from app_framework.login.browser_sessions import PHASE_ALONE, PHASE_IN_CLUSTER, BrowserSessions, LoginWays
-        from app_framework.login.session import USERS
+        from app_framework.login.session import USERS, name_account
         from app_framework.login.session_records import SessionRecords
 
         known = getattr(authenticator, "credentials", authenticator)
@@ -160,7 +161,8 @@ class LoginAutoConfiguration:
                 return known.user(session.name)
             own = session.roles if session.source == USERS else ()  # those of the provider's users follow the groups
             roles = {*own, *properties.roles_of_groups(session.groups)}
-            return Principal.of(session.name, roles, session.groups, session.attributes)
+            principal = Principal.of(session.name, roles, session.groups, session.attributes)
+            return replace(principal, _account=name_account(session.subject)) if session.subject else principal
 
         def version_of(name: str, subject: str) -> str | None:
             if not subject:

@@ -19,7 +19,7 @@ from app_framework._internal.recent import RecentValues
 from app_framework.boot import Lifecycle
 from app_framework.errors import ServiceUnavailableError
 from app_framework.login.errors import LoginRefusedError
-from app_framework.login.session import STORED, Session, SessionKey
+from app_framework.login.session import STORED, Session, SessionKey, name_account
 from app_framework.login.session_records import POSTDATED_S, SessionDetails, SessionRecord, SessionRecords
 from app_framework.login.session_stamps import SessionStamps, VersionOf
 from app_framework.security import Principal
@@ -283,15 +283,13 @@ class BrowserSessions(Sessions, Lifecycle):
     def _find_metadata(self, path: str) -> str:
         return METADATA + path if self.ways.company and path == "/mcp" else ""
 
-    def of_same_user(self, session: Session | None, name: str) -> list[SessionRecord]:
-        """Return the open sessions of the user of a request, the newest first.
-
-        Args:
-            session: the session of the request; None if it came with a password or a token.
-            name: the name of the user. The identity provider may have another user of the same name.
-        """
-        subject = session.subject if session is not None else ""
-        return [record for record in self.records.of(name) if record.subject == subject]
+    def of_same_user(self, user: Principal) -> list[SessionRecord]:
+        """Return the open sessions of a user, the newest first. A token or another account may have the same name."""
+        return [
+            record
+            for record in self.records.of(user.name)
+            if user._account == (name_account(record.subject) if record.subject else "")
+        ]
 
     async def begin(self, session: Session, client: str, details: SessionDetails, *, once: bool = False) -> str:
         """Return the cookie of a new session. Without a majority, the list of open sessions gets it later.

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
+from app_framework.login.session import name_account
 from app_framework.security import Principal, UnauthenticatedError
 from app_framework.security.cube_rules import EVERYBODY
 from app_framework.security.properties import OidcProperties, SecurityProperties
@@ -13,6 +15,14 @@ GOOGLE = "https://accounts.google.com"
 EMAIL = "email"
 VERIFIED = ("email_verified", "xms_edov")
 """The claims that say whether the provider has verified the email address. The second is that of Entra ID."""
+_CLIENT_CLAIMS = ("client_id", "azp")
+_PROGRAM_MARKERS = {
+    "gty": ("client-credentials", "client_credentials"),  # Auth0
+    "grant_type": ("client_credentials",),
+    "idtyp": ("app",),  # Entra ID
+    "type": ("client_token",),  # Glewlwyd
+}
+"""The claims by which providers say that a token is for a program, with their values."""
 
 
 class ClaimMapping:
@@ -40,21 +50,30 @@ class ClaimMapping:
         """Return whether the claims have everything that the configuration names."""
         return all(_get_claim(claims, name) is not None for name in self._needed)
 
-    def principal(self, claims: Mapping[str, Any]) -> Principal:
-        """Return the user that claims describe.
+    def principal(self, claims: Mapping[str, Any], *, is_login: bool = False) -> Principal:
+        """Return the user that claims describe: those of an access token, or with `is_login` those of a person.
 
         Raises:
             UnauthenticatedError: the user may not log in, or would lack some groups or attributes.
         """
         settings = self._settings
-        names = (_get_claim(claims, claim) for claim in (settings.name_claim, "client_id", "sub", "azp"))
-        name = next((str(value) for value in names if value), None)
-        if name is None:
+        former_name = _read_first_claim(claims, (settings.name_claim, "client_id", "sub", "azp"))
+        if not former_name:
             raise UnauthenticatedError("a token that names neither a user nor a client")
+        subject = _read_first_claim(claims, ("sub",))
+        client = _read_first_claim(claims, _CLIENT_CLAIMS)
+        if settings.token_names == "client":  # noqa: S105
+            name = former_name
+        elif is_login or not _is_program(claims, subject, client):
+            name = _read_first_claim(claims, (settings.name_claim, "sub"))
+        else:
+            name = _read_first_claim(claims, (settings.name_claim, *_CLIENT_CLAIMS, "sub"))
         self._check_email(claims, name)
         groups = _add_top_level_names(_read_claim_values(claims, settings.groups_claim, name))
         attributes = {attribute: _read_claim_values(claims, attribute, name) for attribute in settings.attributes}
-        return Principal.of(name, self._security.roles_of_groups(groups), groups, attributes)
+        principal = Principal.of(name, self._security.roles_of_groups(groups), groups, attributes)
+        account = name_account(subject) if subject else f"client {(client, name)!r}"
+        return replace(principal, _account=account, _former_name=former_name)
 
     def _check_email(self, claims: Mapping[str, Any], name: str) -> None:
         """Refuse an address that anybody could have typed in, and one of another domain."""
@@ -73,6 +92,17 @@ class ClaimMapping:
         for domain in (str(claims[EMAIL]).rpartition("@")[2], *([str(claims["hd"])] if claims.get("hd") else ())):
             if not domain.isascii() or domain.lower() not in self._domains:
                 raise UnauthenticatedError(f"the domain {domain!r} of {name} is not in {allowed}", name)
+
+
+def _is_program(claims: Mapping[str, Any], subject: str, client: str) -> bool:
+    """Return whether an access token was issued to a client on its own behalf."""
+    is_marked = any(str(claims.get(claim)).lower() in values for claim, values in _PROGRAM_MARKERS.items())
+    return subject in ("", client) or is_marked or "clientHost" in claims  # the last is Keycloak's marker
+
+
+def _read_first_claim(claims: Mapping[str, Any], paths: Iterable[str]) -> str:
+    """Return the first of some claims that has a value; an empty text if none has."""
+    return next((str(value) for path in paths if (value := _get_claim(claims, path))), "")
 
 
 def merge_user_info(id_token: Mapping[str, Any], user_info: Mapping[str, Any]) -> Mapping[str, Any]:

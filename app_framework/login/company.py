@@ -118,7 +118,8 @@ class CompanyLogin:
         if not self._mapping.is_complete(claims):
             user_info = await self.provider.read_user_info(access_token, client_id)
             claims = claims if user_info is None else merge_user_info(claims, user_info)
-        return CompanyUser(self._mapping.principal(claims), claims["sub"], str(token.claims.get("sid") or ""), id_token)
+        principal = self._mapping.principal(claims, is_login=True)
+        return CompanyUser(principal, claims["sub"], str(token.claims.get("sid") or ""), id_token)
 
     async def read_logout_token(self, text: str) -> tuple[str, str]:
         """Return the ids of the person and of the session that the provider has logged out. One may be empty.

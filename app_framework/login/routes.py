@@ -255,7 +255,7 @@ async def show_sessions(
                 "client": browser_of(record.client),
                 "current": current is not None and record.id == current.id,
             }
-            for record in sessions.of_same_user(current, principal.name)
+            for record in sessions.of_same_user(principal)
         ],
     }
     if format == "json":
@@ -273,7 +273,7 @@ async def end_session(id_: str, request: Request, sessions: Autowired[BrowserSes
     """End one of the user's sessions on all nodes."""
     principal = principal_of(request)
     assert principal is not None, "the page needs a login"
-    for record in sessions.of_same_user(find_session(request, sessions), principal.name):
+    for record in sessions.of_same_user(principal):
         if record.id == id_:
             await sessions.end(record)
     return redirect(request, "/login/sessions")

@@ -96,6 +96,11 @@ class SessionKey:
         return encoded(hmac.digest(self._key, f"{purpose}\0{text}".encode(), "sha256"))
 
 
+def name_account(subject: str) -> str:
+    """Return the text that identifies an account of the identity provider, in its tokens and in its sessions."""
+    return f"subject {subject}"
+
+
 def encoded(raw: bytes) -> str:
     """Return bytes as a text for addresses and cookies."""
     return urlsafe_b64encode(raw).rstrip(b"=").decode()

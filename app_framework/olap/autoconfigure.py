@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
@@ -46,6 +46,7 @@ from app_framework.olap.model.definition import CatalogDefinition, CubeDefinitio
 from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.planner.rewrites import Rewrites
 from app_framework.olap.properties import OlapProperties
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.properties import SecurityProperties
 
@@ -186,6 +187,35 @@ def _apply_component_queries(manager: Manager, context: ApplicationContext) -> N
     has_rules = manager._rules or any(rule.rule().is_within("database") for rule in security.access_rules)
     if security.component_queries == "as-user" and has_rules:
         manager._follow_caller(core_of(context).loop)
+
+
+def check_access_rules(
+    rules: AccessRules,
+    tables: Collection[str],
+    beans: Sequence[Table],
+    cubes: Collection[str] | None,
+    environment: Environment,
+) -> None:
+    """Compare access rules with the tables and cubes of the application, for a start or a dry run.
+
+    Args:
+        rules: the access rules.
+        tables: the names of all analytic tables.
+        beans: the tables that beans declare.
+        cubes: the names of all cubes; None if they are unknown.
+        environment: the configuration.
+
+    Raises:
+        ModelError: a renamed table would lose its rule.
+    """
+    from app_framework.olap.access.rule_targets import check_renamed_tables, warn_of_unknown_targets
+
+    check_renamed_tables(rules._given, list_tables(environment.bind(DatabaseProperties), beans))
+    query_cubes = _section(environment, "distribution.query-cubes").values()
+    is_distributed = environment.contains("distribution.data-cubes") or any(
+        isinstance(cube, Mapping) and "applications" in cube for cube in query_cubes
+    )
+    warn_of_unknown_targets(rules._given, tables, cubes, is_distributed=is_distributed)
 
 
 def _warn_of_unrestricted_components(context: ApplicationContext) -> None:

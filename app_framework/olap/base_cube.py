@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
     from app_framework.olap.relative_dates import RelativeDates
-    from app_framework.security.principal import Principal
+    from app_framework.security.changes import Author
 
 T = TypeVar("T")
 
@@ -67,16 +67,12 @@ class WriteForwarder(ABC):
     """Sends the writes through a cube to the nodes that have its rows."""
 
     @abstractmethod
-    async def forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
-        """Carry out an encoded write of `AsyncCube`."""
+    async def forward_write(self, write: CubeWrite, body: bytes, author: Author | None, key_owner: str) -> CubeCommit:
+        """Carry out an encoded write of `AsyncCube`. Each node checks the rights of its author, if it has one."""
 
     @abstractmethod
-    async def forward_branch_change(self, change: BranchChange) -> dict[str, int]:
-        """Create or delete a branch for a component, and return its version by node."""
-
-    @abstractmethod
-    async def forward_branch_request(self, change: BranchChange, sender: Principal | None) -> dict[str, int]:
-        """Do the same for the sender of a request, whose rights each node checks."""
+    async def forward_branch_change(self, change: BranchChange, author: Author | None) -> dict[str, int]:
+        """Create or delete a branch in the same way, and return its version by node."""
 
 
 def as_base(cube: Queryable) -> BaseCube:

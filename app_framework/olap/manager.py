@@ -10,6 +10,7 @@ import logging
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar, cast
 
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
     from app_framework.olap.model.definition import CubeDefinition
     from app_framework.olap.query import CubeQuery
+    from app_framework.security.access_rules import AccessRules
     from app_framework.security.closed_tables import ClosedBranches, ClosedTables
     from app_framework.security.cube_rules import CubeRules
     from app_framework.security.principal import Principal
@@ -106,6 +108,8 @@ class Manager:
         self._find_closed_tables: Callable[[Principal | None], ClosedTables | None] = lambda principal: None
         self._find_closed_branches: Callable[[Principal | None], ClosedBranches | None] = lambda principal: None
         self._closed_branches = NO_BRANCHES
+        self._access_rules: AccessRules | None = None
+        self._find_unmet_rules: Callable[[Principal | None], tuple[object, ...]] = lambda principal: ()
         self._may: Callable[[Principal | None, str, str], bool] = lambda principal, method, path: True
         self._find_caller: Callable[[], Principal | NoUser | None] = lambda: NoUser.APPLICATION
         self._unrestricted: Manager | None = None  # set if this manager has the rights of its caller
@@ -166,15 +170,18 @@ class Manager:
         rules = self._rules
         closed = self._find_closed_tables(principal)
         branches = self._find_closed_branches(principal)
-        if not rules and not closed and not branches:
+        unmet = self._find_unmet_rules(principal)
+        if not rules and not closed and not branches and not unmet:
             return self.unrestricted()
-        key = rules.key(principal) if rules else "", closed, branches
+        key = rules.key(principal) if rules else "", closed, branches, unmet
         seen = self._seen.get(key)
         if seen is None:
+            from app_framework.olap.access.user_changes import check_user_change
             from app_framework.olap.restricted_manager import ReadableManager, find_part
 
             seen = ReadableManager(self.unrestricted(), lambda cube: find_part(cube, principal, rules, closed))
             seen._closed_branches = branches or NO_BRANCHES
+            seen._check_change = partial(check_user_change, self, principal)
             seen = self._seen.keep(key, seen)
         return seen
 

@@ -19,7 +19,7 @@ from io import BytesIO
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
 
-from app_framework._internal.current_user import NoUser, acting_as, find_user
+from app_framework._internal.current_user import CURRENT_USER, NoUser, acting_as, find_user, identify_user
 from app_framework._internal.result_warnings import write_warnings
 from app_framework._internal.text import json_text
 from app_framework._internal.text.json_values import to_json_value
@@ -36,7 +36,8 @@ from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
 from app_framework.olap.freshness import catch_up, list_result_warnings
 from app_framework.olap.local_writes import check_local_write
-from app_framework.olap.scenarios.local_branches import change_local_branch
+from app_framework.olap.scenarios.local_branches import change_local_branch, describe_change
+from app_framework.security.changes import Author, DataChange
 
 if TYPE_CHECKING:
     from app_framework.database.model.changes import Change
@@ -83,6 +84,8 @@ class NodeCubeAccess(CubeAccess):
     def __init__(self, manager: Manager, node: str, followers: Followers) -> None:
         self._root = self._given = manager
         self._find_user: Callable[[], Principal | NoUser | None] = manager._find_caller
+        # A component that reads all rows still passes on the keys of the user whom it serves.
+        self._find_key_owner: Callable[[], Principal | NoUser | None] = CURRENT_USER.get
         self._node = node
         self._followers = followers
         self._loop = asyncio.get_running_loop()
@@ -109,14 +112,15 @@ class NodeCubeAccess(CubeAccess):
         """Return the access to the parts of the cubes that a user may read."""
         seen = copy(self)
         seen._given = self._given.seen_by(principal)
-        seen._find_user = lambda: principal
+        if seen._given is not self._given or self._given is self._given.unrestricted():  # rights never grow
+            seen._find_user = seen._find_key_owner = lambda: principal
         return seen
 
     def lift_rules(self) -> Self:
         """Return the access to the whole cubes."""
         whole = copy(self)
         whole._given = self._whole
-        whole._find_user = lambda: NoUser.APPLICATION
+        whole._find_user = whole._find_key_owner = lambda: NoUser.APPLICATION
         return whole
 
     async def run_in_loop(self, work: Work[T]) -> T:
@@ -215,22 +219,26 @@ class NodeCubeAccess(CubeAccess):
         from app_framework.olap.access.deletion_rights import check_deletion
 
         self._manager.cube(cube)
-        self._check_rules(cube, write.table)
-        if not write.format and not isinstance(user := self._find_user(), NoUser):
+        author = self._check_change(
+            DataChange("insert" if write.format else "delete", write.branch, [write.table], cube)
+        )
+        if author is not None and not write.format:
+            user = author.principal
             check_deletion([self._root], user, partial(self._root._may, user), write.table, write.content)
-        with self._using_branch(write.branch):
-            return await self._write(cube, write)
+        with self._hiding_branches():
+            return await self._write(cube, write, author)
 
-    async def _write(self, cube: str, write: CubeWrite) -> CubeCommit:
-        from app_framework.database.commits.request_keys import RequestKey, digest_write, name_request
+    async def _write(self, cube: str, write: CubeWrite, author: Author | None) -> CubeCommit:
+        from app_framework.database.commits.request_keys import RequestKey, digest_write
         from app_framework.database.database import core_of
         from app_framework.olap.execution.deletion import delete_where
         from app_framework.olap.execution.row_formats import RowFormatError, read_rows
 
         forwarder = self._manager._find_forwarder(cube)
+        key_owner = identify_user(self._find_key_owner())
         body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
         if forwarder is not None:
-            return await forwarder.forward_write(write, body)
+            return await forwarder.forward_write(write, body, author, key_owner)
         local = check_local_write(self._whole, cube, write.table, write.node)
         table = local.database.tables[write.table]
         try:
@@ -242,7 +250,7 @@ class NodeCubeAccess(CubeAccess):
             key = None
             if write.key:
                 digest = digest_write(write.format, "", write.branch, body)
-                key = RequestKey(name_request(None, write.key), write.table, digest)
+                key = RequestKey.of(key_owner, None, write.key, write.table, digest)
             commit = await core_of(local.database).submit_write([change], branch=write.branch, key=key).wait()
         except RowFormatError as error:
             raise WriteRefusedError(f"The body {error.reason}.") from error
@@ -253,30 +261,27 @@ class NodeCubeAccess(CubeAccess):
     async def change_branch(self, cube: str, change: BranchChange, /) -> None:
         """Create or delete a branch here, or let a query cube do so on its nodes."""
         forwarder = self._manager._find_forwarder(cube)
-        restricting = filter(self._manager.restricts, self._whole.cubes)
-        if any(name == cube or self._whole._tables_behind(name) for name in restricting):  # a branch has all tables
-            text = "security.cube-rules show you only a part of this data, so you cannot change its branches."
-            raise WriteRefusedError(text, "FORBIDDEN")
-        with self._using_branch(change.name):
+        author = self._check_change(describe_change(change, cube))
+        with self._hiding_branches():
             if forwarder is not None:
-                await forwarder.forward_branch_change(change)
+                await forwarder.forward_branch_change(change, author)
             else:
-                await change_local_branch(self._whole, cube, change)
+                await change_local_branch(self._whole, cube, change, author)
 
-    def _using_branch(self, branch: str) -> AbstractContextManager[None]:
-        """Refuse to change a branch that the user may not read, and keep such branches out of suggestions."""
-        from app_framework.olap.access.cube_proxies import find_branch_refusal, hiding_branches
+    def _check_change(self, change: DataChange) -> Author | None:
+        """Refuse a change that the user may not make. Return its author; None for the application's own work."""
+        from app_framework.olap.access.user_changes import check_user_change
 
-        if refusal := find_branch_refusal(closed := self._manager._closed_branches, branch):
-            raise refusal
-        return hiding_branches(closed)
+        if isinstance(user := self._find_user(), NoUser):
+            return None
+        check_user_change(self._root, user, change)
+        return Author(user, is_direct=False)
 
-    def _check_rules(self, cube: str, table: str) -> None:
-        """Refuse a user who sees only a part of this cube, or of another one with the same table."""
-        restricting = filter(self._manager.restricts, self._whole.cubes)
-        if any(name == cube or table in self._whole._tables_behind(name) for name in restricting):
-            text = f"security.cube-rules show you only a part of this data, so you cannot change table {table!r}."
-            raise WriteRefusedError(text, "FORBIDDEN")
+    def _hiding_branches(self) -> AbstractContextManager[None]:
+        """Keep the branches that the user may not read out of suggestions."""
+        from app_framework.olap.access.cube_proxies import hiding_branches
+
+        return hiding_branches(self._manager._closed_branches)
 
     async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
         """Follow a query until the node stops. A slow reader skips outdated results."""

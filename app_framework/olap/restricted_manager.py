@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from app_framework.olap.access.cube_proxies import BranchGuard, find_branch_refusal, hide_branches
+from app_framework.olap.access.cube_proxies import BranchGuard, CheckChange, find_branch_refusal, hide_branches
 from app_framework.olap.catalog import Catalog
 from app_framework.olap.cube import Cube
 from app_framework.olap.interfaces import CubeRequest, Queryable
@@ -39,6 +39,7 @@ class ReadableManager(Manager):
         super().__init__((), name=whole.name, batch_max=whole.batch_max, batch_rows_max=whole.batch_rows_max)
         self._whole = whole
         self._part_of = part_of
+        self._check_change: CheckChange = lambda change: None
         self._read: tuple[Mapping[str, Catalog], dict[str, Queryable]] = ({}, {})
 
     @property
@@ -100,7 +101,7 @@ class ReadableManager(Manager):
         return {} if self.restricts(cube) else self._whole._about(cube)
 
     def _readable(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
-        return _ReadableCubes(cubes, self._part_of, self._made(), self._closed_branches)
+        return _ReadableCubes(cubes, self._part_of, self._made(), self._closed_branches, self._check_change)
 
     def _made(self) -> dict[str, Queryable]:
         """Return the cubes that were made for the present model."""
@@ -186,9 +187,15 @@ class _ReadableCubes(Mapping[str, Queryable]):
     """The readable parts of some cubes. Each is made when it is first needed."""
 
     def __init__(
-        self, whole: Mapping[str, Queryable], part_of: PartOf, made: dict[str, Queryable], closed: ClosedBranches
+        self,
+        whole: Mapping[str, Queryable],
+        part_of: PartOf,
+        made: dict[str, Queryable],
+        closed: ClosedBranches,
+        check_change: CheckChange,
     ) -> None:
         self._closed = closed
+        self._check_change = check_change
         self._whole = whole
         self._part_of = part_of
         self._made = made
@@ -200,7 +207,9 @@ class _ReadableCubes(Mapping[str, Queryable]):
             if part is None:
                 raise KeyError(name)
             cube = cube if _is_whole(cube, part) else cube.readable(part)
-            self._made[name] = cast("Queryable", BranchGuard(cube, self._closed)) if self._closed else cube
+            if self._closed or hasattr(cube, "insert"):  # only query cubes have writes
+                cube = cast("Queryable", BranchGuard(cube, self._closed, self._check_change))
+            self._made[name] = cube
         return self._made[name]
 
     def __iter__(self) -> Iterator[str]:

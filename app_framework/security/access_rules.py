@@ -12,6 +12,7 @@ True
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -22,6 +23,8 @@ from typing import Any, Final, Literal, TypeAlias
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.principal import Role
 from app_framework.security.protected_data import ProtectedData
+
+_logger = logging.getLogger("app_framework.web.autoconfigure")  # users may have set the level of this name
 
 
 class Anonymous(Enum):
@@ -356,6 +359,16 @@ class AccessRules:
                 ):
                     yield rule.path, below
                     break
+
+    def _warn_of_incomplete(self) -> None:
+        for path, below in self.incomplete():
+            _logger.warning(
+                "the access rule for %s covers only this path, and not %s and others below it. To cover them too, write"
+                " %s",
+                path,
+                below,
+                f"{path}/**",
+            )
 
     def restriction(self, method: str, path: str) -> Needs:
         """Return the role that rules of the application require for the data of a request, `ANYONE` without any."""

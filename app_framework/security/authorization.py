@@ -9,7 +9,7 @@
 
 from __future__ import annotations
 
-from app_framework.security.access_rules import ANYONE, AccessRules
+from app_framework.security.access_rules import ANYONE, AccessRules, Needs
 from app_framework.security.authenticator import Authenticator, identify_sender
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.errors import MissingGroupError, MissingRoleError, UnauthenticatedError
@@ -61,12 +61,26 @@ class Authorization:
                 error.door = endpoint
             raise
         assert principal is not None, "a request without credentials has returned or was refused"
-        if needs is not ANYONE and not principal.may(needs):
-            raise MissingRoleError(principal, needs.value, endpoint)
-        if groups := self.doors.missing_groups(principal.groups, method, path):
-            raise MissingGroupError(principal.name, groups, endpoint)
+        require(principal, needs, self.doors.missing_groups(principal.groups, method, path), endpoint)
         self.doors.protected.check(principal, method, path)
         return principal
 
     def __repr__(self) -> str:
         return f"<Authorization {self._authenticator!r}>"
+
+
+def require(principal: Principal | None, needs: Needs, missing_groups: frozenset[str], endpoint: str) -> None:
+    """Refuse a user who lacks a role, or is in none of the groups that an endpoint needs.
+
+    Raises:
+        UnauthenticatedError: nobody is logged in.
+        ForbiddenError: the role or the group is missing.
+    """
+    if needs is ANYONE and not missing_groups:
+        return
+    if principal is None:
+        raise UnauthenticatedError(NO_CREDENTIALS, needs=needs.value, door=endpoint)
+    if needs is not ANYONE and not principal.may(needs):
+        raise MissingRoleError(principal, needs.value, endpoint)
+    if missing_groups:
+        raise MissingGroupError(principal.name, missing_groups, endpoint)

@@ -47,6 +47,17 @@ async def configured_credentials(properties: SecurityProperties) -> Credentials:
     )
 
 
+def build_cube_rules(properties: SecurityProperties, *, has_logins: bool) -> CubeRules:
+    """Return the configured cube rules.
+
+    Raises:
+        RulesWithoutUsersError: there are some, but nobody can log in.
+    """
+    if properties.cube_rules and not has_logins:
+        raise RulesWithoutUsersError
+    return CubeRules(rule.rule(position) for position, rule in enumerate(properties.cube_rules))
+
+
 @dataclass(frozen=True, slots=True)
 class AuditFiles:
     """The files of the audit log, one for each day."""
@@ -80,9 +91,7 @@ class SecurityAutoConfiguration:
     @bean(on_missing_component(CubeRules))
     def cube_rules(self, properties: SecurityProperties, authenticator: Authenticator | None) -> CubeRules:
         """Return the rules for the rows, levels and measures that users may read."""
-        if properties.cube_rules and authenticator is None:
-            raise RulesWithoutUsersError
-        return CubeRules(rule.rule(position) for position, rule in enumerate(properties.cube_rules))
+        return build_cube_rules(properties, has_logins=authenticator is not None)
 
     @bean(on_missing_component(AccessRules))
     def access_rules(self, properties: SecurityProperties) -> AccessRules:

@@ -18,7 +18,7 @@ import secrets
 import threading
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from typing_extensions import override
 
@@ -289,4 +289,5 @@ def _compute_session_version(user: User) -> str:
 
 
 def _build_principal(known: User | Token) -> Principal:
-    return Principal.of(known.name, known.roles, known.groups, known.attributes)
+    principal = Principal.of(known.name, known.roles, known.groups, known.attributes)
+    return replace(principal, _account=f"token {known.name}") if isinstance(known, Token) else principal

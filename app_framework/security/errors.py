@@ -131,6 +131,16 @@ class RestrictedDataError(ForbiddenError):
         )
 
 
+class RestrictedChangeError(ForbiddenError):
+    """Raised when a handler changes data through a cube for a user who sees only a part of that data."""
+
+    def __init__(self, subject: str) -> None:
+        super().__init__("", "", (), subject)
+
+    def __str__(self) -> str:
+        return f"security.cube-rules show you only a part of this data, so you cannot change {self.door}."
+
+
 @dataclass(eq=False)
 class InvalidHashError(UserError):
     """Raised when a text is not a valid password hash."""

@@ -44,6 +44,10 @@ class Principal:
     groups: frozenset[str] = field(default=frozenset(), repr=False)
     attributes: Mapping[str, tuple[object, ...]] = field(default_factory=dict, repr=False, hash=False)
     expires_s: float = field(default=math.inf, repr=False, compare=False)
+    # Tells a token, or an account of the identity provider, from a user of the same name. Users have none.
+    _account: str = field(default="", repr=False, compare=False, kw_only=True)
+    # The name that release 0.8 gives to this user, if it is another one. That release stores idempotency keys by it.
+    _former_name: str = field(default="", repr=False, compare=False, kw_only=True)
 
     @classmethod
     def of(

@@ -268,6 +268,11 @@ class OidcProperties(ConfigProperties):
         description="Name under which the API is registered there. Without it, no JWT of the provider is accepted.",
     )
     name_claim: str = Field(default="preferred_username", description="Claim with the name of the user.")
+    token_names: Literal["subject", "client"] = Field(
+        default="subject",
+        description="Name of a person whose token lacks `name-claim`: its `sub` (`subject`), or its `client_id` "
+        "(`client`), which all people who use this client then share.",
+    )
     groups_claim: str = Field(default="groups", description="Claim with the groups, such as `realm_access.roles`.")
     attributes: Names = Field(default=(), description="Claims to which cube rules refer as attributes of the user.")
     scopes: Names = Field(default=(), description="Scopes to request in addition to `openid profile`.")

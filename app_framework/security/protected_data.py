@@ -44,7 +44,7 @@ class ProtectedData:
     ) -> None:
         self.declarations = declarations or DataDeclarations()
         self.rules = rules
-        self._tables = tables
+        self.find_tables = tables
         self._exceptions = exceptions
 
     def restricting_cubes(self, principal: Principal | None) -> Collection[str]:
@@ -59,18 +59,12 @@ class ProtectedData:
             RestrictedDataError: a rule restricts the sender.
         """
         if not self.allows(principal, method, path):
-            raise _build_refusal(principal, method, path)
-
-    def check_table(self, principal: Principal | None, path: str, cube: str, table: str) -> None:
-        """Refuse a change of a table behind a cube like `check`, although the table and its route are elsewhere."""
-        groups = principal.groups if principal else ()
-        if cube in self.restricting_cubes(principal) and not self._is_opened("POST", path, {table}, groups):
-            raise _build_refusal(principal, "POST", path)
+            raise build_refusal(principal, method, path)
 
     def check_endpoint(self, principal: Principal | None, method: str, path: str, endpoint: str | None) -> None:
         """Refuse a request to an actuator endpoint that describes all data. Without its id, no rule opens it."""
         if self.restricting_cubes(principal) and not (endpoint and self._is_opened(method, path, {endpoint})):
-            raise _build_refusal(principal, method, path)
+            raise build_refusal(principal, method, path)
 
     def allows(self, principal: Principal | None, method: str, path: str) -> bool:
         """Return whether `check` accepts a request."""
@@ -78,16 +72,24 @@ class ProtectedData:
         route = self.declarations.find_route(method, path) if cubes else None
         if route is None:
             return True
-        # For writes, a rule with only a role opens nothing: it is written to demand more, not to allow more.
-        groups = principal.groups if principal else ()
         if route.use is DataUse.CHANGES_TABLE:
-            is_behind = any(route.name in self._tables(cube) for cube in cubes)
-            return not is_behind or self._is_opened(method, path, {route.name}, groups)
-        if route.use is DataUse.CHANGES_BRANCHES:  # a branch has all tables
-            return not any(map(self._tables, cubes)) or self._is_opened(method, path, {"branches"}, groups)
+            return self.allows_table(principal, path, route.name)
+        if route.use is DataUse.CHANGES_BRANCHES:
+            return self.allows_branches(principal, method, path)
         if route.use in (DataUse.READS_EVERYTHING, DataUse.CHANGES_EVERYTHING):
             return self._is_opened(method, path, {*route.template.split("/")} - _SHARED_STEPS)
         return True
+
+    def allows_table(self, principal: Principal | None, path: str, table: str, cube: str = "") -> bool:
+        """Return whether a user may change a table, by the path of its route, and perhaps through a cube."""
+        is_behind = any(name == cube or table in self.find_tables(name) for name in self.restricting_cubes(principal))
+        # For writes, a rule with only a role opens nothing: it is written to demand more, not to allow more.
+        return not is_behind or self._is_opened("POST", path, {table}, principal.groups if principal else ())
+
+    def allows_branches(self, principal: Principal | None, method: str, path: str) -> bool:
+        """Return whether a user may create, delete or apply a branch, which has all tables."""
+        has_tables = any(map(self.find_tables, self.restricting_cubes(principal)))
+        return not has_tables or self._is_opened(method, path, {"branches"}, principal.groups if principal else ())
 
     def _is_opened(self, method: str, path: str, steps: Collection[str], groups: Collection[str] | None = None) -> bool:
         """Return whether an access rule for a request names one of some steps, and one of some groups if given."""
@@ -99,7 +101,8 @@ class ProtectedData:
         )
 
 
-def _build_refusal(principal: Principal | None, method: str, path: str) -> Exception:
+def build_refusal(principal: Principal | None, method: str, path: str) -> Exception:
+    """Return the error for a request of a user whom a cube rule restricts."""
     if principal is None:
         return UnauthenticatedError(NO_CREDENTIALS)
     return RestrictedDataError(principal.name, f"{method} {path}")

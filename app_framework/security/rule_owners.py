@@ -94,7 +94,8 @@ class NodeRules(_SelectedRules):
         self._read_version = read_version if self._given or self._restricted else lambda: None
         self._decide_once = lru_cache(REQUIREMENTS_CACHED)(self._decide)
         self._admin_rules = {path.rpartition("/")[2]: AccessRule(f"{path}/**", Role.ADMIN) for path in admin_paths}
-        self.protected = ProtectedData(rules.protected.rules, rules.protected._tables, _RulesOfNode(self), declarations)
+        protected = rules.protected
+        self.protected = ProtectedData(protected.rules, protected.find_tables, _RulesOfNode(self), declarations)
 
     def needs(self, method: str, path: str) -> Needs:
         """Return the role that a request needs."""

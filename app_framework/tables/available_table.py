@@ -149,7 +149,7 @@ class AvailableTables(ForwardingEngine):
         def work() -> tuple[Any, int]:
             rows = _Rows(database.file, {operation["key"] for operation in operations if operation["do"] == "put"})
             try:
-                run = work_of(operations, now_ms, request.id)
+                run = work_of(operations, now_ms, request.id, request.owner)
                 changed, result, _ = run(rows, database.file.end)  # type: ignore[arg-type]  # it only calls `get`
             except _OpenConflictError as conflict:
                 at = next(place for place, operation in enumerate(operations) if operation["key"] == conflict.key)

@@ -109,7 +109,7 @@ class ConsensusTables(TableEngine):
         """
         key = _key(record, request.number)
         store = self._store()
-        work = work_of(request.operations, self.nodes.clock.now_ms(), request.id)
+        work = work_of(request.operations, self.nodes.clock.now_ms(), request.id, request.owner)
         op_id = secrets.token_hex(8)
         is_sent = False
         try:

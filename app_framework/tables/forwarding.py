@@ -133,7 +133,9 @@ class ForwardingEngine(TableEngine):
                 if can_retry:
                     self._open_calls[limit] = request.table, request.number, node
                 data = await pack(messenger, request.to_bytes())
-                reply = await messenger.request(subject_of(node, "execute"), data, timeout_s=timeout_s)
+                reply = await messenger.request(
+                    subject_of(node, "execute"), data, timeout_s=timeout_s, headers=request.headers
+                )
                 outcome, result = json.loads(await unpack(messenger, reply.data))
         except (DeadlineExceededError, TimeoutError):
             return "unknown", None

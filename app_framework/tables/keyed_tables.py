@@ -23,6 +23,7 @@ from typing_extensions import override
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.current_user import CURRENT_USER, identify_user
 from app_framework._internal.log_names import LogName, is_hidden, is_log
 from app_framework._internal.text.json_text import parse
 from app_framework.client.errors import AnswerWarning
@@ -410,7 +411,8 @@ class KeyedTables(WaitingStorage):
         Args:
             table: the name of the table.
             operations: operations on keys of one partition.
-            request_id: an idempotency key. A request that is sent again within five minutes is done once.
+            request_id: an idempotency key of the current user. A request that is sent again within five minutes is
+                done once.
             timeout_s: how long to wait while the partition moves or its nodes are away, by default 5 s. A table with
                 ``policy: consensus`` waits 20 s by default, because its voters may have to choose a leader.
 
@@ -458,7 +460,9 @@ class KeyedTables(WaitingStorage):
                 self.check_value(record, operation)
         if not self._clock.is_settled:
             await self._clock.settled()
-        return await self._engine_of(record).run(record, TableRequest(table, number, operations, request_id), timeout_s)
+        owner = identify_user(CURRENT_USER.get()) if request_id else ""
+        request = TableRequest(table, number, operations, request_id, owner)
+        return await self._engine_of(record).run(record, request, timeout_s)
 
     async def read_copy(self, table: str, key: str) -> Any:
         """Return the result of ``get``, from a copy of this node if nobody else can respond. It may be outdated.
@@ -496,7 +500,7 @@ class KeyedTables(WaitingStorage):
 
     async def _handle_execute(self, call: Call) -> bytes:
         assert self._messenger is not None
-        request = TableRequest.from_bytes(await unpack(self._messenger, call.data))
+        request = TableRequest.from_bytes(await unpack(self._messenger, call.data), call.headers)
         record = self.records.get(request.table)
         if any(operation["do"] not in (*OPERATIONS, PURGE) for operation in request.operations) or any(
             record is not None and operation["do"] != PURGE and record.partition_of(operation["key"]) != request.number

@@ -231,7 +231,7 @@ def encoded(value: object) -> str:
         return write(value)  # it has decimals
 
 
-def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: str = "") -> Work:
+def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: str = "", owner: str = "") -> Work:
     """Return the work that runs prepared operations on one partition in one transaction.
 
     Its result is a list of ``{"entry", "before", "version"}``, or one ``{"code", "detail", "entry", "at"}`` if an
@@ -242,6 +242,7 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
         operations: the operations.
         now_ms: the present time, which decides what has expired.
         request_id: the idempotency key of the request. The same request is done once, and gets the same result again.
+        owner: the user to whom that key belongs; empty if a node of release 0.8 has forwarded the request.
     """
     if operations[0]["do"] == PURGE:
         return _purge_after(operations[0]["key"])
@@ -252,8 +253,8 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
         expired: list[str] = []
         depends_on = 0
         began = end
-        done = EntryRow.of(rows.get(REQUEST_PREFIX + request_id)) if request_id else None
-        if done and (done.expires_ms or 0) > now_ms:
+        request_key, done = _find_request(rows, request_id, owner, now_ms) if request_id else ("", None)
+        if done:
             return [], _recall_result(done, operations, request_id), end
         for place, operation in enumerate(operations):
             key = operation["key"]
@@ -280,12 +281,32 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
             results.append({"entry": new and new.text, "before": entry and entry.text, "version": version})
         if request_id and changed:
             value = encoded([_hash_operations(operations), results])
-            remembered = EntryRow.create(value, expires_ms=now_ms + REQUEST_RETENTION_MS)
-            changed[REQUEST_PREFIX] = Row(REQUEST_PREFIX + request_id, end + 1, remembered.text)
+            remembered = EntryRow.create(value, expires_ms=now_ms + REQUEST_RETENTION_MS, tags=[owner] if owner else ())
+            changed[REQUEST_PREFIX] = Row(request_key, end + 1, remembered.text)
         rows_ = list(changed.values())
         return rows_ if len(rows_) < 2 else sorted(rows_, key=_get_sequence), results, depends_on
 
     return work
+
+
+def _find_request(rows: RowStore, request_id: str, owner: str, now_ms: int) -> tuple[str, EntryRow | None]:
+    """Return the key of the row that remembers a user's request, and that row if the request was done.
+
+    The first user of an idempotency key gets the row in which release 0.8 looks, with a tag that names the user. A row
+    of that release has no tag, and counts for everybody. Further users get rows of their own.
+    """
+
+    def read(key: str) -> EntryRow | None:
+        entry = EntryRow.of(rows.get(key))
+        return entry if entry and (entry.expires_ms or 0) > now_ms else None
+
+    first_key = REQUEST_PREFIX + request_id
+    first = read(first_key)
+    if not owner or (first and owner in first.fields.get("tags", [owner])):
+        return first_key, first
+    own_key = f"{REQUEST_PREFIX}{REQUEST_PREFIX}{owner}{request_id}"
+    own = read(own_key)
+    return own_key if first or own else first_key, own
 
 
 def _apply(operation: Mapping[str, Any], entry: EntryRow | None, now_ms: int) -> EntryRow | None:

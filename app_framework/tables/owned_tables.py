@@ -413,7 +413,7 @@ class OwnedTables(ForwardingEngine):
         if len(operations) == 1 and operations[0]["do"] == "get":
             with suppress(LookupError):
                 return "ok", read_result(replicas.read(request.number, operations[0]["key"]), now_ms)
-        return await replicas.execute(request.number, work_of(operations, now_ms, request.id))
+        return await replicas.execute(request.number, work_of(operations, now_ms, request.id, request.owner))
 
     def refusal(self, record: TableRecord, number: int) -> PartitionUnavailableError | None:
         """Return the error for a partition whose owner, or its other copies, the network keeps from this node."""

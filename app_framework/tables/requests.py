@@ -10,6 +10,7 @@ from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.packing import Packing
 
 MESSAGES = Packing(ticket=b"ticket ")
+_OWNER_HEADER = "Key-Owner"
 
 
 class TableRequest(NamedTuple):
@@ -19,15 +20,21 @@ class TableRequest(NamedTuple):
     number: int  # the number of the partition
     operations: Sequence[Mapping[str, Any]]
     id: str = ""  # the idempotency key; empty without one
+    owner: str = ""  # the user to whom that key belongs, see `identify_user`
+
+    @property
+    def headers(self) -> Mapping[str, str]:
+        """The headers of its message. Release 0.8 ignores them, but would refuse a further field."""
+        return {_OWNER_HEADER: self.owner} if self.owner else {}
 
     def to_bytes(self) -> bytes:
         """Return the request as a message."""
         return json.dumps((self.table, self.number, self.operations, self.id)).encode()
 
     @classmethod
-    def from_bytes(cls, data: bytes) -> TableRequest:
+    def from_bytes(cls, data: bytes, headers: Mapping[str, str]) -> TableRequest:
         """Return the request of a message."""
-        return cls(*json.loads(data))
+        return cls(*json.loads(data))._replace(owner=headers.get(_OWNER_HEADER, ""))
 
 
 async def pack(messenger: Messenger, data: bytes) -> bytes:

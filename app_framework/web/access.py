@@ -11,12 +11,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote, unquote, urlsplit
 
-from app_framework.security import ANYONE, AccessRules, Principal, UnauthenticatedError
+from app_framework.security import ANYONE, AccessRules, Principal
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
+from app_framework.security.authorization import require
+from app_framework.security.changes import Author, DataChange, check_change
 from app_framework.security.closed_tables import ClosedBranches, ClosedTables
-from app_framework.security.credentials import NO_CREDENTIALS
-from app_framework.security.errors import MissingGroupError, MissingRoleError
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:
@@ -99,22 +99,14 @@ class AccessCheck:
         """Refuse a request like `check`, and also if the sender lacks the role that the other address always needs."""
         self._require(self._rules.needs(method, path) if self._rules else ANYONE, method, path)
 
-    def check_table(self, path: str, cube: str, table: str) -> None:
-        """Refuse a change of a table behind a cube whose rules restrict the sender. `path` is the table's route."""
-        self._protected.check_table(self._principal, path, cube, table)
+    def check_change(self, change: DataChange) -> None:
+        """Refuse a change of rows or branches that the sender may not make."""
+        if self._rules is not None:
+            check_change(Author(self._principal), change, self._rules, self._protected)
 
     def _require(self, needs: Needs, method: str, path: str) -> None:
         self._protected.check(self._principal, method, path)
-        groups = self._missing_groups(method, path)
-        if needs is ANYONE and not groups:
-            return
-        endpoint = f"{method} {path}"
-        if self._principal is None:
-            raise UnauthenticatedError(NO_CREDENTIALS, needs=needs.value, door=endpoint)
-        if needs is not ANYONE and not self._principal.may(needs):
-            raise MissingRoleError(self._principal, needs.value, endpoint)
-        if groups:
-            raise MissingGroupError(self._principal.name, groups, endpoint)
+        require(self._principal, needs, self._missing_groups(method, path), f"{method} {path}")
 
     def _missing_groups(self, method: str, path: str) -> frozenset[str]:
         if self._rules is None:
@@ -158,10 +150,10 @@ class AccessCheck:
         """Return whether the sender may read facts about all rows of a cube, such as the sizes of its aggregates."""
         return cube not in self._protected.restricting_cubes(self._principal) and self.allows("GET", f"/cubes/{cube}")
 
-    def check_branch(self, branch: str, method: str = "GET") -> None:
-        """Refuse a request that reads or changes a protected branch, see `check`."""
+    def check_branch(self, branch: str) -> None:
+        """Refuse a request that reads a protected branch, see `check`."""
         if self._rules is not None and branch != _DEFAULT_BRANCH:
-            self.check(method, f"/database/branches/{branch}")
+            self.check("GET", f"/database/branches/{branch}")
 
     def check_query(self, cube: str, query: _Query) -> AuditedRead:
         """Refuse a query of a protected branch, see `check`.

@@ -249,7 +249,7 @@ class WebAutoConfiguration(RequestComponents):
             read_version=sources.read_version,
         )
         if authenticator is not None:
-            _warn_of_incomplete_rules(rules)
+            rules._warn_of_incomplete()
         cors = _build_cors_policy(properties, is_secured=authenticator is not None)
         loopback_guard = LoopbackGuard(f"{registry.base_path}/health", registry.additional_paths)
         settings = MiddlewareSettings(
@@ -442,16 +442,6 @@ def _list_own_names(environment: Environment) -> Iterable[str]:
     for setting in ("server.address", "management.server.address", "cluster.advertise"):
         if name := environment.get(setting):
             yield str(name)
-
-
-def _warn_of_incomplete_rules(rules: AccessRules) -> None:
-    for path, below in rules.incomplete():
-        _logger.warning(
-            "the access rule for %s covers only this path, and not %s and others below it. To cover them too, write %s",
-            path,
-            below,
-            f"{path}/**",
-        )
 
 
 def _register_thread_metrics(metrics: Metrics, threads: CapacityLimiter) -> None:

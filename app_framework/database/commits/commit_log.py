@@ -23,9 +23,12 @@ LOGGED_TABLE = (
 
 @dataclass(frozen=True, slots=True)
 class Sender:
-    """The sender of an HTTP request, whose rights the appending node checks again."""
+    """The user on whose behalf a change is made, whose rights the appending node checks again."""
 
     principal: Any  # None without a login
+    is_direct: bool = True  # False if a handler or a component makes the change
+    # Refuses a fast-forward of some tables. Only the writer knows them, because the branch can change until then.
+    check_tables: Callable[[Collection[str]], None] = lambda tables: None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from hashlib import file_digest, sha256
 from io import BytesIO
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, cast
+from typing import IO, TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, cast
 
 from app_framework.database.model.changes import Commit
 from app_framework.database.model.rows import whole
@@ -37,6 +37,17 @@ class KeyReusedError(UserError):
         return "Another write has had this Idempotency-Key."
 
 
+class StoredOutcome(Protocol):
+    """The outcome of a write, as a node or a log stores it under each name of its key."""
+
+    @property
+    def is_alias(self) -> bool:
+        """Whether it is stored under `former_name`, only for retries that arrive through a node of release 0.8."""
+
+
+OutcomeT = TypeVar("OutcomeT", bound=StoredOutcome)
+
+
 @dataclass(frozen=True, slots=True)
 class RequestKey:
     """Identifies a write to one table."""
@@ -44,14 +55,52 @@ class RequestKey:
     id: str  # see `name_request`
     table: str
     digest: str  # see `digest_write`
+    # The id that release 0.8 gives to this write, and perhaps to those of other users; empty if that is `id`.
+    former_id: str = ""
+
+    @staticmethod
+    def of(owner: str, former_user: str | None, key: str, table: str, digest: str) -> RequestKey:
+        """Return the key of a user's write.
+
+        Args:
+            owner: the user, see `identify_user`; empty for a write that a node of release 0.8 has forwarded.
+            former_user: the name under which that release stores the key.
+            key: the `Idempotency-Key`.
+            table: the table.
+            digest: the digest of the write.
+        """
+        former_id = name_request(former_user, key)
+        if not owner:
+            return RequestKey(former_id, table, digest)
+        return RequestKey(name_request(("owner", owner), key), table, digest, former_id)
 
     @property
     def name(self) -> str:
         """A text that differs for each user, key and table."""
-        return f"{self.id}/{sha256(self.table.casefold().encode()).hexdigest()[:8]}"
+        return self._add_table(self.id)
+
+    @property
+    def former_name(self) -> str:
+        """The name under which release 0.8 stores and finds the outcome."""
+        return self._add_table(self.former_id or self.id)
+
+    @property
+    def names(self) -> list[str]:
+        """The names under which the outcome is stored."""
+        return [self.name, self.former_name] if self.former_id else [self.name]
+
+    def find(self, outcomes: Mapping[str, OutcomeT]) -> OutcomeT | None:
+        """Return the outcome of an earlier attempt, among those that are stored by name."""
+        if self.name in outcomes:
+            return outcomes[self.name]
+        former = outcomes.get(self.former_name)
+        return None if former is None or former.is_alias else former  # an alias is that of another user
+
+    def _add_table(self, id_: str) -> str:
+        return f"{id_}/{sha256(self.table.casefold().encode()).hexdigest()[:8]}"
 
 
-def name_request(user: str | None, key: str) -> str:
+def name_request(user: object, key: str) -> str:
     """Return the id of a request. Each user has keys of their own."""
     return sha256(repr((user, key)).encode()).hexdigest()[:32]
 
@@ -65,6 +114,14 @@ def digest_write(row_format: str | None, encoding: str, branch: str, body: bytes
     return digest
 
 
+class RecentWrite(NamedTuple):
+    """The outcome of a write with a key on this node."""
+
+    digest: str
+    commit: Commit
+    is_alias: bool = False
+
+
 class RecentRequests:
     """The outcomes of the writes with a key on this node. They are receipts that expire.
 
@@ -75,20 +132,20 @@ class RecentRequests:
         self._clock = clock
         self._swept_ns = 0
 
-    def find(self, cursor: Cursor, keys: Collection[RequestKey]) -> dict[str, tuple[str, Commit]]:
-        """Return the digest and the outcome of those writes that count already, by the name of their key."""
+    def find(self, cursor: Cursor, keys: Collection[RequestKey]) -> dict[str, RecentWrite]:
+        """Return the outcomes that are stored under the names of some keys, for `RequestKey.find`."""
         if not keys:
             return {}
-        numbers = ", ".join(str(_number_key(key)) for key in keys)
+        numbers = ", ".join(str(_number_name(name)) for key in keys for name in key.names)
         rows = cursor.rows(
             f"SELECT item, digest, version FROM {META}.receipts WHERE size IN ({numbers}) AND source = '{_SOURCE}'"
             f" AND changed_ns > {self._read_now_ns() - RETAINED_S * 10**9}"
         )
         found = {}
         for name, text, version in rows:
-            digest, counts, rejected, rejects = json.loads(str(text))
+            digest, counts, rejected, rejects, *more = json.loads(str(text))
             outcome = Commit(whole(version), tuple(counts), rejected, rejects and Path(rejects), repeated=True)
-            found[str(name)] = digest, outcome
+            found[str(name)] = RecentWrite(digest, outcome, is_alias=any(more))
         return found
 
     def record(self, cursor: Cursor, outcomes: Mapping[RequestKey, Commit]) -> None:
@@ -100,9 +157,10 @@ class RecentRequests:
             cursor.execute(f"DELETE FROM {META}.receipts WHERE {expired}")
         values: list[object] = []
         for key, commit in outcomes.items():
-            text = json.dumps([key.digest, commit.rows, commit.rejected, commit.rejects and str(commit.rejects)])
-            values += [key.name, text, _number_key(key), now_ns, commit.version]
-        rows = ", ".join([f"('{_SOURCE}', ?, ?, ?, ?, [], ?)"] * len(outcomes))
+            fields = [key.digest, commit.rows, commit.rejected, commit.rejects and str(commit.rejects)]
+            for name in key.names:
+                values += [name, json.dumps([*fields, name != key.name]), _number_name(name), now_ns, commit.version]
+        rows = ", ".join([f"('{_SOURCE}', ?, ?, ?, ?, [], ?)"] * sum(len(key.names) for key in outcomes))
         cursor.execute(
             f"INSERT INTO {META}.receipts (source, item, digest, size, changed_ns, tables, version) VALUES {rows}",
             values,
@@ -112,5 +170,5 @@ class RecentRequests:
         return int(self._clock.now().timestamp() * 1e9)
 
 
-def _number_key(key: RequestKey) -> int:
-    return int(key.id[:15], 16)
+def _number_name(name: str) -> int:
+    return int(name[:15], 16)

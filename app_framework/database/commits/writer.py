@@ -21,7 +21,7 @@ from app_framework.database.commits.history_check import is_guaranteed
 from app_framework.database.commits.key_index import KeyIndexes
 from app_framework.database.commits.replay import Replay
 from app_framework.database.commits.request import CheckedRows, CommitRequest
-from app_framework.database.commits.request_keys import KeyReusedError, RecentRequests, RequestKey
+from app_framework.database.commits.request_keys import KeyReusedError, RecentRequests, RecentWrite, RequestKey
 from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.commits.transaction import Transaction
 from app_framework.database.errors import (
@@ -233,10 +233,10 @@ class Writer:
             news: list[CommitNews] = []
             known = self._requests.find(cursor, [request.key for request in requests if request.key])
             for request in requests:
-                if request.key and (earlier := known.get(request.key.name)):
-                    if earlier[0] != request.key.digest:
+                if request.key and (earlier := request.key.find(known)):
+                    if earlier.digest != request.key.digest:
                         raise KeyReusedError
-                    commits.append(earlier[1])
+                    commits.append(earlier.commit)
                     continue
                 if request.receipt is not None and (made := Receipts(cursor).version(request.receipt)) is not None:
                     commits.append(Commit(made, (0,) * len(request.changes), repeated=True))
@@ -255,7 +255,9 @@ class Writer:
                 commits.append(Commit(news[-1].version if news else old, rows, len(transaction.rejected), file))
                 if request.key:
                     keyed[request.key] = commits[-1]
-                    known[request.key.name] = request.key.digest, replace(commits[-1], repeated=True)
+                    repeated = replace(commits[-1], repeated=True)
+                    for name in request.key.names:
+                        known[name] = RecentWrite(request.key.digest, repeated, is_alias=name != request.key.name)
             transaction.flush()
             if news and keyed:
                 self._requests.record(cursor, keyed)

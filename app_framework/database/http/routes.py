@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import pathlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from io import BytesIO
@@ -18,11 +18,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
+from app_framework._internal.current_user import identify_user
 from app_framework._internal.text.row_json import write_values
 from app_framework.boot import ApplicationContext
 from app_framework.database import Branch, Database, TableSchema, UnknownTableError
 from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
-from app_framework.database.commits.request_keys import RequestKey, digest_write, name_request
+from app_framework.database.commits.request_keys import RequestKey, digest_write
 from app_framework.database.database import core_of
 from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
 from app_framework.database.files.errors import FileRefusedError
@@ -36,6 +37,7 @@ from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.execution.row_formats import SMALL_BYTES, RowFormatError, is_row_format, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from app_framework.olap.scenarios.local_branches import describe_logging
+from app_framework.security.changes import DataChange
 from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.api_docs.openapi import BINARY, TEXT, about, answers
 from app_framework.web.autowired import Autowired
@@ -148,7 +150,7 @@ async def insert_rows(
 ) -> Response:
     """Insert rows into a table in one commit. A row replaces an existing row with the same key."""
     schema = _get_schema(database, table)
-    access_of(request).check_branch(branch, "POST")
+    access_of(request).check_change(DataChange("insert", branch, [table]))
     core = core_of(database)
     core.compression.note_commit()  # or a long checkpoint might begin while the rows are read
     headers = request.headers
@@ -205,7 +207,7 @@ async def delete_rows(
     request_id: RequestId = "",
 ) -> Response:
     """Delete the rows that match all filters, in one commit. Older versions keep them."""
-    access_of(request).check_branch(branch, "POST")
+    access_of(request).check_change(DataChange("delete", branch, [table]))
     schema = _get_schema(database, table)
     check_deletion(context.all(Manager), principal_of(request), access_of(request).may, table, body.where)
     change = delete_where(schema, body.where)
@@ -238,7 +240,7 @@ async def list_branches(request: Request, database: Autowired[Database]) -> Resp
 @answers(DataBranch, "CONFLICT", "ALREADY_EXISTS", "UNKNOWN_VERSION")
 async def create_branch(body: JsonBody[NewBranch], request: Request, database: Autowired[Database]) -> Response:
     """Create a branch of the newest version of master, or of an older one that still exists. It copies no rows."""
-    access_of(request).check_branch(body.name, "POST")
+    access_of(request).check_change(DataChange("create-branch", body.name))
     note_write(request, branch=body.name)
     sender = Sender(principal_of(request))
     branch = await core_of(database).create_branch(body.name, body.version, follow=body.follow, sender=sender).wait()
@@ -249,6 +251,7 @@ async def create_branch(body: JsonBody[NewBranch], request: Request, database: A
 @answers(DataBranch, "UNKNOWN_BRANCH")
 async def delete_branch(name: BranchName, request: Request, database: Autowired[Database]) -> Response:
     """Delete a branch with its changes. Master does not change."""
+    access_of(request).check_change(DataChange("delete-branch", name))
     logging = describe_logging(database, name)
     branch = await core_of(database).delete_branch(name, Sender(principal_of(request))).wait()
     return _json(_describe_branch(branch) | logging)
@@ -266,9 +269,17 @@ async def fast_forward_branch(
     """Apply a branch to master in one commit.
 
     This is refused if the branch has changed since the given version, or if master has changed since the branch was
-    created. A branch that follows master is refused only if master has changed the same rows after it.
+    created. A branch that follows master is refused only if master has changed the same rows after it. It needs the
+    rights to change master, and each table that the branch has changed.
     """
-    branch = await core_of(database).fast_forward(name, body.version, Sender(principal_of(request))).wait()
+    access = access_of(request)
+
+    def check_tables(tables: Collection[str]) -> None:
+        access.check_change(DataChange("fast-forward", name, tables))
+
+    check_tables(())
+    sender = Sender(principal_of(request), check_tables=check_tables)
+    branch = await core_of(database).fast_forward(name, body.version, sender).wait()
     versions = {context.node_name: database.version}
     return _json({**_describe_branch(branch), **describe_logging(database, name), "versions": versions})
 
@@ -292,9 +303,9 @@ def _identify(
     if not request_id:
         return None
     user = principal_of(request)
-    return RequestKey(
-        name_request(user.name if user else None, request_id), table, digest_write(row_format, encoding, branch, body)
-    )
+    former_name = user._former_name or user.name if user else None
+    digest = digest_write(row_format, encoding, branch, body)
+    return RequestKey.of(identify_user(user), former_name, request_id, table, digest)
 
 
 async def read_whole_body(request: Request, row_format: FileFormat, properties: ServerProperties) -> bytes:

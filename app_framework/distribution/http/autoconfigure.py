@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
 from app_framework.distribution.writing.guard import TableRoutes
-from app_framework.security import AccessRule, DataUse, Principal, Role
+from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rules import READS
 from app_framework.security.lineage import DataKind, Lineage
 from app_framework.web.app import Routes, WebApp, import_later
@@ -62,15 +62,7 @@ class DistributionHttpAutoConfiguration:
     @bean
     def forwarded_write_rights(self, context: ApplicationContext) -> TableRoutes:
         """The rights of the routes of tables, which also apply to writes that other nodes forward."""
-
-        def check(principal: Principal | None, path: str, branch: str, method: str) -> None:
-            from app_framework.web.access import AccessCheck
-
-            access = AccessCheck(context[WebApp].settings.access_rules, principal)
-            access.check_route(method, path)
-            access.check_branch(branch, method)
-
-        return TableRoutes(check)
+        return TableRoutes(lambda: context[WebApp].settings.access_rules)
 
     @bean
     def lookup_table_lineage(self, context: ApplicationContext) -> Lineage:

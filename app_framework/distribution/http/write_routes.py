@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import asdict, replace
-from typing import Annotated, NotRequired
+from typing import Annotated, Literal, NotRequired
 
 from fastapi import APIRouter, Depends, Path, Query
 from starlette.requests import Request
@@ -35,10 +35,11 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.distribution import Distribution
 from app_framework.distribution.shared.writer import SharedWriter
 from app_framework.distribution.writing.forwarder import Forwarder
-from app_framework.distribution.writing.table_write import Caller, TableWrite
+from app_framework.distribution.writing.table_write import TableWrite
 from app_framework.olap import Manager
 from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.local_writes import check_local_write
+from app_framework.security.changes import DataChange
 from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.api_docs.openapi import JSON, about, answers
 from app_framework.web.autowired import Autowired
@@ -139,16 +140,14 @@ async def _check_rights(request: Request, manager: Autowired[Manager]) -> None:
     """Check the rights of the table's own route before the body is read. The nodes with the table check them again."""
     cube = request.path_params["cube"]
     table = request.path_params["table"]
-    access = access_of(request)
-    path = f"/database/tables/{table}/{request.scope['route'].path.rpartition('/')[2]}"
-    access.check_route("POST", path)
-    access.check_branch(request.query_params.get("branch", MASTER), "POST")
-    manager.cube(cube)  # first, so that a hidden cube looks like an unknown one
-    access.check_table(path, cube, table)
+    action: Literal["insert", "delete"] = "insert" if request.scope["route"].path.endswith("/rows") else "delete"
+    shown = cube if cube in manager.cubes else ""  # a hidden cube looks like an unknown one
+    access_of(request).check_change(DataChange(action, request.query_params.get("branch", MASTER), [table], shown))
+    manager.cube(cube)
 
 
 async def _forward(request: Request, writer: Forwarder, write: TableWrite, node: str | None) -> Response:
-    commit = await writer.send_write(replace(write, caller=Caller.of(principal_of(request))), node)
+    commit = await writer.send_write(write.with_sender(principal_of(request)), node)
     note_write(request, branch=write.branch, rows=commit.rows, nodes=",".join(commit.versions))
     own = commit.versions.get(writer.shared.comparison.node) if isinstance(writer, SharedWriter) else None
     return Response(dumps(asdict(commit) | ({} if own is None else {"version": own})), media_type=JSON)

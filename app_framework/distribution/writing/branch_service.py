@@ -13,7 +13,8 @@ from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.database.model.schema import is_elsewhere
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json, write_json
-from app_framework.distribution.writing.table_write import Caller
+from app_framework.distribution.writing.table_write import SentCaller
+from app_framework.olap.scenarios.local_branches import describe_change
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -29,7 +30,7 @@ class BranchRequest:
     """One step of a change on one node."""
 
     change: BranchChange
-    caller: Caller | None  # None for a component, which may change everything
+    caller: SentCaller
     is_trial: bool  # whether it only finds out if the change would be refused
     # The tables of which all nodes need one state. A trial lets them read their sources.
     frozen: tuple[str, ...] = ()
@@ -62,9 +63,7 @@ class BranchService:
     async def _apply(self, request: BranchRequest, timeout_s: float) -> BranchReply:
         change = request.change
         branches = self.database.branches
-        if request.caller is not None:
-            method, path = change.route
-            self.guard.check(request.caller.principal, path, change.name, method)
+        self.guard.check(request.caller, describe_change(change))
         if change.name in self.concealed or (change.action == "delete" and change.name not in branches):
             return BranchReply(applies=False)
         if change.action == "create":

@@ -13,10 +13,11 @@ from app_framework.distribution.discovery.view import check_discovered
 from app_framework.distribution.errors import PartlyWrittenError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
-from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
+from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.querying.scatter_gather import all_of
 from app_framework.distribution.writing.branch_service import BRANCH, BranchReply, BranchRequest
 from app_framework.distribution.writing.cube_writer import STEP_S
+from app_framework.distribution.writing.table_write import list_sent_fields
 from app_framework.errors import UserError, near_matches
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
 
@@ -149,7 +150,7 @@ class BranchSteps:
 
     async def _send(self, cube: DataCubeId, request: BranchRequest) -> BranchReply:
         try:
-            pieces = await self.client.send(cube, BRANCH, write_json(fields_of(request)), STEP_S)
+            pieces = await self.client.send(cube, BRANCH, write_json(list_sent_fields(request)), STEP_S)
         except RemoteError as error:
             if error.code in ("INTERNAL", "TIMEOUT"):
                 raise WriteUnavailableError(cube.node, error.detail, may_have_arrived=True) from error

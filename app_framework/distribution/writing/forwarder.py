@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
@@ -13,7 +13,7 @@ from app_framework.olap.base_cube import WriteForwarder
 
 if TYPE_CHECKING:
     from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
-    from app_framework.security.principal import Principal
+    from app_framework.security.changes import Author
 
 
 @dataclass(frozen=True)
@@ -26,14 +26,14 @@ class Forwarder(WriteForwarder):
     """Creates or deletes a branch, and returns its version by node."""
 
     @override
-    async def forward_write(self, write: CubeWrite, body: bytes) -> CubeCommit:
-        sent = TableWrite(write.table, write.branch, write.format, body, request_id=write.key)
-        return await self.send_write(sent, write.node)
+    async def forward_write(self, write: CubeWrite, body: bytes, author: Author | None, key_owner: str) -> CubeCommit:
+        sent = TableWrite(write.table, write.branch, write.format, body, request_id=write.key, key_owner=key_owner)
+        return await self.send_write(replace(sent, caller=_describe_author(author)), write.node)
 
     @override
-    async def forward_branch_change(self, change: BranchChange) -> dict[str, int]:
-        return await self.send_branch_change(change, None)
+    async def forward_branch_change(self, change: BranchChange, author: Author | None) -> dict[str, int]:
+        return await self.send_branch_change(change, _describe_author(author))
 
-    @override
-    async def forward_branch_request(self, change: BranchChange, sender: Principal | None) -> dict[str, int]:
-        return await self.send_branch_change(change, Caller.of(sender))
+
+def _describe_author(author: Author | None) -> Caller | None:
+    return Caller.of(author.principal, is_direct=author.is_direct) if author else None

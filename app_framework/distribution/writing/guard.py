@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from typing import TYPE_CHECKING, cast
 
+from app_framework.security.changes import DataChange, check_change
+from app_framework.security.closed_tables import ClosedTables
 from app_framework.security.cube_rules import CubeRules
-from app_framework.security.errors import RestrictedDataError
-from app_framework.security.principal import Principal, Role
+from app_framework.security.protected_data import ProtectedData
+
+if TYPE_CHECKING:
+    from app_framework.distribution.writing.table_write import Caller
+    from app_framework.security.access_rules import AccessRules
+
+_ALL_TABLES = cast("Collection[str]", ClosedTables(by_default=True))
 
 
 @dataclass(frozen=True, slots=True)
 class TableRoutes:
     """A component of nodes with a web server, which knows the rights that the routes of tables need."""
 
-    # refuses a user, or somebody without a login, who may not use a path and change a branch with a method
-    check: Callable[[Principal | None, str, str, str], None]
+    find_rules: Callable[[], AccessRules | None]  # returns None if nobody has to log in
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,9 +32,12 @@ class WriteGuard:
     rules: CubeRules
     find_routes: Callable[[], TableRoutes | None] = lambda: None
 
-    def check(self, principal: Principal | None, path: str, branch: str, method: str = "POST") -> None:
-        """Refuse a write that the route at a path would refuse. Without routes, only cube rules apply."""
-        if (routes := self.find_routes()) is not None:
-            routes.check(principal, path, branch, method)
-        elif self.rules.restricting(principal) and not (principal and principal.may(Role.ADMIN)):
-            raise RestrictedDataError(principal.name if principal else "", f"{method} {path}")
+    def check(self, caller: Caller | None, change: DataChange) -> None:
+        """Refuse a change that its caller may not make. Without a caller, it is the application's own work."""
+        if caller is None:
+            return
+        routes = self.find_routes()
+        if routes is None:  # only the web server traces the tables behind cubes
+            check_change(caller.author, change, None, ProtectedData(self.rules, lambda cube: _ALL_TABLES))
+        elif (rules := routes.find_rules()) is not None:
+            check_change(caller.author, change, rules, rules.protected)

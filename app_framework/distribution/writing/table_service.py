@@ -167,8 +167,7 @@ async def receive_pieces(call: Call, messenger: Messenger, limits: DistributionL
 async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, limits: DistributionLimits) -> TableWrite:
     """Return the write in a call, if the rules of this node allow it."""
     write = read_message(TableWrite, await receive_pieces(call, messenger, limits))
-    if write.caller is not None:
-        guard.check(write.caller.principal, write.path, write.branch)
+    guard.check(write.caller, write.change)
     return write
 
 
@@ -192,7 +191,7 @@ def read_change(database: Database, write: TableWrite) -> Iterator[Change]:
 
 def is_plain_json(write: TableWrite, table: TableSchema) -> bool:
     """Return whether the rows of a write are JSON without a notation. The values of a program never have one."""
-    return write.format == "json" and (write.caller is None or is_row_format("json", table.settings))
+    return write.format == "json" and (not write.is_direct or is_row_format("json", table.settings))
 
 
 def _find_movable_key(model: CubeModel, levels: tuple[str, ...]) -> tuple[str, ...]:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
 
+from pydantic import AliasChoices, Field
+
+from app_framework._internal.current_user import identify_user
 from app_framework._internal.text.row_json import include_index, write_values
-from app_framework.database.commits.request_keys import RequestKey, digest_write, name_request
+from app_framework.database.commits.request_keys import RequestKey, digest_write
 from app_framework.database.errors import RowProblem
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.model.columns import is_arrow
@@ -15,6 +18,7 @@ from app_framework.distribution.protocol.json_documents import fields_of, read_j
 from app_framework.olap.errors import QueryProblem
 from app_framework.olap.execution.arrow import write_ipc
 from app_framework.olap.partial.query import CHUNK_BYTES
+from app_framework.security.changes import Author, DataChange
 from app_framework.security.principal import Principal
 
 if TYPE_CHECKING:
@@ -28,24 +32,54 @@ MATCHED = "#matched"
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """The sender of an HTTP request."""
+    """The user on whose behalf a change is made."""
 
-    name: str | None = None  # None without a login
+    name: str | None = None  # None without a login. It is the name that release 0.8 gives to the user.
     roles: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
     attributes: Mapping[str, tuple[object, ...]] | None = None
+    present_name: str = ""
+    is_direct: bool = True  # see `Author`
 
     @staticmethod
-    def of(user: Principal | None) -> Caller:
+    def of(user: Principal | None, *, is_direct: bool = True) -> Caller:
         """Return the caller for a user."""
-        return Caller(user.name, (*sorted(user.roles),), (*sorted(user.groups),), user.attributes) if user else Caller()
+        if user is None:
+            return Caller(is_direct=is_direct)
+        return Caller(
+            name=user._former_name or user.name,
+            roles=tuple(sorted(user.roles)),
+            groups=tuple(sorted(user.groups)),
+            attributes=user.attributes,
+            present_name=user.name,
+            is_direct=is_direct,
+        )
 
     @property
-    def principal(self) -> Principal | None:
-        """The user."""
+    def author(self) -> Author:
+        """The user, as rules see it."""
         if self.name is None:
-            return None
-        return Principal(self.name, frozenset(self.roles), frozenset(self.groups), self.attributes or {})
+            return Author(None, self.is_direct)
+        name = self.present_name or self.name
+        user = Principal(name, frozenset(self.roles), frozenset(self.groups), self.attributes or {})
+        return Author(user, self.is_direct)
+
+
+_INDIRECT = "indirect_caller"
+SentCaller = Annotated[Caller | None, Field(validation_alias=AliasChoices(_INDIRECT, "caller"))]
+"""The field `caller` of a message that `list_sent_fields` has written; None for the application's own work."""
+
+
+def list_sent_fields(message: object) -> dict[str, object]:
+    """Return the fields of a message without its body.
+
+    The user of a handler gets a field of its own, because release 0.8 requires a role from every `caller`.
+    """
+    fields = fields_of(message)
+    fields.pop("body", None)
+    if isinstance(caller := fields.get("caller"), Caller) and not caller.is_direct:
+        fields |= {"caller": None, _INDIRECT: caller}
+    return fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,13 +92,14 @@ class TableWrite:
     body: bytes = b""  # the rows, or the filters as JSON
     encoding: str = ""
     unpacked_max: int | None = None  # the most bytes of compressed rows after unpacking
-    caller: Caller | None = None  # None for a component, which may write everything
+    caller: SentCaller = None
     # ``place`` returns the rows and their members, and ``try`` only finds out whether ``commit`` would be refused.
     # ``find`` counts the rows of a delete. For a table of keys, it returns the number of the first that the node has.
     # With `levels`, it counts only rows whose key could be on another node, where the same filters would not find it.
     step: Literal["place", "find", "try", "commit"] = "commit"
     levels: tuple[str, ...] = ()  # for ``place`` and ``find``, the full names of the distributing levels
     request_id: str = ""  # the idempotency key, with which a node knows a repetition
+    key_owner: str = ""  # the user to whom that key belongs, see `identify_user`; empty from release 0.8
 
     @staticmethod
     def of_rows(table: str, rows: Iterable[Mapping[str, object]] | ArrowStream, branch: str) -> TableWrite:
@@ -86,8 +121,26 @@ class TableWrite:
         """Return the key by which the database of a node knows a repetition; None without a `request_id`."""
         if not self.request_id:
             return None
-        id_ = name_request(self.caller.name if self.caller else None, self.request_id)
-        return RequestKey(id_, self.table, digest_write(self.format, self.encoding, self.branch, self.body))
+        return self.name_key(digest_write(self.format, self.encoding, self.branch, self.body))
+
+    def name_key(self, digest: str = "") -> RequestKey:
+        """Return the key of its `request_id`."""
+        former_user = self.caller.name if self.is_direct and self.caller else None
+        return RequestKey.of(self.key_owner, former_user, self.request_id, self.table, digest)
+
+    def with_sender(self, user: Principal | None) -> TableWrite:
+        """Return the write as that of a request to a route of the node."""
+        return replace(self, caller=Caller.of(user), key_owner=identify_user(user))
+
+    @property
+    def is_direct(self) -> bool:
+        """Whether it is the body of a request, and not made by a handler or a component."""
+        return self.caller is not None and self.caller.is_direct
+
+    @property
+    def change(self) -> DataChange:
+        """The change, as rules see it."""
+        return DataChange("insert" if self.format else "delete", self.branch, [self.table])
 
     @property
     def path(self) -> str:
@@ -114,7 +167,7 @@ Message = TypeVar("Message", TableWrite, WriteReply)
 
 def write_message(message: Message) -> Iterator[bytes]:
     """Yield a write or a reply in pieces."""
-    yield write_json({name: value for name, value in fields_of(message).items() if name != "body"}) + b"\n"
+    yield write_json(list_sent_fields(message)) + b"\n"
     yield from (message.body[at : at + CHUNK_BYTES] for at in range(0, len(message.body), CHUNK_BYTES))
 
 

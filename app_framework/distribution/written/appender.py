@@ -181,17 +181,19 @@ class Appender:
 
     def _take_group(self) -> list[_Waiting]:
         """Take the first request, and those behind it that can share its entry."""
-        group: dict[str, _Waiting] = {}
+        group: list[_Waiting] = []
+        names: set[str] = set()
         branch = None  # None unless others can join
         while self._waiting and len(group) < GROUP_MAX:
             waiting = self._waiting[0]
             own = waiting.request.branch if self._can_share(waiting) else None
-            if group and (own is None or own != branch or waiting.key.name in group):
+            if group and (own is None or own != branch or not names.isdisjoint(waiting.key.names)):
                 break
             if not self._waiting.popleft().result.done():  # otherwise, its sender has given up
-                group[waiting.key.name] = waiting
+                group.append(waiting)
+                names.update(waiting.key.names)
                 branch = own
-        return [*group.values()]
+        return group
 
     def _can_share(self, waiting: _Waiting) -> bool:
         request = waiting.request
@@ -234,7 +236,8 @@ class Appender:
     async def _append_once(self, group: Sequence[_Waiting]) -> Mapping[str, Outcome]:
         """Append the requests that do not count yet, and return the outcomes of all. Begin again if the head moves."""
         while True:
-            head, outcomes = await self._log.read_head([waiting.key.name for waiting in group])
+            head, stored = await self._log.read_head([name for waiting in group for name in waiting.key.names])
+            outcomes = {waiting.key.name: found for waiting in group if (found := waiting.key.find(stored))}
             outcomes |= await self._read_former_outcomes(head, group) if head else {}
             if not (new := [waiting for waiting in group if waiting.key.name not in outcomes]):
                 return outcomes
@@ -285,7 +288,9 @@ class Appender:
         counts: list[tuple[int, ...]] = [(len(checked.rows),) for checked in shared]
         counts = counts or [tuple(resolution.counts)]
         outcomes = {
-            waiting.key.name: Outcome(waiting.key.digest, own) for waiting, own in zip(group, counts, strict=True)
+            name: Outcome(waiting.key.digest, own, is_alias=name != waiting.key.name)
+            for waiting, own in zip(group, counts, strict=True)
+            for name in waiting.key.names
         }
         # As on one node, a commit that changes nothing leaves only a receipt that is a position.
         receipt = request.receipt if request.receipt and (resolution.drafts or request.receipt.replaces) else None
@@ -303,7 +308,7 @@ class Appender:
         outcomes: dict[str, Outcome] = {}
         for table in sorted({waiting.key.table.casefold() for waiting in group} & head.tables.keys()):
             if head.tables[table].is_migrated and await self._has_former_requests(table):
-                keys = {waiting.key.id: waiting.key for waiting in group if waiting.key.table.casefold() == table}
+                keys = {waiting.request.id: waiting.key for waiting in group if waiting.key.table.casefold() == table}
                 found = await FormerLog(self._log.store, table).read_outcomes([*keys])
                 outcomes |= {keys[id_].name: outcome for id_, outcome in found.items()}
         return outcomes

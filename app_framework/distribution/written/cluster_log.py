@@ -281,9 +281,8 @@ class ClusterLog:
 
     async def _handle_append(self, call: Call) -> bytes:
         request = LogRequest.read(await receive_pieces(call, self._messenger, self._limits))
-        if request.caller is not None:
-            for method, path in request.list_routes():
-                self._guard.check(request.caller.principal, path, request.branch, method)
+        for change in request.list_changes():
+            self._guard.check(request.caller, change)
         return await REPLIES.pack(self._messenger, [write_json(await self._append(request))])
 
     async def _handle_catch_up(self, call: Call) -> bytes:

@@ -19,7 +19,6 @@ from app_framework._internal.concurrency.deadline import Deadline, find_deadline
 from app_framework.client.cube_writes import BranchChange, CubeCommit
 from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
 from app_framework.database.commits.request import CheckedRows, check_few_rows
-from app_framework.database.commits.request_keys import name_request
 from app_framework.database.database import core_of
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.errors import BranchConflictError, NoSuchBranchError, TooManyCommitsError
@@ -168,7 +167,10 @@ class DatabaseAccess(CommitLog):
 
     async def write(self, write: TableWrite) -> CubeCommit:
         """Carry out an insert or a delete once."""
-        id_ = name_request(write.caller.name if write.caller else None, write.request_id or create_id())
+        key = write.name_key()
+        id_ = (
+            (key.former_id or key.id) if write.request_id else create_id()
+        )  # an appender of release 0.8 uses only this
         reply = await self._send(LogRequest("commit", id_, write.branch, (write,), write.caller))
         return CubeCommit(write.table, reply.rows[0], reply.versions)
 
@@ -183,7 +185,7 @@ class DatabaseAccess(CommitLog):
     @override
     async def send_body(self, body: WrittenBody, sender: Sender) -> tuple[int, Mapping[str, int]]:
         write = TableWrite(body.table, body.branch, body.format, body.content, body.encoding, body.unpacked_max)
-        commit = await self.write(replace(write, caller=Caller.of(sender.principal), request_id=body.key))
+        commit = await self.write(replace(write, request_id=body.key).with_sender(sender.principal))
         return commit.rows, commit.versions
 
     @override
@@ -249,6 +251,9 @@ class DatabaseAccess(CommitLog):
             version, changed, written = await self.log.copy.read_branch(name)
             head = self.log.joined.follower.head
             state = head.branches.get(name) if head else None
+            if sender is not None:  # the appender checks again, but may have other rules or an earlier release
+                logged = state.tables if state else ()
+                sender.check_tables({*written, *(table for table in self.log.tables if table.casefold() in logged)})
             if state and not state.tables and self.log.tables.keys().isdisjoint(written) and written:
                 return await here().wait()
             if expected is not None and (not self.log.copy.tables or self.log.joined.follower.obstacles):
@@ -396,4 +401,4 @@ def _find_timeout_s(deadline: Deadline | None) -> float:
 
 
 def _find_caller(sender: Sender | None) -> Caller | None:
-    return Caller.of(sender.principal) if sender else None
+    return Caller.of(sender.principal, is_direct=sender.is_direct) if sender else None

@@ -17,11 +17,18 @@ from app_framework.database.errors import (
 )
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import Receipt
-from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
-from app_framework.distribution.writing.table_write import Caller, TableWrite
+from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.writing.table_write import SentCaller, TableWrite, list_sent_fields
 from app_framework.errors import UserError
 from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.olap.partial.query import CHUNK_BYTES
+from app_framework.security.changes import DataChange
+
+_BRANCH_ACTIONS: Mapping[str, Literal["create-branch", "delete-branch", "fast-forward"]] = {
+    "create": "create-branch",
+    "delete": "delete-branch",
+    "fast-forward": "fast-forward",
+}
 
 
 @dataclass(eq=False)
@@ -53,7 +60,7 @@ class LogRequest:
     id: str  # with it, the request counts once however often it is sent
     branch: str = MASTER
     writes: tuple[TableWrite, ...] = ()
-    caller: Caller | None = None  # None for a component, which may change everything
+    caller: SentCaller = None
     receipt: Receipt | None = None
     new_version: bool = False
     follow: bool = False
@@ -76,23 +83,22 @@ class LogRequest:
         if not self.is_plain:
             return RequestKey(self.id, "", "")
         (write,) = self.writes
-        return RequestKey(self.id, write.table, digest_write(write.format, write.encoding, self.branch, write.body))
+        digest = digest_write(write.format, write.encoding, self.branch, write.body)
+        return (
+            write.name_key(digest) if write.request_id and write.key_owner else RequestKey(self.id, write.table, digest)
+        )
 
-    def list_routes(self) -> list[tuple[str, str]]:
-        """Return the method and the path of each request to a single node whose rights it needs."""
-        branches = "/database/branches"
-        own = {
-            "create": [("POST", branches)],
-            "delete": [("DELETE", f"{branches}/{self.branch}")],
-            "fast-forward": [("POST", f"{branches}/{self.branch}/fast-forward")],
-        }
-        return own.get(self.action) or [("POST", write.path) for write in self.writes]
+    def list_changes(self) -> list[DataChange]:
+        """Return its changes, as rules see them. Only the resolver knows the tables of a fast-forward."""
+        if self.action in _BRANCH_ACTIONS:
+            return [DataChange(_BRANCH_ACTIONS[self.action], self.branch)]
+        return [write.change for write in self.writes]
 
     def write(self) -> Iterator[bytes]:
         """Yield the request in pieces."""
-        writes = [{name: value for name, value in fields_of(write).items() if name != "body"} for write in self.writes]
+        writes = [list_sent_fields(write) for write in self.writes]
         lengths = [len(write.body) for write in self.writes]
-        yield write_json({**fields_of(self), "writes": writes, "lengths": lengths}) + b"\n"
+        yield write_json({**list_sent_fields(self), "writes": writes, "lengths": lengths}) + b"\n"
         for write in self.writes:
             yield from (write.body[at : at + CHUNK_BYTES] for at in range(0, len(write.body), CHUNK_BYTES))
 

@@ -7,7 +7,7 @@ it reaches the log, where it would stop all later ones.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -37,6 +37,7 @@ from app_framework.distribution.written.records import (
 from app_framework.distribution.written.requests import LackingColumnError
 from app_framework.distribution.written.table_rows import apply_step, measure_table
 from app_framework.errors import ServiceUnavailableError, UserError
+from app_framework.security.changes import DataChange
 
 if TYPE_CHECKING:
     from app_framework.database.model.schema import TableSchema
@@ -109,6 +110,8 @@ class Resolver:
             raise NoSuchBranchError(name)
         if request.action == "delete":
             return Resolution([Draft(Step("drop", branch=name))])
+        if name != MASTER:
+            self.guard.check(request.caller, DataChange("fast-forward", name, replay.open_overlay(name).written_tables))
         return self._fast_forward(replay, head, request)
 
     def _commit(self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]) -> Resolution:
@@ -173,11 +176,10 @@ class Resolver:
 
     def _may_name(self, request: LogRequest, branch: str) -> bool:
         """Return whether the caller may learn of a branch. Some are closed to users."""
-        if request.caller is not None:
-            try:
-                self.guard.check(request.caller.principal, request.writes[0].path, branch)
-            except UserError:
-                return False
+        try:
+            self.guard.check(request.caller, replace(request.writes[0].change, branch=branch))
+        except UserError:
+            return False
         return True
 
     def _check_new_branch(self, replay: Replay, name: str) -> None:

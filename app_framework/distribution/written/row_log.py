@@ -56,6 +56,7 @@ class Outcome:
 
     digest: str  # that of its body
     rows: tuple[int, ...]  # for each change
+    is_alias: bool = False  # see `StoredOutcome`
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +80,8 @@ class LogView:
     async def read_head(self, requests: Sequence[str] = ()) -> tuple[Head | None, dict[str, Outcome]]:
         """Return the head, which an empty log lacks, and the outcomes of those requests that count already."""
         text, *found = await self.store.read(self.name, [HEAD, *map(name_outcome, requests)])
-        outcomes = {id_: Outcome(row[0], tuple(row[1])) for id_, row in zip(requests, found, strict=True) if row}
+        stored = zip(requests, found, strict=True)
+        outcomes = {id_: Outcome(row[0], tuple(row[1]), is_alias=any(row[2:])) for id_, row in stored if row}
         if text is None:
             return None, outcomes
         head = read_json(Head, text, "the head of the log")
@@ -131,10 +133,7 @@ class RowLog(LogView):
 
     async def append(self, head: Head, addition: Addition) -> Head | None:
         """Record the outcomes of requests, with an entry unless they change nothing. Return the new head."""
-        operations: list[dict[str, Any]] = [
-            {"do": "insert", "key": name_outcome(id_), "value": [outcome.digest, outcome.rows], "expiresIn": RETAINED_S}
-            for id_, outcome in addition.outcomes.items()
-        ]
+        operations = [_store_outcome(id_, outcome) for id_, outcome in addition.outcomes.items()]
         new = head
         if addition.drafts:
             entry = await self._store_payloads(head, addition.drafts)
@@ -255,6 +254,13 @@ def may_have_receipts(sources: Collection[str], source: str) -> bool:
 def _read_entry(text: str) -> Entry:
     entry = read_json(Entry, text, "an entry of the log")
     return replace(entry, steps=()) if entry.steps == _DROP_OF_MASTER else entry
+
+
+def _store_outcome(request: str, outcome: Outcome) -> dict[str, Any]:
+    operation = {"key": name_outcome(request), "expiresIn": RETAINED_S}
+    if outcome.is_alias:  # it may replace that of another user
+        return {**operation, "do": "put", "value": [outcome.digest, outcome.rows, True]}
+    return {**operation, "do": "insert", "value": [outcome.digest, outcome.rows]}
 
 
 def _add_sources(head: Head, receipts: Sequence[Receipt]) -> Head:

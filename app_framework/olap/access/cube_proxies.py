@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import TYPE_CHECKING, Any, Literal, Protocol, cast
 
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.access.reads import READS, CubeProxy, find_request
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError, QueryProblem
+from app_framework.security.changes import DataChange
 
 if TYPE_CHECKING:
     from app_framework.olap.interfaces import Queryable
     from app_framework.security.closed_tables import ClosedBranches
 
+CheckChange = Callable[[DataChange], None]
+"""Refuses a change that the user of a cube may not make."""
 _CHECKS = frozenset({"check", "check_drillthrough"})
-_WRITES = frozenset({"insert", "delete"})
+_Write = Literal["insert", "delete"]
+_WRITES: Mapping[str, _Write] = {"insert": "insert", "delete": "delete"}
 
 
 class VisibleCubes(Protocol):
@@ -66,25 +70,25 @@ class CallerCubes(Mapping[str, "Queryable"]):
 
 
 class BranchGuard(CubeProxy):
-    """A cube that neither reads, changes nor suggests the branches that are closed to its user."""
+    """A cube that neither reads nor suggests the branches that are closed to its user, and checks the user's writes."""
 
-    __slots__ = ("_af_closed", "_af_cube")
+    __slots__ = ("_af_check_change", "_af_closed", "_af_cube")
 
-    def __init__(self, cube: Queryable, closed: ClosedBranches) -> None:
+    def __init__(self, cube: Queryable, closed: ClosedBranches, check_change: CheckChange) -> None:
         self._af_cube = cube
         self._af_closed = closed
+        self._af_check_change = check_change
 
     def _af_find(self) -> Queryable:
         return self._af_cube
 
     def __getattr__(self, name: str) -> Any:
         found = super().__getattr__(name)  # only query cubes have writes
-        return partial(self._af_write, found) if name in _WRITES else found
+        return partial(self._af_write, _WRITES[name]) if name in _WRITES else found
 
-    async def _af_write(self, write: Callable[..., Awaitable[Any]], /, *args: Any, **kwargs: Any) -> Any:
-        if refusal := find_branch_refusal(self._af_closed, kwargs.get("branch", MASTER)):
-            raise refusal
-        return await self._af_await(write(*args, **kwargs))
+    async def _af_write(self, action: _Write, /, table: str, *args: Any, **kwargs: Any) -> Any:
+        self._af_check_change(DataChange(action, kwargs.get("branch", MASTER), [table], self._af_cube.name))
+        return await self._af_await(getattr(self._af_cube, action)(table, *args, **kwargs))
 
     def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
         closed = self._af_closed

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
+    from app_framework.database import Database, Table
     from app_framework.olap.continuous.service import FollowLimits
     from app_framework.olap.manager import Manager
 
@@ -33,6 +34,7 @@ lazy_exports(
     {
         "starlette.requests": ["Request"],
         "starlette.responses": ["Response"],
+        "app_framework.database": ["Database", "Table"],
         "app_framework.olap.continuous.service": ["FollowLimits"],
         "app_framework.olap.manager": ["Manager"],
     },
@@ -96,6 +98,13 @@ class ColumnAccess:
         rules = self.app.settings.access_rules
         return ClosedBranches() if rules is None else find_closed_branches(rules, principal)
 
+    def list_unmet_rules(self, principal: Principal | None) -> tuple[object, ...]:
+        """Return the rules for branches that a user does not meet."""
+        from app_framework.security.changes import list_unmet_branch_rules
+
+        rules = self.app.settings.access_rules
+        return () if rules is None else list_unmet_branch_rules(principal, rules)
+
 
 @auto_configuration(
     on_component(WebApp),
@@ -122,14 +131,29 @@ class OlapHttpAutoConfiguration:
         )
 
     @bean(node_only=True)
-    def column_access(self, app: WebApp, managers: list[Manager]) -> ColumnAccess:
+    def column_access(
+        self,
+        app: WebApp,
+        managers: list[Manager],
+        databases: list[Database],
+        table_beans: list[Table],
+        environment: Environment,
+    ) -> ColumnAccess:
         """Apply the access rules for tables to all managers, also to those that the application defines."""
         access = ColumnAccess(app)
-        if app.settings.access_rules:
+        if rules := app.settings.access_rules:
+            if rules._given:
+                from app_framework.olap.autoconfigure import check_access_rules
+
+                tables = [name for database in databases for name in database.tables]
+                cubes = [name for manager in managers for name in manager.unrestricted().cubes]
+                check_access_rules(rules, tables, table_beans, cubes, environment)
             for manager in managers:
                 manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
                 manager._find_closed_branches = lru_cache(USERS_MAX)(access.find_closed_branches)
                 manager._may = access.may
+                manager._access_rules = rules
+                manager._find_unmet_rules = lru_cache(USERS_MAX)(access.list_unmet_rules)
         return access
 
     @bean

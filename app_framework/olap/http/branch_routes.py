@@ -14,7 +14,8 @@ from app_framework.client.cube_writes import BranchChange
 from app_framework.database import Database
 from app_framework.olap.manager import Manager
 from app_framework.olap.query import NAME_CHARS_MAX
-from app_framework.olap.scenarios.local_branches import change_local_branch, describe_logging
+from app_framework.olap.scenarios.local_branches import change_local_branch, describe_change, describe_logging
+from app_framework.security.changes import Author
 from app_framework.web.access import access_of, note_write, principal_of
 from app_framework.web.api_docs.openapi import JSON, about, answers
 from app_framework.web.autowired import Autowired, Resolver
@@ -63,16 +64,14 @@ def add_branches(router: APIRouter) -> None:
 
 
 async def _change_branch(request: Request, manager: Manager, cube: str, change: BranchChange) -> Response:
-    access = access_of(request)
-    method, path = change.route
-    access.check_route(method, path)
-    access.check_branch(change.name, method)
+    access_of(request).check_change(describe_change(change))
+    author = Author(principal_of(request))
     database = await _find_database(request)
     logging = describe_logging(database, change.name) if database else {}
     if forwarder := manager._find_forwarder(cube):
-        versions = await forwarder.forward_branch_request(change, principal_of(request))
+        versions = await forwarder.forward_branch_change(change, author)
     else:
-        versions = await change_local_branch(manager, cube, change)
+        versions = await change_local_branch(manager, cube, change, author)
     if database and change.action == "create":
         logging = describe_logging(database, change.name)
     note_write(request, branch=change.name, nodes=",".join(versions))

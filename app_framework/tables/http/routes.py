@@ -101,7 +101,7 @@ RequestId = Annotated[
     Header(
         alias="Idempotency-Key",
         max_length=REQUEST_ID_CHARS_MAX,
-        description="A text of your choice. A request that is sent again with it within five minutes is done once.",
+        description="A text of your choice. A request that you send again with it within five minutes is done once.",
     ),
 ]
 _CODES = ("UNKNOWN_TABLE", "UNAVAILABLE", "CONFLICT")
