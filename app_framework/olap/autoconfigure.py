@@ -334,10 +334,11 @@ class OlapAutoConfiguration:
 
         for other_manager in managers:  # beans of the application
             _apply_component_queries(other_manager, context)
-        if manager._rules and context.environment.bind(SecurityProperties).component_queries is None:
+        rights = context.environment.get(_COMPONENT_QUERIES)
+        if manager._rules and rights is None:
             _warn_of_unrestricted_components(context)
         followers = Followers(manager, properties.olap.follow.max_rows, properties.olap.follow.pace.total_seconds())
-        yield NodeCubeAccess(manager, context.node_name, followers)
+        yield NodeCubeAccess(manager, context.node_name, followers, as_user=rights == "as-user")
         await followers.close()
 
     @bean(on_component(Manager), on_missing_component("app_framework.client.async_cubes:AsyncCubes"))

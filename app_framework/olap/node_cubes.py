@@ -81,9 +81,11 @@ class NodeCubes(Cubes):
 class NodeCubeAccess(CubeAccess):
     """Reads and writes the cubes of a manager. Create it in the event loop of the node."""
 
-    def __init__(self, manager: Manager, node: str, followers: Followers) -> None:
+    def __init__(self, manager: Manager, node: str, followers: Followers, *, as_user: bool = False) -> None:
         self._root = self._given = manager
         self._find_user: Callable[[], Principal | NoUser | None] = manager._find_caller
+        if as_user and manager._unrestricted is None:  # this node has no rules, but those with the rows may have
+            self._find_user = CURRENT_USER.get
         # A component that reads all rows still passes on the keys of the user whom it serves.
         self._find_key_owner: Callable[[], Principal | NoUser | None] = CURRENT_USER.get
         self._node = node

@@ -208,3 +208,29 @@ def test_it_accepts_a_table_with_a_replicated_log_only_with_a_store_for_it(confi
     installed("messaging", "cluster", "database", "olap", "web", "documents")
     code, output = check()
     assert code == 0, output
+
+
+@pytest.mark.parametrize(
+    ("rules", "code", "expected"),
+    [
+        ({"access-rules": [{"path": "/database/tables/plan/**", "role": "admin"}]}, 1, "/database/tables/budget/**"),
+        ({"access-rules": [{"path": "/cubes/shops/**", "role": "admin"}]}, 0, "Did you mean: shop"),
+        ({"access-rules": [{"path": "/cubes/shop", "role": "admin"}]}, 0, "covers only this path"),
+        ({"cube-rules": [{"cube": "shop", "groups": ["*"], "where": {"region": "EU"}}]}, 1, "no level 'region'"),
+        ({"cube-rules": [{"cube": "shops", "groups": ["*"]}]}, 1, "there is no cube 'shops'"),
+        ({"cube-rules": [{"cube": "shop", "groups": ["*"]}], "tokens": {}}, 1, "Configure security.users"),
+    ],
+)
+def test_it_judges_rules_as_the_start_does(stored, configure, check, installed, runner, caplog, rules, code, expected):
+    installed("server")
+    security = {"tokens": {"ci": {"token": "0123456789abcdef0123", "roles": ["admin"]}}, **rules}
+    more = {"security": security, "server": {"port": 0}}
+    configure(budget={**PLAN, "renamed-from": "plan"}, sales=SALES, more=more)
+    found, output = check()
+    assert (found, expected in output) == (code, True), output
+    if code:
+        failure = runner.fails()
+        assert expected in " ".join(f"{failure.description} {failure.action}".split())
+    else:
+        with runner.run():
+            assert expected in caplog.text

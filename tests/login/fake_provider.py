@@ -41,6 +41,7 @@ class Behaviour:
     user_info: Any = field(default_factory=lambda: {"sub": "u1"})  # claims, a JWT or a status
     redirect: dict[str, str] = field(default_factory=dict)  # further parameters of the way back
     method: str = "basic"  # the only way in which the client may authenticate
+    refusal: tuple[int, Any] = (401, {"error": "invalid_client"})  # the response to a client that uses another
     kid: str = "first"
 
 
@@ -132,7 +133,7 @@ class _Endpoints(BaseHTTPRequestHandler):
             "post": [form.get("client_id"), form.get("client_secret")],
         }
         if client.get(says.method) != ["shop", provider.secret]:
-            return 401, {"error": "invalid_client"}
+            return says.refusal
         asked = provider.codes.pop(form["code"], {})
         proof = (encoded(sha256(form["code_verifier"].encode()).digest()), form["redirect_uri"])
         if proof != (asked.get("code_challenge"), asked.get("redirect_uri")):

@@ -130,7 +130,7 @@ def test_every_part_of_a_query_has_a_limit(client: Client, path: str, part: dict
 OTHER_BODIES: list[tuple[str, object, str]] = [
     (BATCH, [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
     (BATCH, [{}] * 1_000_000, READ),
-    ("/cubes/world/tables/sales/rows", [{"id": VALUES}], "No row ends within 100,000 commas"),
+    ("/cubes/world/tables/sales/rows", [{"id": VALUES}], "No row ends within 100,000 values"),
     ("/cubes/world/tables/sales/delete", {"where": {"id": VALUES}}, READ),
     ("/backups/nodes/test", {"position": {"version": DEEP}}, NESTED),
     ("/cubes/explain", [{}] * 101, "at most 100 queries (`olap.max-batch`)"),
@@ -170,8 +170,8 @@ OTHER_BODIES: list[tuple[str, object, str]] = [
     *((path, {"url": LONG}, "larger than 16384 bytes") for path in CLUSTER),
     (ROWS, [BY_NAME], "no such column"),
     (ROWS, [{LONG: 1}], "no such column"),
-    (ROWS, [dict.fromkeys(map(str, range(400_000)))], "No row ends within 100,000 commas"),
-    (ROWS, [{"id": VALUES}], "No row ends within 100,000 commas"),
+    (ROWS, [dict.fromkeys(map(str, range(400_000)))], "No row ends within 100,000 values"),
+    (ROWS, [{"id": VALUES}], "No row ends within 100,000 values"),
     (ROWS, [{name: 1} for name in MANY], "no such column"),
 ]
 
@@ -198,7 +198,7 @@ def test_no_body_is_left_out(client: Client) -> None:
         ("text/csv", "id,item,price\n" + "1," * 200_000 + "\n", "it has 200,000 values, the header 3"),
         ("text/csv", "id," * 50_000 + "id\n", "it has 50,001 columns, at most 10,000 are read"),
         ("text/csv", "id," * 5_000 + "id\n", "the header names it twice"),
-        ("application/x-ndjson", json.dumps({"id": VALUES}), "more than 100,000 commas"),
+        ("application/x-ndjson", json.dumps({"id": VALUES}), "more than 100,000 values"),
         ("application/x-ndjson", '{"id": 1e999999999}', "is not an int64"),
         ("application/json", '[{"id": 1e999999999}]', "is not an int64"),
         ("application/json", '[{"price": 1e999999999}]', "is out of range"),
@@ -297,3 +297,11 @@ def test_rejected_rows_are_bounded_as_refused_ones(client: Client) -> None:
     rows = [{"id": i, f"n{i}": 1} for i in range(11_000)]
     answer = client.post(f"{ROWS}?on-error=reject", json=rows)
     assert (answer.status_code, answer.json()["rejected"]) == (200, 11_000)
+
+
+@pytest.mark.slow
+def test_signs_inside_of_a_text_are_not_values(client: Client) -> None:
+    row = {"id": 77, "item": '\\",[{ü' * 300_000}
+    for media_type, body in (("application/json", [row]), ("application/json", row), ("application/x-ndjson", row)):
+        assert client.post(ROWS, content=json.dumps(body), headers={"Content-Type": media_type}).json()["rows"] == 1
+    assert client.post(DELETE, json={"where": {"item": row["item"]}}).json()["rows"] == 1

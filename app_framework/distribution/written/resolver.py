@@ -110,8 +110,7 @@ class Resolver:
             raise NoSuchBranchError(name)
         if request.action == "delete":
             return Resolution([Draft(Step("drop", branch=name))])
-        if name != MASTER:
-            self.guard.check(request.caller, DataChange("fast-forward", name, replay.open_overlay(name).written_tables))
+        self.guard.check(request.caller, DataChange("fast-forward", name, replay.open_overlay(name).written_tables))
         return self._fast_forward(replay, head, request)
 
     def _commit(self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]) -> Resolution:
