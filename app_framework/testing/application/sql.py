@@ -16,9 +16,9 @@ import subprocess
 import tempfile
 import unittest
 from collections.abc import Coroutine, Iterator
-from contextlib import ContextDecorator, ExitStack, closing, contextmanager
+from contextlib import ContextDecorator, ExitStack, closing, contextmanager, nullcontext
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from app_framework._internal.system.files import find_user_id
@@ -27,9 +27,21 @@ from app_framework.boot.context import core_of
 from app_framework.boot.management.properties import SchedulingProperties
 from app_framework.errors import FrameworkError
 
+if TYPE_CHECKING:
+    from sqlalchemy import Engine
+
 ADDRESS = "APP_TEST_SQL_URL"
 """The variable with the address of a running server, which tests use instead of starting one."""
 _DEBIAN_FOLDER = Path("/usr/lib/postgresql")
+_IS_REPLACEABLE = """
+    SELECT (rolcreatedb OR rolsuper)
+        AND NOT EXISTS (SELECT FROM pg_class WHERE oid >= 16384)
+        AND NOT EXISTS (SELECT FROM pg_namespace WHERE oid >= 16384 AND nspname !~ '^(pg_|public$)')
+        AND NOT EXISTS (SELECT FROM pg_proc WHERE oid >= 16384)
+        AND NOT EXISTS (SELECT FROM pg_type WHERE oid >= 16384)
+    FROM pg_roles WHERE rolname = current_user
+"""
+"""The ids of the objects that users and extensions create begin with 16384."""
 
 
 class PostgresServer:
@@ -90,10 +102,12 @@ class PostgresServer:
 def postgres() -> Iterator[str]:
     """Yield the address of a PostgreSQL server: a new one on this machine, or that of `APP_TEST_SQL_URL`.
 
-    Tests are skipped if PostgreSQL is not installed.
+    If that variable names an empty database, the tests get a `fresh_database` beside it, so that no run finds the rows
+    of another. Tests are skipped if PostgreSQL is not installed.
     """
     if address := os.environ.get(ADDRESS):
-        yield address
+        with fresh_database(address) if _can_replace(address) else nullcontext(address) as chosen:
+            yield chosen
         return
     with tempfile.TemporaryDirectory(prefix="pg-", ignore_cleanup_errors=True) as folder:
         server = PostgresServer(Path(folder))
@@ -107,15 +121,13 @@ def postgres() -> Iterator[str]:
 @contextmanager
 def fresh_database(address: str) -> Iterator[str]:
     """Yield the address of a new, empty database on a PostgreSQL server. It is dropped at the end of the block."""
-    from sqlalchemy import create_engine, text
+    from sqlalchemy import text
 
     from app_framework.sql.database import read_address
-    from app_framework.sql.dialects.postgresql_address import split_parameters
 
     url = read_address(address)
     name = f"test_{secrets.token_hex(8)}"
-    plain, arguments = split_parameters(url)
-    server = create_engine(plain, connect_args=arguments, isolation_level="AUTOCOMMIT")
+    server = _create_engine(address)
     try:
         with server.connect() as connection:
             connection.execute(text(f"CREATE DATABASE {name}"))
@@ -126,6 +138,28 @@ def fresh_database(address: str) -> Iterator[str]:
                 connection.execute(text(f"DROP DATABASE {name} WITH (FORCE)"))
     finally:
         server.dispose()
+
+
+def _can_replace(address: str) -> bool:
+    """Return whether a new database is as good as this one, because nobody has prepared it, and may be created."""
+    if not address.startswith("postgres"):
+        return False
+    server = _create_engine(address)
+    try:
+        with server.connect() as connection:
+            return bool(connection.exec_driver_sql(_IS_REPLACEABLE).scalar())
+    finally:
+        server.dispose()
+
+
+def _create_engine(address: str) -> Engine:
+    from sqlalchemy import create_engine
+
+    from app_framework.sql.database import convert_to_blocking, read_address
+    from app_framework.sql.dialects.postgresql_address import split_parameters
+
+    plain, arguments = split_parameters(convert_to_blocking(read_address(address)))
+    return create_engine(plain, connect_args=arguments, isolation_level="AUTOCOMMIT")
 
 
 def rolled_back(context: ApplicationContext, *, blocking: bool = False) -> _RolledBack:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import psycopg
 import pytest
 from sqlalchemy import Engine, text
 from sqlalchemy.ext.asyncio import AsyncSession
@@ -14,7 +15,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.errors import FrameworkError
 from app_framework.sql import TransactionError, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
-from app_framework.testing import ContextRunner, rolled_back
+from app_framework.testing import ContextRunner, fresh_database, postgres, rolled_back
 
 
 @component
@@ -91,3 +92,24 @@ def test_scheduled_tasks_must_be_off(tmp_path_factory: pytest.TempPathFactory) -
         pass
     with runner.properties({"scheduling.enabled": False}).run() as context, rolled_back(context):
         pass
+
+
+@pytest.mark.slow
+def test_runs_against_a_given_server_share_no_rows_unless_its_database_is_prepared(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def add_row(address: str) -> int:
+        with psycopg.connect(address.replace("+psycopg", "")) as connection:
+            connection.execute("CREATE TABLE IF NOT EXISTS runs ()")
+            connection.execute("INSERT INTO runs DEFAULT VALUES")
+            return len(connection.execute("SELECT 1 FROM runs").fetchall())
+
+    def run_tests() -> int:
+        with postgres() as address:
+            return add_row(address)
+
+    with postgres() as server, fresh_database(server) as given:
+        monkeypatch.setenv("APP_TEST_SQL_URL", given)
+        assert [run_tests(), run_tests()] == [1, 1]
+        add_row(given)
+        assert run_tests() == 2
