@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from logging import getLogger
 from typing import Any, Protocol, Self, TypeVar, cast
 
+from app_framework._internal.concurrency.deadline import allow_after_timeout
 from app_framework._internal.error_monitors import report_error
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.decorators import ListenerMarker, mark, marker_of
@@ -137,9 +138,10 @@ async def make_deferred(calls: Iterable[Callable[[], object]]) -> None:
     """Make the calls that had to wait, in their order. An error does not prevent the next call."""
     for call in calls:
         try:
-            result = call()
-            if inspect.isawaitable(result):
-                await result
+            with allow_after_timeout():  # the changes that the call belongs to are committed
+                result = call()
+                if inspect.isawaitable(result):
+                    await result
         except Exception as error:
             report_error(error)
             named: Any = call

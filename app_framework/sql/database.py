@@ -7,38 +7,34 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import cached_property
 from logging import getLogger
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
-from sqlalchemy import URL, Connection, Engine, QueuePool, create_engine, event, make_url, text
+from sqlalchemy import URL, Connection, Engine, create_engine, event, make_url, text
 from sqlalchemy.engine import ExceptionContext
-from sqlalchemy.exc import ArgumentError, NoSuchModuleError, TimeoutError  # noqa: A004
+from sqlalchemy.exc import ArgumentError, NoSuchModuleError
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
-from sqlalchemy.pool import AsyncAdaptedQueuePool, PoolProxiedConnection
 
-from app_framework._internal.concurrency.deadline import find_deadline
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection
 from app_framework.sql import defaults
-from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.copying.sqlite_source import require_file
 from app_framework.sql.dialects import mysql
 from app_framework.sql.dialects.postgresql import refuse_aborted_commits
 from app_framework.sql.dialects.postgresql_address import convert_for_libpq, split_parameters
 from app_framework.sql.dialects.sqlite import READ_ONLY, WRITES_FIRST as WRITES_FIRST, SqliteFile
 from app_framework.sql.dialects.switchover import CONNECTION_AGE_S_MAX, ServerRole
-from app_framework.sql.errors import NoFreeConnectionError, TransactionError, UnreachableDatabaseError
-from app_framework.sql.interruption import guard_commits, watch_connection
+from app_framework.sql.errors import TransactionError, UnreachableDatabaseError
+from app_framework.sql.interruption import guard_commits
+from app_framework.sql.pool import AsyncReservePool, ReservePool, report_unreachable
 from app_framework.sql.savepoints import DATABASE, TIMEOUT_S, FollowedSession, count_write, guard_statements
 from app_framework.sql.session import SharedSession
 from app_framework.sql.session_classes import AsyncModelSession
 from app_framework.sql.session_makers import AsyncSessionMaker, SessionMaker
 from app_framework.sql.transactions import Transaction, note_commit
-from app_framework.sql.waiting import spare_thread
 
 T = TypeVar("T")
 C = TypeVar("C", AsyncConnection, Connection)
@@ -145,7 +141,7 @@ class SqlDatabase:
     def async_engine(self) -> AsyncEngine:
         """The engine for functions with `async`."""
         engine = create_async_engine(
-            poolclass=_AsyncPool, **self._engine_options(self.settings.url, "sqlite+aiosqlite")
+            poolclass=AsyncReservePool, **self._engine_options(self.settings.url, "sqlite+aiosqlite")
         )
         self._add_listeners(engine.sync_engine)
         return engine
@@ -154,7 +150,7 @@ class SqlDatabase:
     def engine(self) -> Engine:
         """The engine for functions without `async`."""
         engine = create_engine(
-            poolclass=_Pool, **self._engine_options(convert_to_blocking(self.settings.url), "sqlite")
+            poolclass=ReservePool, **self._engine_options(convert_to_blocking(self.settings.url), "sqlite")
         )
         self._add_listeners(engine)
         return engine
@@ -319,38 +315,6 @@ class SqlDatabase:
             _log_slow_statements(engine, self.settings)
 
 
-class _Pool(QueuePool):
-    """A pool whose error names the property that limits it."""
-
-    __module__ = QueuePool.__module__  # the name of its logger, which is as quiet as SQLAlchemy's others
-
-    def connect(self) -> PoolProxiedConnection:
-        is_async = isinstance(self, AsyncAdaptedQueuePool)
-        guard = GUARD.get()
-        deadline = find_deadline()  # before the wait, during which it may expire
-        if guard is not None:
-            guard.admit(is_async=is_async)
-        is_full = not is_async and self.checkedout() >= self.size()
-        try:
-            with spare_thread() if is_full else nullcontext():
-                connection = super().connect()
-        except TimeoutError:
-            raise NoFreeConnectionError(self.logging_name or "sql", self.size()) from None
-        except OSError as error:  # asyncpg raises those of the network
-            raise _report_unreachable(self.logging_name or "sql", error) from error
-        if deadline is not None:
-            watch_connection(connection, deadline)
-        if guard is not None and not is_async:
-            guard.watch(connection)
-        return connection
-
-
-class _AsyncPool(_Pool, AsyncAdaptedQueuePool):
-    """The same for connections with `async`."""
-
-    __module__ = QueuePool.__module__
-
-
 def _note_commits(engine: Engine) -> None:
     @event.listens_for(engine, "commit")
     def committing(connection: Connection) -> None:
@@ -366,12 +330,7 @@ def _recognize_lost_servers(engine: Engine, section: str) -> None:
         is_lost = context.connection is None or (context.is_disconnect and context.statement is not None)
         if context.is_pre_ping or context.sqlalchemy_exception is None or not is_lost:
             return None
-        return _report_unreachable(section, context.original_exception)
-
-
-def _report_unreachable(section: str, reason: BaseException) -> UnreachableDatabaseError:
-    _logger.warning("the database of `%s` cannot be reached: %s", section, reason)
-    return UnreachableDatabaseError(section, reason)
+        return report_unreachable(section, context.original_exception)
 
 
 def _log_slow_statements(engine: Engine, settings: DatabaseSettings) -> None:

@@ -2,6 +2,7 @@
 
 FrameworkError
 ├── TransactionError               code uses a session or a transaction in a way that would lose or mix work
+│   ├── DeadlinePassedError        the request has run out of time
 │   ├── FailedWorkError            a task goes on after the work that started it has been rolled back
 │   └── AbortedTransactionError    a failed statement whose error was caught has undone the transaction
 │       ├── EndedTransactionError  the database has rolled back all of it, with its savepoints
@@ -11,6 +12,7 @@ FrameworkError
 └── ServiceUnavailableError
     ├── BusyDatabaseError          another transaction writes to an SQLite file; also an `OperationalError`
     ├── NoFreeConnectionError      all connections are in use; names the property
+    │   └── PoolDeadlockError      all work that holds a connection waits for another one
     ├── ReadOnlyDatabaseError      the server accepts no writes, as during a switchover; also an `OperationalError`
     └── UnreachableDatabaseError   a database accepts no connection, or has ended one; also an `OperationalError`
 """
@@ -18,10 +20,11 @@ FrameworkError
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sqlalchemy.exc import InternalError, OperationalError
 
+from app_framework._internal.concurrency.deadline import ExpiryError
 from app_framework.errors import FrameworkError, RolledBackError, ServiceUnavailableError
 
 SAVEPOINT_ADVICE = (
@@ -45,6 +48,13 @@ def describe_own_lock(section: str) -> str:
 
 class TransactionError(FrameworkError):
     """Raised when code uses a session or a transaction in a way that would lose or mix work."""
+
+
+class DeadlinePassedError(TransactionError, ExpiryError):
+    """Raised when a request uses a database after its deadline."""
+
+    def __str__(self) -> str:
+        return DEADLINE_PASSED
 
 
 class FailedWorkError(TransactionError):
@@ -109,9 +119,21 @@ class NoFreeConnectionError(ServiceUnavailableError):
 
     section: str  # the section of the database, such as ``sql`` or ``sql.databases.crm``
     size: int  # the number of connections
+    _has_reserve: bool = field(default=False, kw_only=True, repr=False)  # whether reserved connections were free
 
     def __str__(self) -> str:
-        return f"all {self.size} connections of `{self.section}` are in use (`{self.section}.pool-size`)"
+        state = "in use, or reserved for second transactions" if self._has_reserve else "in use"
+        return f"all {self.size} connections of `{self.section}` are {state} (`{self.section}.pool-size`)"
+
+
+class PoolDeadlockError(NoFreeConnectionError):
+    """Raised without waiting for the timeout when no connection can become free."""
+
+    def __str__(self) -> str:
+        return (
+            f"{super().__str__()}, and all work that holds one is waiting for another, for a second transaction "
+            "(`new=True`, `retries` or a session of its own). Nest fewer transactions, or raise that setting"
+        )
 
 
 class BusyDatabaseError(OperationalError, ServiceUnavailableError):

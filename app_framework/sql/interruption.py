@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
+import weakref
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar, copy_context
-from functools import partial
+from functools import cache, partial
 from logging import getLogger
 from typing import Any
 
 from sqlalchemy import Connection, Engine, event
 from sqlalchemy.engine import ExceptionContext
-from sqlalchemy.pool import ConnectionPoolEntry, PoolProxiedConnection
+from sqlalchemy.pool import ConnectionPoolEntry, Pool, PoolProxiedConnection
 
-from app_framework._internal.concurrency.deadline import Deadline
+from app_framework._internal.concurrency.deadline import (
+    CURRENT_DEADLINE,
+    Deadline,
+    find_deadline,
+    note_timeout_received,
+)
 from app_framework._internal.concurrency.uninterrupted import in_thread
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection
-from app_framework.sql.errors import DEADLINE_PASSED, TransactionError
+from app_framework.sql.errors import DEADLINE_PASSED, DeadlinePassedError, TransactionError
 
 _logger = getLogger(__name__)
 
@@ -31,32 +38,91 @@ KILL = "app_framework.kill"
 _NOTICE_S = 0.01
 """The time for psycopg to see the end of its statement. If its task were cancelled first, it would log a warning."""
 _DEADLINE = "app_framework.deadline"
+_IS_GUARDED = "_af_follows_deadlines"
+
+_guarding = threading.Lock()
 
 IS_FINAL_COMMIT = ContextVar("inside the commit that decides the response", default=False)
 
 
 def guard_commits(engine: Engine) -> None:
-    """Let the connections of an engine follow their deadlines. Call this before adding other listeners of errors."""
+    """Let the commits of an engine follow their deadlines. Further calls do nothing."""
     dialect: Any = engine.dialect
-    dialect.do_commit = partial(_commit, dialect.do_commit, dialect.do_rollback)  # no event surrounds a commit
-    dialect.do_rollback = partial(_roll_back, dialect.do_rollback)
-    event.listen(engine, "handle_error", _explain_cut)
-    event.listen(engine, "checkin", _clean_up_connection)
-    event.listen(engine, "close", _forget)
-    event.listen(engine, "detach", _forget)
+    if _IS_GUARDED in vars(dialect):
+        return
+    with _guarding:
+        if _IS_GUARDED not in vars(dialect):
+            _listen_to_all_engines()
+            dialect.do_commit = partial(_commit, dialect.do_commit, dialect.do_rollback)  # no event surrounds a commit
+            dialect.do_rollback = partial(_roll_back, dialect.do_rollback)
+            setattr(dialect, _IS_GUARDED, True)
 
 
-def watch_connection(connection: PoolProxiedConnection, deadline: Deadline) -> None:
-    """Cut a connection when a deadline expires.
+@cache
+def _listen_to_all_engines() -> None:
+    """Add listeners to the classes, where they come first. An engine that other threads are using cannot get any."""
+    event.listen(Engine, "handle_error", _explain_cut)
+    event.listen(Pool, "checkin", _clean_up_connection)
+    event.listen(Pool, "close", _forget)
+    event.listen(Pool, "detach", _forget)
+
+
+def connect_within_deadline(connect: Callable[[], PoolProxiedConnection], *, can_cut: bool) -> PoolProxiedConnection:
+    """Take a connection whose transaction ends with the deadline of the running code, if that has one.
+
+    Args:
+        connect: takes the connection from its pool.
+        can_cut: whether it is cut at the expiry. Otherwise, its next statement or commit is refused.
 
     Raises:
-        TransactionError: when it has expired during the wait for the connection.
+        DeadlinePassedError: when the deadline has expired, also during the wait for the connection.
     """
+    deadline = find_deadline()
+    if deadline is None:
+        connection = connect()
+        _return_with_late_thread(connection)
+        return connection
+    if deadline.has_expired:
+        raise report_timeout()
+    connection = connect()
     key = object()
     connection.info[_DEADLINE] = deadline, key
-    if not deadline.watch_connection(key, partial(cut_connection, connection, DEADLINE_PASSED)):
+    cut = partial(cut_connection, connection, DEADLINE_PASSED) if can_cut else partial(_end_with, None)
+    if not deadline.watch_connection(key, cut):
         connection.close()
-        raise TransactionError(DEADLINE_PASSED)
+        raise report_timeout()
+    return connection
+
+
+def refuse_after_deadline() -> None:
+    """Give the timeout to code that has not received it yet.
+
+    Raises:
+        DeadlinePassedError: when its deadline has expired.
+    """
+    deadline = find_deadline()
+    if deadline is not None and deadline.has_expired:
+        raise report_timeout()
+
+
+def refuse_late_statement(connection: Connection, statement: str) -> None:
+    """Check that a statement may be sent.
+
+    Raises:
+        TransactionError: when the connection is cut, or its deadline or that of the running code has expired.
+    """
+    info = read_info(connection)
+    if CUT_BECAUSE in info:
+        raise _report_cut(info[CUT_BECAUSE])
+    deadline, _ = _find_deadline_of(info)
+    if deadline is not None and deadline.has_expired and not statement.startswith("ROLLBACK"):
+        raise report_timeout()
+
+
+def report_timeout() -> DeadlinePassedError:
+    """Return the error for the running code, which may record the failure from now on. The caller raises it."""
+    note_timeout_received()
+    return DeadlinePassedError()
 
 
 def cut_connection(connection: PoolProxiedConnection, reason: str) -> Coroutine[Any, Any, None]:
@@ -74,8 +140,8 @@ def cut_connection(connection: PoolProxiedConnection, reason: str) -> Coroutine[
         return _end_with(kill)
     if isinstance(sqlite := getattr(driver, "_connection", driver), CuttableConnection):  # aiosqlite wraps one
         return _end_with(partial(in_thread, sqlite.cut, copy_context(), "cut"))
-    if hasattr(driver, "terminate"):  # asyncpg, whose `close` cancels the running statement
-        return _end_with(partial(driver.close, timeout=CANCEL_S))
+    if hasattr(driver, "terminate"):  # asyncpg
+        return _end_with(partial(_cancel_and_terminate, driver))
     try:
         channel = socket.socket(fileno=socket.dup(driver.fileno()))  # now, before its number can be reused
     except Exception:  # it is closed, or the driver does not show its socket
@@ -94,12 +160,42 @@ def connect_aside(engine: Engine) -> Iterator[Any]:
         pool.dispose()
 
 
+def _return_with_late_thread(connection: PoolProxiedConnection) -> None:
+    """Return a connection that a handler takes after its timeout. The dependency that closes its session has ended."""
+    deadline = CURRENT_DEADLINE.get()
+    if deadline is not None and deadline.has_expired and asyncio._get_running_loop() is None:
+        deadline.call_at_thread_end(partial(_discard, weakref.ref(connection)))
+
+
+def _discard(reference: Callable[[], PoolProxiedConnection | None]) -> None:
+    connection = reference()
+    if connection is not None and connection.is_valid:
+        connection.invalidate()
+
+
 async def _end_with(end: Callable[[], Coroutine[Any, Any, None]] | None) -> None:
     try:
         if end is not None:
             await end()
     except Exception as error:  # such as a server that is unavailable
         _logger.warning("a statement could not be cancelled, so its locks may last until it ends: %s", error)
+
+
+async def _cancel_and_terminate(driver: Any) -> None:
+    """Cancel the statement of asyncpg, and wait until the server has closed the connection of the cancel request.
+
+    PgBouncer 1.18 crashes if the client closes that connection first. The public `close` does so as soon as the failed
+    statement closes the main connection too, because it sends the request from a task that belongs to the driver.
+    """
+    if driver.is_closed():
+        return
+    is_sent = asyncio.get_running_loop().create_future()
+    try:
+        async with asyncio.timeout(CANCEL_S):
+            await driver._cancel(is_sent)
+        await is_sent
+    finally:
+        driver.terminate()
 
 
 async def _cancel_and_disconnect(driver: Any, channel: socket.socket) -> None:
@@ -127,11 +223,11 @@ def _commit(commit: Callable[[Any], None], roll_back: Callable[[Any], None], con
     """Send COMMIT, unless the deadline has come first. Every commit of sessions, makers and engines passes here."""
     info = read_info(connection)
     if CUT_BECAUSE in info:
-        raise TransactionError(info[CUT_BECAUSE])
-    if _DEADLINE not in info:
+        raise _report_cut(info[CUT_BECAUSE])
+    deadline, key = _find_deadline_of(info)
+    if deadline is None:
         commit(connection)
         return
-    deadline, key = info[_DEADLINE]
     if IS_FINAL_COMMIT.get():
         deadline.lift()
     with deadline.admit_commit(key) as is_admitted:
@@ -139,12 +235,29 @@ def _commit(commit: Callable[[Any], None], roll_back: Callable[[Any], None], con
             commit(connection)
             return
     _roll_back(roll_back, connection)  # SQLAlchemy takes the transaction for ended
-    raise TransactionError(DEADLINE_PASSED)
+    raise report_timeout()
 
 
 def _roll_back(roll_back: Callable[[Any], None], connection: Any) -> None:
-    if CUT_BECAUSE not in read_info(connection):  # otherwise, it is closed when it returns
-        roll_back(connection)
+    info = read_info(connection)
+    if CUT_BECAUSE in info:  # it is closed when it returns
+        return
+    roll_back(connection)
+    if _DEADLINE in info and info[_DEADLINE][0].has_expired:  # nothing is left of the work before the timeout
+        deadline, key = info.pop(_DEADLINE)
+        deadline.forget(key)
+
+
+def _find_deadline_of(info: dict[str, Any]) -> tuple[Deadline | None, object]:
+    """Return the deadline of a connection, and its key. One that is older than the request follows the running code."""
+    watched: tuple[Deadline, object] | None = info.get(_DEADLINE)
+    if watched is not None and not watched[0].is_lifted:
+        return watched
+    return find_deadline(), None
+
+
+def _report_cut(reason: str) -> TransactionError:
+    return report_timeout() if reason == DEADLINE_PASSED else TransactionError(reason)
 
 
 def read_info(connection: Connection | PoolProxiedConnection) -> dict[str, Any]:
@@ -162,7 +275,7 @@ def _explain_cut(context: ExceptionContext) -> None:
     if CUT_BECAUSE in connection.info and isinstance(context.original_exception, Exception):
         context.is_disconnect = True
         context.invalidate_pool_on_disconnect = False  # the server is fine
-        raise TransactionError(connection.info[CUT_BECAUSE])  # raising skips the listeners for lost servers
+        raise _report_cut(connection.info[CUT_BECAUSE])  # raising skips the listeners for lost servers
 
 
 def _clean_up_connection(connection: object, entry: ConnectionPoolEntry) -> None:

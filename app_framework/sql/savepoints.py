@@ -17,9 +17,10 @@ from sqlalchemy.pool import PoolProxiedConnection
 from typing_extensions import override
 
 from app_framework._internal.concurrency.deadline import Deadline
+from app_framework.sql.borrowers import hand_to_route
 from app_framework.sql.dialects.postgresql import refuse_aborted
-from app_framework.sql.errors import DEADLINE_PASSED, TransactionError
-from app_framework.sql.interruption import CUT_BECAUSE, read_info
+from app_framework.sql.errors import TransactionError
+from app_framework.sql.interruption import refuse_after_deadline, refuse_late_statement, report_timeout
 
 if TYPE_CHECKING:
     ModelSession = Session
@@ -88,6 +89,7 @@ class FollowedSession(ModelSession):
         commit_with: carries out `commit`, also for code that has found the session through `object_session`.
         note_write: called after each writing statement, except for those of a flush.
         deadline: that of its transaction, after whose expiry it sends no statements.
+        decides_response: whether its transaction is that of an HTTP request.
         pooled: its connection, while it has one.
         is_async: whether an `AsyncSession` is around it.
     """
@@ -105,6 +107,7 @@ class FollowedSession(ModelSession):
         self.commit_with: Callable[[FollowedSession], None] = Session.commit
         self.note_write: Callable[[], None] = lambda: None
         self.deadline: Deadline | None = None
+        self.decides_response = False
         self.pooled: PoolProxiedConnection | None = None
         self.is_async = False
         self._last_rows: list[tuple[Executable, dict[str, Any]]] = []  # to be inserted just before the commit
@@ -119,6 +122,7 @@ class FollowedSession(ModelSession):
     @override
     def get_bind(self, *arguments: Any, **options: Any) -> Engine | Connection:
         if self.is_sealed:  # nobody would return the connection
+            refuse_after_deadline()
             raise TransactionError(ENDED)
         return super().get_bind(*arguments, **options)
 
@@ -174,9 +178,10 @@ def _send(execute: Callable[..., None], cursor: object, statement: str, *rest: A
     if connection is not None and (users := vars(connection).get(_USERS)) is not None:
         session = next(reversed(users), None)
         if connection.closed:
+            refuse_after_deadline()
             raise TransactionError(ENDED)
-    if connection is not None and (reason := read_info(connection).get(CUT_BECAUSE)):
-        raise TransactionError(reason)
+    if connection is not None:
+        refuse_late_statement(connection, statement)
     if session is None:
         return execute(cursor, statement, *rest, **options)
     session.sending.append(cursor)  # before the check, because another thread may be sealing the session
@@ -184,7 +189,7 @@ def _send(execute: Callable[..., None], cursor: object, statement: str, *rest: A
         if session.is_sealed and not _SAVEPOINT.match(statement):  # closing it ends its savepoints
             raise TransactionError(ENDED)
         if session.deadline is not None and session.deadline.has_expired and not _SAVEPOINT.match(statement):
-            raise TransactionError(DEADLINE_PASSED)  # its connection may be newer than the expiry
+            raise report_timeout()  # its connection may be newer than the expiry
         return execute(cursor, statement, *rest, **options)
     finally:
         session.sending.remove(cursor)
@@ -230,6 +235,8 @@ def _after_connect(session: FollowedSession, transaction: SessionTransaction, co
         session._users = vars(connection).setdefault(_USERS, [])
         session._users.append(session)
         session.pooled = connection.connection
+        if session.decides_response:
+            hand_to_route(session.pooled)
 
 
 @event.listens_for(FollowedSession, "after_transaction_create")

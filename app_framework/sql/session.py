@@ -13,9 +13,12 @@ from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 from sqlalchemy.orm import Session
 
+from app_framework._internal.concurrency.deadline import note_timeout_received
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
+from app_framework.sql.borrowers import start_for_caller
 from app_framework.sql.checkpoints import Checkpoints
-from app_framework.sql.errors import FailedWorkError, TransactionError
+from app_framework.sql.errors import DeadlinePassedError, FailedWorkError, TransactionError
+from app_framework.sql.interruption import refuse_after_deadline
 from app_framework.sql.savepoints import ENDED, FollowedSession
 from app_framework.sql.session_classes import AsyncModelSession, ModelSession
 from app_framework.sql.transactions import (
@@ -147,9 +150,12 @@ class SharedSession:
             running = await _take_turn_or_fail()
             work = _call_in_turn(running, session, session.run_sync, partial(running.control, ending))
             try:
-                await uninterrupted(asyncio.create_task(work, name="commit or rollback"))
+                await uninterrupted(start_for_caller(work, "commit or rollback"))
             except CancelledAfterSuccessError:
                 raise asyncio.CancelledError from None
+            except DeadlinePassedError:
+                note_timeout_received()  # it was raised in the other task
+                raise
             finally:
                 running.turn.release()
 
@@ -241,6 +247,7 @@ async def _take_turn_or_fail() -> Transaction:
 
 def _refuse_ended(running: Transaction) -> None:
     if running.has_failed:
+        refuse_after_deadline()
         raise FailedWorkError
     if running.whole.is_over:
         raise TransactionError(ENDED)

@@ -27,23 +27,29 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from app_framework._internal.backoff import backoff
-from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE, find_deadline
+from app_framework._internal.concurrency.deadline import (
+    CURRENT_DEADLINE,
+    RECEIVED_TIMEOUT,
+    find_deadline,
+    note_timeout_received,
+)
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
 from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.deferred_calls import CURRENT_WORK, LazyWork, make_deferred
 from app_framework.errors import RepeatRequestError
+from app_framework.sql.borrowers import start_for_caller
 from app_framework.sql.checkpoints import Checkpoints, flush
 from app_framework.sql.errors import (
-    DEADLINE_PASSED,
     AbortedTransactionError,
     BusyDatabaseError,
+    DeadlinePassedError,
     DiscardedChangesError,
     EndedTransactionError,
     FailedWorkError,
     TransactionError,
 )
-from app_framework.sql.interruption import IS_FINAL_COMMIT
+from app_framework.sql.interruption import IS_FINAL_COMMIT, refuse_after_deadline, report_timeout
 from app_framework.sql.own_locks import OwnLockWatch
 from app_framework.sql.savepoints import DATABASE, TIMEOUT_S, FollowedSession
 from app_framework.sql.turns import Turn
@@ -156,6 +162,7 @@ class Transaction:
         session.commit_with = self._commit_innermost
         session.note_write = self.note_write
         session.deadline = self._deadline
+        session.decides_response = self.decides_response
 
     def _watch_own_locks(self) -> None:
         self._loop = self._loop or asyncio._get_running_loop()
@@ -214,7 +221,7 @@ class Transaction:
 
     def _admit_commit(self) -> None:
         if self._has_expired:
-            raise TransactionError(DEADLINE_PASSED)
+            raise report_timeout()
         if self._has_lost_writes:
             raise TransactionError(
                 "a block was rolled back together with what another task wrote meanwhile, so nothing is committed. "
@@ -278,7 +285,7 @@ class Transaction:
         if not _is_on_event_loop():
             await work
             return
-        ending = asyncio.create_task(work, name="end of a transaction")
+        ending = start_for_caller(work, "end of a transaction")
         if error is not None and self._has_expired:
             await asyncio.wait([ending], timeout=CLOSED_AFTER_DEADLINE_S)
         else:
@@ -345,7 +352,7 @@ class Transaction:
 
     async def _commit(self) -> BaseException | None:
         """Commit the sessions, and return the error if that fails."""
-        failure: BaseException | None = FailedWorkError() if self.has_failed else None
+        failure: BaseException | None = self._explain_failure() if self.has_failed else None
         if self._innermost is not self:
             failure = TransactionError(
                 "a part of the transaction is still running, so nothing was committed. Wait for the task that runs "
@@ -363,8 +370,11 @@ class Transaction:
             return raised
         # No COMMIT was sent if the code has committed everything itself.
         if is_final and self._deadline is not None and not self._deadline.lift():
-            return TransactionError(DEADLINE_PASSED)
+            return DeadlinePassedError()
         return None
+
+    def _explain_failure(self) -> TransactionError:
+        return DeadlinePassedError() if self.whole._has_expired else FailedWorkError()
 
     def _may_have_effects(self) -> bool:
         """Return whether a timeout after the commit could hide changes from the client."""
@@ -392,7 +402,7 @@ class Transaction:
                 "the transaction ended before this part of it. Wait for the task that runs the part"
             )
         elif error is None and self.has_failed:
-            failure = FailedWorkError()
+            failure = self._explain_failure()
         try:
             if failure is None:
                 try:
@@ -492,8 +502,10 @@ def refuse_failed_work() -> None:
     """Check that the running code may use a database.
 
     Raises:
+        DeadlinePassedError: when its request has run out of time, and it has not received the timeout yet.
         FailedWorkError: when it is a task that failed work has left behind.
     """
+    refuse_after_deadline()
     work = CURRENT_WORK.get()()
     if isinstance(work, LazyWork | RequestTransaction | Transaction) and work.has_failed:
         raise FailedWorkError
@@ -554,15 +566,27 @@ def _running() -> Transaction | None:
 
 
 class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager[None]):
-    """The block after `async with transaction():`, or after `with transaction():` in a thread."""
+    """The block after `async with transaction():`, or after `with transaction():` in a thread.
 
-    def __init__(self, *, new: bool, read_only: bool) -> None:
+    Args:
+        new: whether it has a transaction of its own, which may even begin after the deadline of its request.
+        read_only: whether the databases refuse changes.
+        is_retried: whether it has a transaction of its own only in order to be retried.
+    """
+
+    def __init__(self, *, new: bool, read_only: bool, is_retried: bool = False) -> None:
         self._new = new
         self._read_only = read_only
+        self._is_retried = is_retried
 
     async def __aenter__(self) -> None:
-        outer = None if self._new else await take_turn()
-        if outer is None and not self._new:
+        outer = None
+        self._is_late = False
+        if self._new:
+            self._allow_late_begin()
+        elif self._is_retried:
+            refuse_after_deadline()
+        elif (outer := await take_turn()) is None:
             await _wait_for_outcome()
             refuse_failed_work()
         self._before = _current.get(), CURRENT_WORK.get()
@@ -578,7 +602,14 @@ class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager
             await self._transaction.end(error)
         except CancelledAfterSuccessError:
             raise asyncio.CancelledError from None
+        except DeadlinePassedError as raised:
+            error = raised
+            raise
         finally:
+            if isinstance(error, DeadlinePassedError):  # it may come from another task
+                note_timeout_received()
+            elif self._is_late:
+                RECEIVED_TIMEOUT.set(None)
             before, work = self._before
             _current.set(before)
             CURRENT_WORK.set(work)
@@ -595,6 +626,13 @@ class TransactionBlock(AbstractAsyncContextManager[None], AbstractContextManager
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         run_at_once(self.__aexit__(kind, error, traceback))
+
+    def _allow_late_begin(self) -> None:
+        """Free this block from a deadline that has expired. The code after it still has to receive the timeout."""
+        deadline = find_deadline()
+        if deadline is not None and deadline.has_expired:
+            self._is_late = True
+            RECEIVED_TIMEOUT.set(deadline)
 
 
 @explain_arguments
@@ -728,7 +766,8 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
         new: as for `transaction`.
         read_only: as for `transaction`.
         retries: how often the call is retried when the database could not serialize it, or found a deadlock. This
-            implies `new`, because only a whole transaction can be retried.
+            implies `new`, because only a whole transaction can be retried. Unlike with an explicit `new`, it does
+            not begin after the deadline of its request.
 
     Raises:
         TypeError: when it is a generator, whose body would run after the transaction.
@@ -736,7 +775,7 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
     """
     if retries < 0:
         raise ValueError(f"`retries` must be 0 or more, not {retries}")
-    own = new or retries > 0
+    open_block = functools.partial(TransactionBlock, new=new, read_only=read_only, is_retried=retries > 0)
 
     def decorate(function: F) -> F:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function) or isinstance(function, type):
@@ -746,7 +785,7 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
         async def run(*args: Any, **kwargs: Any) -> Any:
             for backoff_s in _list_backoffs(retries):
                 try:
-                    async with transaction(new=own, read_only=read_only):
+                    async with open_block():
                         return await function(*args, **kwargs)
                 except (DBAPIError, EndedTransactionError) as error:
                     if backoff_s is None or not _is_retryable(error):
@@ -758,7 +797,7 @@ def transactional(method: Any = None, /, *, new: bool = False, read_only: bool =
         def run_in_thread(*args: Any, **kwargs: Any) -> Any:
             for backoff_s in _list_backoffs(retries):
                 try:
-                    with transaction(new=own, read_only=read_only):
+                    with open_block():
                         return function(*args, **kwargs)
                 except (DBAPIError, EndedTransactionError) as error:
                     if backoff_s is None or not _is_retryable(error):

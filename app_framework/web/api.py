@@ -34,7 +34,7 @@ from app_framework.web.autowired import HandlerComponents
 from app_framework.web.errors import BodyTooLargeError, RequestError
 from app_framework.web.exception_handlers import ExceptionHandlers
 from app_framework.web.problems import ErrorEntry, Problem, ProblemPages, explained, problem_of
-from app_framework.web.request_scope import background_tasks, direct_wiring
+from app_framework.web.request_scope import abandoned_work, background_tasks, direct_wiring
 from app_framework.web.request_scope.router_layer import wrap_routers
 from app_framework.web.routing import FastPath, HeadRequests, LaterRoutes, NodeRoutes, usable
 from app_framework.web.scope_keys import REQUEST_CONTEXT
@@ -130,6 +130,7 @@ def build_api(
     wrap_routers(api.router)
     direct_wiring.install()
     background_tasks.install()
+    abandoned_work.install()
     return api
 
 

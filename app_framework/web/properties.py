@@ -196,7 +196,7 @@ class ServerProperties(ConfigProperties, prefix="server"):
         description="Timeout for receiving the request headers. Slower requests get 408.",
     )
     request_timeout: Duration = Field(
-        default="2m", description="Timeout for starting a response. Slower requests get 504 TIMEOUT."
+        default="2m", description="Timeout for starting a response. Slower requests get 504 TIMEOUT; 0 sets no limit."
     )
     keep_alive: Duration = Field(
         default=timedelta(seconds=defaults.KEEP_ALIVE_S), description="How long an idle connection is kept open."

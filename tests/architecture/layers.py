@@ -81,8 +81,8 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
 HTTP_MAY_IMPORT = ("boot", "security", "web")
 """The further imports of a package's sub-package `http`, which has its routes and pages."""
 
-UPWARD = {"database.http": "olap", "backup.http": "cluster", "backup.storage": "database"}
-"""The only imports of a higher layer: for rows and filters, for requests to other nodes, and for buckets."""
+UPWARD = {"database.http": "olap", "backup.http": "cluster", "backup.storage": "database", "web.request_scope": "sql"}
+"""The only imports of a higher layer: for rows and filters, requests to other nodes, buckets, and own engines."""
 
 BUILT_ON_BOOT = (
     "messaging.typed",

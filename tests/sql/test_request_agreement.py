@@ -1,22 +1,24 @@
 """The response to a request agrees with its rows, comes in time, and leaves neither a lock nor a connection.
 
-The cases cross the kinds of handler, dependency, middleware, concurrency and ending. A handler that runs out of time
-stays blocked until all of that is checked, so nothing may depend on its end.
+The cases cross the kinds of handler, dependency, middleware, concurrency and ending with the kinds of second
+transaction, its time, and the number of clients. A handler that runs out of time stays blocked until all of that is
+checked, so nothing may depend on its end. Nothing may depend on the garbage collector either, which is off.
 """
 
 import asyncio
+import gc
 import itertools
 import random
 import socket
-import sys
 import threading
 import time
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -25,8 +27,8 @@ import pytest
 from fastapi import APIRouter, Depends, FastAPI, HTTPException, Request, Response
 from sqlalchemy import Engine, NullPool, create_engine, text
 from sqlalchemy.exc import OperationalError
-from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
-from sqlalchemy.orm import Session
+from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker, create_async_engine
+from sqlalchemy.orm import Session, sessionmaker
 from starlette.middleware import Middleware
 from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.middleware.gzip import GZipMiddleware
@@ -36,9 +38,11 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from app_framework import Autowired, component
 from app_framework.boot import ApplicationContext
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql import transaction, transactional
+from app_framework.sql import TransactionError, defaults, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
+from app_framework.sql.database import read_address
 from app_framework.testing import ContextRunner
+from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
@@ -49,8 +53,14 @@ MARGIN_S = 3.0
 """The framework needs at most half of it. The rest is for a busy machine."""
 BLOCKED_S = 60
 INSERT = text("INSERT INTO payments VALUES (:request, :step)")
+RECORD = text("INSERT INTO records VALUES (:request)")
 ENDLESS = text("WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n")
 SLEEP = text(f"SELECT pg_sleep({BLOCKED_S})")
+MANY_CLIENTS = defaults.POOL_SIZE + 2
+OVERLAP_S = 0.1
+"""The time for which a request holds its first connection, so that many clients take all that they can get."""
+DRAWN = 600
+"""The number of cases with a second transaction or many clients. All others are tried."""
 
 
 class Case(NamedTuple):
@@ -59,15 +69,21 @@ class Case(NamedTuple):
     middleware: str
     concurrency: str
     ending: str
+    second: str = "none"  # the kind of second transaction
+    begins: str = "before"  # whether that begins before the request writes, or after the deadline or the response
+    clients: str = "one"
 
 
 TIMEOUTS = ("timeout", "suppressed-timeout", "endless-statement", "own-lock")
-KINDS = Case(
+KINDS: Any = Case(
     ("async", "def"),
     ("none", "async", "def", "async-yield", "def-yield"),
     ("none", "http", "mount", "shield"),
     ("none", "blocks", "threads", "executor"),
     ("success", "error", "disconnect", *TIMEOUTS),
+    ("none", "new", "retries", "maker", "own-engine"),
+    ("before", "after"),
+    ("one", "many"),
 )
 
 
@@ -80,6 +96,23 @@ class Run:
     name: str = field(default_factory=lambda: uuid.uuid4().hex)
     has_written: threading.Event = field(default_factory=threading.Event)
     may_go_on: threading.Event = field(default_factory=threading.Event)
+    second: Future[None] | None = None  # the outcome of the second transaction, once the code has come to it
+    task: asyncio.Task[None] | None = None
+    has_timed_out: bool = False
+
+    @property
+    def is_second_late(self) -> bool:
+        return self.case.second != "none" and self.case.begins == "after"
+
+    @contextmanager
+    def note_second(self) -> Iterator[None]:
+        assert self.second is not None
+        try:
+            yield
+        except BaseException as error:
+            self.second.set_exception(error)
+            raise
+        self.second.set_result(None)
 
 
 RUNS: dict[str, Run] = {}
@@ -110,6 +143,59 @@ class Payments:
             raise LookupError
 
 
+class OwnEngines:
+    """Engines that the framework does not know. On SQLite they have another file, because the request has the lock."""
+
+    blocking: Engine
+    asynchronous: AsyncEngine
+
+
+@component
+class Records:
+    """Commits one row in a second transaction."""
+
+    def __init__(self, payments: Payments, async_maker: async_sessionmaker, maker: sessionmaker) -> None:
+        self._payments = payments
+        self._async_maker = async_maker
+        self._maker = maker
+
+    async def add(self, run: Run) -> None:
+        async def write() -> None:
+            await self._payments.async_session.execute(RECORD, {"request": run.name})
+
+        with run.note_second():
+            if run.case.second in BLOCKS:
+                await BLOCKS[run.case.second](write)()
+                return
+            is_own = run.case.second == "own-engine"
+            async with AsyncSession(OwnEngines.asynchronous) if is_own else self._async_maker() as session:
+                await session.execute(RECORD, {"request": run.name})
+                await session.commit()
+
+    def add_blocking(self, run: Run) -> None:
+        def write() -> None:
+            self._payments.session.execute(RECORD, {"request": run.name})
+
+        with run.note_second():
+            if run.case.second in BLOCKS:
+                BLOCKS[run.case.second](write)()
+                return
+            with Session(OwnEngines.blocking) if run.case.second == "own-engine" else self._maker() as session:
+                session.execute(RECORD, {"request": run.name})
+                session.commit()
+
+    async def add_later(self, run: Run) -> None:
+        await until(run.may_go_on.is_set, timeout_s=BLOCKED_S)
+        with suppress(TransactionError):
+            await self.add(run)
+
+    def add_later_blocking(self, run: Run) -> None:
+        run.may_go_on.wait(BLOCKED_S)
+        with suppress(TransactionError):
+            self.add_blocking(run)
+
+
+BLOCKS = {"new": transactional(new=True), "retries": transactional(retries=3)}
 STEPS = ("first", "undone", "second")
 
 
@@ -126,12 +212,33 @@ async def write_concurrently(payments: Payments, run: Run) -> None:
             raise result
 
 
-async def handle(name: str, payments: Autowired[Payments]) -> None:
+async def read_first(name: str, payments: Autowired[Payments], records: Autowired[Records]) -> None:
     run = RUNS[name]
+    if run.case.second != "none" and run.case.begins == "before":
+        await payments.async_session.execute(text("SELECT 1"))
+        await asyncio.sleep(OVERLAP_S if run.case.clients == "many" else 0)
+        run.second = Future()
+        await records.add(run)
+
+
+def read_first_blocking(name: str, payments: Autowired[Payments], records: Autowired[Records]) -> None:
+    run = RUNS[name]
+    if run.case.second != "none" and run.case.begins == "before":
+        payments.session.execute(text("SELECT 1"))
+        time.sleep(OVERLAP_S if run.case.clients == "many" else 0)
+        run.second = Future()
+        records.add_blocking(run)
+
+
+async def handle(name: str, payments: Autowired[Payments], records: Autowired[Records]) -> None:
+    run = RUNS[name]
+    if run.is_second_late and run.case.ending != "suppressed-timeout":
+        run.second = Future()
+        run.task = asyncio.create_task(records.add_later(run))
     if run.case.concurrency != "none":
         await write_concurrently(payments, run)
     if run.case.concurrency in ("threads", "executor"):
-        await asyncio.to_thread(finish_blocking, payments, run)
+        await asyncio.to_thread(finish_blocking, payments, records, run)
         return
     await payments.add(name, "last")
     run.has_written.set()
@@ -147,23 +254,29 @@ async def handle(name: str, payments: Autowired[Payments]) -> None:
                 await payments.add(name, "last")
         case "suppressed-timeout":
             with suppress(asyncio.CancelledError):
-                await asyncio.to_thread(run.may_go_on.wait, BLOCKED_S)
+                await until(run.may_go_on.is_set, timeout_s=BLOCKED_S)
+            if run.is_second_late:
+                run.second = Future()
+                await records.add(run)
         case "timeout" | "disconnect":
-            await asyncio.to_thread(run.may_go_on.wait, BLOCKED_S)
+            await until(run.may_go_on.is_set, timeout_s=BLOCKED_S)
 
 
-def handle_blocking(name: str, payments: Autowired[Payments]) -> None:
+def handle_blocking(name: str, payments: Autowired[Payments], records: Autowired[Records]) -> None:
     run = RUNS[name]
+    if run.is_second_late and run.case.ending not in ("timeout", "suppressed-timeout"):
+        run.second = Future()
+        threading.Thread(target=copy_context().run, args=(records.add_later_blocking, run)).start()
     if run.case.concurrency != "none":
         with ThreadPoolExecutor(1 if run.case.concurrency == "blocks" else len(STEPS)) as pool:
             futures = [pool.submit(copy_context().run, payments.add_in_blocking_block, name, step) for step in STEPS]
         for future in futures:
             with suppress(LookupError):
                 future.result()
-    finish_blocking(payments, run)
+    finish_blocking(payments, records, run)
 
 
-def finish_blocking(payments: Payments, run: Run) -> None:
+def finish_blocking(payments: Payments, records: Records, run: Run) -> None:
     payments.add_blocking(run.name, "last")
     run.has_written.set()
     match run.case.ending:
@@ -179,7 +292,13 @@ def finish_blocking(payments: Payments, run: Run) -> None:
         case "suppressed-timeout":
             with suppress(Exception):
                 payments.session.execute(run.slow_statement)
+            if run.is_second_late:
+                run.second = Future()
+                records.add_blocking(run)
         case "timeout" | "disconnect":
+            if run.is_second_late and run.second is None:  # the handler itself goes on
+                run.second = Future()
+                records.add_later_blocking(run)
             run.may_go_on.wait(BLOCKED_S)
             payments.session.commit()
 
@@ -205,14 +324,14 @@ def surround_blocking(name: str, payments: Autowired[Payments]) -> Iterator[None
     try:
         yield
     finally:
-        if not isinstance(sys.exception(), GeneratorExit):  # FastAPI drops it if it is cancelled before the `yield`
-            payments.add_blocking(name, "after")
+        payments.add_blocking(name, "after")
 
 
 router = APIRouter()
 for _name, _call in zip(KINDS.dependency, (None, prepare, prepare_blocking, surround, surround_blocking), strict=True):
-    for _kind, _handler in zip(KINDS.handler, (handle, handle_blocking), strict=True):
-        router.post(f"/{_kind}/{_name}", dependencies=[Depends(_call)] if _call else [])(_handler)
+    for _kind, _first, _handler in (("async", read_first, handle), ("def", read_first_blocking, handle_blocking)):
+        _dependencies = [Depends(_first), Depends(_call)] if _call else [Depends(_first)]
+        router.post(f"/{_kind}/{_name}", dependencies=_dependencies)(_handler)
 
 
 async def pass_on(request: Request, call_next: Callable[[Request], Awaitable[Response]]) -> Response:
@@ -245,7 +364,7 @@ def start(address: str, timeout_s: float) -> Iterator[ApplicationContext]:
     mounted.include_router(router)
     runner = ContextRunner(
         auto=(SqlAutoConfiguration, WebAutoConfiguration, SecurityAutoConfiguration),
-        sources=[Payments, router, Mount("/mount", GZipMiddleware(mounted, 1)), Middleware(Fronts)],
+        sources=[Payments, Records, router, Mount("/mount", GZipMiddleware(mounted, 1)), Middleware(Fronts)],
     )
     with runner.properties(
         {"server.port": 0, "sql.url": address, "server.request-timeout": f"{timeout_s}s"}
@@ -263,10 +382,29 @@ def address(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 @pytest.fixture(scope="module")
 def nodes(address: str) -> Iterator[dict[bool, ApplicationContext]]:
     """A node for the cases that run out of time, and one for the others."""
+    url = read_address(address)
+    is_sqlite = url.get_backend_name() == "sqlite"
+    if is_sqlite:
+        url = url.set(database=f"{url.database}.own", query={"timeout": str(BLOCKED_S)})
+    OwnEngines.blocking = create_engine(url)
+    # Without a pool, because each node has its own event loop.
+    async_url = url.set(drivername="sqlite+aiosqlite") if is_sqlite else url
+    OwnEngines.asynchronous = create_async_engine(async_url, poolclass=NullPool)
     with start(address, TIMEOUT_S) as hurried, start(address, BLOCKED_S) as patient:
+        for engine in (patient[Engine], OwnEngines.blocking):
+            with engine.begin() as connection:
+                connection.execute(text("CREATE TABLE IF NOT EXISTS records (request text)"))
         with patient[Engine].begin() as connection:
             connection.execute(text("CREATE TABLE payments (request text, step text, PRIMARY KEY (request, step))"))
         yield {True: hurried, False: patient}
+    OwnEngines.blocking.dispose()
+
+
+@pytest.fixture(autouse=True)
+def _without_garbage_collector() -> Iterator[None]:
+    gc.disable()
+    yield
+    gc.enable()
 
 
 @pytest.fixture(scope="module")
@@ -293,13 +431,18 @@ def is_unlocked(node: ApplicationContext) -> bool:
 
 
 def count_connections(node: ApplicationContext) -> int:
-    pools: list[Any] = [node[Engine].pool, node[AsyncEngine].pool]
+    pools: list[Any] = [node[Engine].pool, node[AsyncEngine].pool, OwnEngines.blocking.pool]
     return sum(pool.checkedout() for pool in pools)
 
 
 def read_steps(node: ApplicationContext, run: Run) -> set[str]:
     with node[Engine].connect() as connection:
         return set(connection.scalars(text("SELECT step FROM payments WHERE request = :name"), {"name": run.name}))
+
+
+def has_record(node: ApplicationContext, run: Run) -> bool:
+    with (OwnEngines.blocking if run.case.second == "own-engine" else node[Engine]).connect() as connection:
+        return bool(connection.scalar(text("SELECT count(*) FROM records WHERE request = :name"), {"name": run.name}))
 
 
 def list_steps(case: Case) -> set[str]:
@@ -317,21 +460,71 @@ def is_mixed(case: Case) -> bool:
     return case.dependency != "none" and case.dependency.startswith("async") != is_async
 
 
+def list_features(case: Case) -> set[object]:
+    """Return the combinations of which each needs a case without the mark `acceptance`."""
+    features: set[object] = {(case.handler, case.ending), *case._asdict().items(), ("mixed", is_mixed(case))}
+    if case.second != "none" and case.begins == "after" and case.ending in ("timeout", "suppressed-timeout"):
+        features.add((case.second, case.handler, case.ending))
+    if case.second != "none" and case.begins == "before" and case.ending == "success" and case.clients == "many":
+        features.add((case.second, "crowd"))
+    return features
+
+
 def list_cases() -> list[Any]:
-    """Return all cases. Those without the mark `acceptance` have each ending with each handler and each other kind."""
-    cases = list(itertools.starmap(Case, itertools.product(*KINDS)))
-    missing: set[object] = {(case.handler, case.ending) for case in cases}
-    missing |= {item for case in cases for item in case._asdict().items()}
-    quick = set()
-    for case in random.Random(0).sample(cases, len(cases)):
-        covered = {(case.handler, case.ending), *case._asdict().items()}
-        if covered & missing and not is_mixed(case):
-            quick.add(case)
-            missing -= covered
-    quick |= {Case("async", "def", "http", "none", "success"), Case("def", "async-yield", "none", "blocks", "timeout")}
+    """Return all cases with one transaction and one client, and a sample of the others."""
+    every = list(itertools.starmap(Case, itertools.product(*KINDS)))
+    random.Random(0).shuffle(every)
+    every.sort(key=lambda case: (case.clients == "many", case.clients == "many" and is_mixed(case)))  # by their time
+    missing = set().union(*map(list_features, every))
+    quick = [Case("async", "def", "http", "none", "success"), Case("def", "async-yield", "none", "blocks", "timeout")]
+    for case in every:
+        if not missing.isdisjoint(list_features(case)):
+            quick.append(case)
+            missing -= list_features(case)
+    plain = itertools.starmap(Case, itertools.product(*KINDS[:5]))
+    cases = dict.fromkeys([*quick, *plain, *random.Random(0).sample(every, DRAWN)])
     return [
         pytest.param(case, id=",".join(case), marks=() if case in quick else pytest.mark.acceptance) for case in cases
     ]
+
+
+def send(node: ApplicationContext, client: httpx.Client, run: Run, *, waits_for_itself: bool) -> bool:
+    """Send a request, check its response, and return whether it has succeeded."""
+    case = run.case
+    path = f"{'/mount' * (case.middleware == 'mount')}/{case.handler}/{case.dependency}?name={run.name}"
+    if case.ending == "disconnect":
+        server = urlsplit(node.addresses["http"])
+        with socket.create_connection((server.hostname, server.port)) as line:
+            line.sendall(f"POST {path} HTTP/1.1\r\nHost: localhost\r\nX-Middleware: {case.middleware}\r\n\r\n".encode())
+            assert line.recv(12).endswith(b"500") if waits_for_itself else run.has_written.wait(BLOCKED_S)
+        run.may_go_on.set()
+        return not waits_for_itself  # a client that leaves is no failure
+    response = client.post(node.addresses["http"] + path, headers={"x-middleware": case.middleware})
+    allowed = {"success": {200}, "error": {409}}.get(case.ending, {504})
+    if waits_for_itself:
+        allowed = allowed & {504} | {500}
+    assert response.status_code in allowed
+    assert response.status_code != 504 or response.elapsed.total_seconds() < TIMEOUT_S + MARGIN_S
+    run.has_timed_out = response.status_code == 504
+    return response.is_success
+
+
+def check_second(node: ApplicationContext, run: Run, *, had_record: bool) -> None:
+    """Check the second transaction. `had_record` tells whether its row was there directly after the response."""
+    if run.second is None:  # the request has failed before
+        assert not has_record(node, run)
+        return
+    error = run.second.exception(BLOCKED_S)
+    if not run.has_timed_out:
+        assert (error, has_record(node, run)) == (None, True)
+    elif run.case.begins == "before":
+        assert has_record(node, run) == had_record or run.case.second == "new"  # that may begin just too late
+        assert has_record(node, run) or error is not None
+    elif run.case.second == "new" or run.case.ending == "suppressed-timeout":
+        assert (error, has_record(node, run)) == (None, True)
+    else:
+        assert "server.request-timeout" in str(error)
+        assert not has_record(node, run)
 
 
 @pytest.mark.parametrize("case", list_cases())
@@ -340,32 +533,23 @@ def test_response_rows_and_locks_agree(
 ) -> None:
     node = nodes[case.ending in TIMEOUTS]
     is_sqlite = address.startswith("sqlite")
-    run = Run(case, ENDLESS if is_sqlite else SLEEP)
-    RUNS[run.name] = run
-    path = f"{'/mount' * (case.middleware == 'mount')}/{case.handler}/{case.dependency}?name={run.name}"
-    waits_for_itself = is_sqlite and is_mixed(case)
+    runs = [Run(case, ENDLESS if is_sqlite else SLEEP) for _ in range(MANY_CLIENTS if case.clients == "many" else 1)]
+    RUNS.update({run.name: run for run in runs})
     try:
-        if case.ending == "disconnect":
-            server = urlsplit(node.addresses["http"])
-            with socket.create_connection((server.hostname, server.port)) as line:
-                line.sendall(
-                    f"POST {path} HTTP/1.1\r\nHost: localhost\r\nX-Middleware: {case.middleware}\r\n\r\n".encode()
-                )
-                assert line.recv(12).endswith(b"500") if waits_for_itself else run.has_written.wait(BLOCKED_S)
-            has_succeeded = not waits_for_itself  # a client that leaves is no failure
-        else:
-            response = client.post(node.addresses["http"] + path, headers={"x-middleware": case.middleware})
-            allowed = {"success": {200}, "error": {409}}.get(case.ending, {504})
-            if waits_for_itself:
-                allowed = allowed & {504} | {500}
-            assert response.status_code in allowed
-            assert response.status_code != 504 or response.elapsed.total_seconds() < TIMEOUT_S + MARGIN_S
-            has_succeeded = response.is_success
+        with ThreadPoolExecutor(len(runs)) as clients:
+            send_one = partial(send, node, client, waits_for_itself=is_sqlite and is_mixed(case))
+            expected = [list_steps(case) if has_succeeded else set() for has_succeeded in clients.map(send_one, runs)]
+        had_records = [has_record(node, run) for run in runs]
+        if case.ending != "disconnect":
             wait_until(lambda: is_unlocked(node), "a lock remains")
             wait_until(lambda: not count_connections(node), "a connection remains")
-            assert read_steps(node, run) == (list_steps(case) if has_succeeded else set())
+            assert [read_steps(node, run) for run in runs] == expected
     finally:
-        run.may_go_on.set()
-    wait_until(lambda: not len(node[WebApp].open_requests) and not count_connections(node), "the request goes on")
+        for run in runs:
+            run.may_go_on.set()
+    wait_until(lambda: not len(node[WebApp].open_requests), "the request goes on")
+    for run, had_record in zip(runs, had_records, strict=True):
+        check_second(node, run, had_record=had_record)
+    wait_until(lambda: not count_connections(node), "a connection remains")
     assert is_unlocked(node)
-    assert read_steps(node, run) == (list_steps(case) if has_succeeded else set())
+    assert [read_steps(node, run) for run in runs] == expected

@@ -6,7 +6,9 @@ exactly one comes first. Nothing here depends on a cancellation reaching the cod
 
 from __future__ import annotations
 
+import asyncio
 import math
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterator
@@ -22,6 +24,10 @@ GRACE_S = 0.5
 """The time in which a request can still finish after a commit that has outlasted its deadline."""
 STUCK_COMMIT_S = 2.0
 """The time after which such a commit is assumed to wait for a lock of another connection of its own request."""
+
+
+class ExpiryError(Exception):
+    """Base of the errors with which code receives the timeout of its request."""
 
 
 class Deadline:
@@ -116,6 +122,21 @@ class Deadline:
             cuts = [cut() for key, cut in connections.items() if key not in self._committing]
         return cuts, list(transactions.values())
 
+    def note_receipt(self) -> None:
+        """Note that the running code has received the timeout as an error."""
+        RECEIVED_TIMEOUT.set(self)
+
+    def is_route(self, runner: object) -> bool:
+        """Return whether a task or thread runs a dependency or the handler of the request, or waits for that."""
+        return False
+
+    def is_on_own_loop(self) -> bool:
+        """Return whether the caller runs on the event loop that cuts the connections."""
+        return False
+
+    def call_at_thread_end(self, call: Callable[[], object]) -> None:
+        """Make a call when the handler in the current thread has ended. This is for work after the expiry."""
+
     def _watch(self, watched: dict[object, Cleanup], key: object, cleanup: Cleanup) -> bool:
         with self._lock:
             if not (self.has_expired or self.is_lifted):
@@ -137,14 +158,48 @@ class Deadline:
 
 CURRENT_DEADLINE: ContextVar[Deadline | None] = ContextVar("deadline", default=None)
 """The deadline of the request that has started the running code."""
+RECEIVED_TIMEOUT: ContextVar[Deadline | None] = ContextVar("received timeout", default=None)
+"""The deadline whose expiry the running code knows of. Tasks and threads that it starts afterwards inherit this."""
 
 
 def find_deadline() -> Deadline | None:
-    """Return the deadline for work that begins now.
+    """Return the deadline for work that begins now. If it has expired, that work must be refused.
 
-    There is none after the expiry, when code may still record the failure, and none for the application's own work.
+    There is none for code that has received the timeout, which may record the failure, and none for the application's
+    own work.
     """
     deadline = CURRENT_DEADLINE.get()
-    if deadline is None or deadline.is_lifted or deadline.has_expired or CURRENT_USER.get() is NoUser.APPLICATION:
+    if deadline is None or deadline.is_lifted or CURRENT_USER.get() is NoUser.APPLICATION:
+        return None
+    if deadline.has_expired and (RECEIVED_TIMEOUT.get() is deadline or _is_handling_timeout()):
         return None
     return deadline
+
+
+def note_timeout_received() -> None:
+    """Note that the running code gets an error because its deadline has expired. Before that, do nothing."""
+    deadline = CURRENT_DEADLINE.get()
+    if deadline is not None and deadline.has_expired:
+        deadline.note_receipt()
+
+
+@contextmanager
+def allow_after_timeout() -> Iterator[None]:
+    """Let the code in a block begin work after the expiry. The code around it has still not received the timeout."""
+    before = RECEIVED_TIMEOUT.get()
+    RECEIVED_TIMEOUT.set(CURRENT_DEADLINE.get())
+    try:
+        yield
+    finally:
+        RECEIVED_TIMEOUT.set(before)
+
+
+def _is_handling_timeout() -> bool:
+    """Return whether the timeout has reached the running code from another task or thread."""
+    task = asyncio.current_task() if asyncio._get_running_loop() is not None else None
+    if task is not None and task.cancelling():
+        return True
+    error = sys.exception()
+    while error is not None and not isinstance(error, ExpiryError | asyncio.CancelledError):
+        error = error.__context__
+    return error is not None

@@ -18,6 +18,7 @@ import sqlite3
 import threading
 import time
 from collections import deque
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -28,15 +29,16 @@ from sqlalchemy.util import await_only
 
 from app_framework._internal.concurrency.deadline import find_deadline
 from app_framework._internal.system.durability import SQLITE_FULL_SYNC
+from app_framework.sql.borrowers import hold_up_others
 from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.errors import (
-    DEADLINE_PASSED,
     BusyDatabaseError,
     EndedTransactionError,
     TransactionError,
     describe_own_lock,
 )
+from app_framework.sql.interruption import refuse_after_deadline
 from app_framework.sql.own_locks import OWN_LOCK_WAIT_S
 from app_framework.sql.savepoints import _USERS, COMMENTS
 from app_framework.sql.transactions import current_owners, may_write, note_commit, note_conflict
@@ -119,13 +121,13 @@ class SqliteFile:
             if (guard := GUARD.get()) is not None:  # work that has to wait must not hold the turn meanwhile
                 guard.admit(is_async=engine.dialect.is_async)
             use = _Use(current_owners(), locks_first=may_write())
-            deadline = find_deadline()
+            refuse_after_deadline()
             try:
                 if use.locks_first:
                     self._wait_for_turn(use, is_async=engine.dialect.is_async)
-                if deadline is not None and deadline.has_expired:
-                    raise TransactionError(DEADLINE_PASSED)
-                connection = engine.raw_connection()
+                # Work that waits for the turn may hold connections, so it must not keep this one from the pool.
+                with hold_up_others() if use.has_turn else nullcontext():
+                    connection = engine.raw_connection()
             except BaseException:
                 self._leave(use)
                 raise
@@ -149,6 +151,7 @@ class SqliteFile:
         since_s = time.monotonic()
         given = asyncio.wrap_future(turn) if is_async else None
         while not use.has_turn:
+            refuse_after_deadline()
             left_s = max(since_s, self._passed_s) + self._timeout_s - time.monotonic()
             if left_s <= 0:
                 raise BusyDatabaseError(self._section, sqlite3.OperationalError("database is locked"))

@@ -119,7 +119,7 @@ class RouterLayer:
         try:
             await self._app(scope, receive, send_or_hold)
         except BaseException as error:
-            deadline.route_task = None
+            deadline.fail_route()
             try:
                 if context.scoped is not None:
                     await context.scoped.fail(error)

@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import math
+import sys
+import threading
 from collections.abc import Callable, Coroutine
 from contextvars import Context, copy_context
-from typing import Any
+from typing import Any, TypeVar
+
+from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
-from app_framework._internal.concurrency.deadline import Cleanup, Deadline
+from app_framework._internal.concurrency.deadline import RECEIVED_TIMEOUT, Cleanup, Deadline
+
+T = TypeVar("T")
 
 TIMER_AFTER_S = 0.1
 """The longest time for which a request runs without a timer of its own."""
@@ -18,6 +26,8 @@ CUT_S = 1.0
 """The longest time for which the response to a timeout waits for the databases to end the statements."""
 UNWIND_S = 0.25
 """The longest time for which it then waits for the code of the request."""
+RECORD_S = 5.0
+"""The time in which a route that has received the timeout can record the failure, before it is cancelled anyway."""
 
 
 class RequestDeadline(Deadline):
@@ -26,11 +36,14 @@ class RequestDeadline(Deadline):
     Attributes:
         cancellation: cancels the task that serves the request.
         route_task: the task of its route. Behind middleware, this is another one.
+        route_thread: the thread in which a dependency or the handler is running now.
         has_cancelled: whether the tasks were cancelled.
     """
 
     __slots__ = (
+        "_at_end",
         "_closed",
+        "_informed",
         "_respond",
         "_stopping",
         "_task",
@@ -39,12 +52,14 @@ class RequestDeadline(Deadline):
         "cancellation",
         "has_cancelled",
         "route_task",
+        "route_thread",
     )
 
     def __init__(self) -> None:
         super().__init__()
         self.cancellation: asyncio.Timeout | None = None
         self.route_task: asyncio.Task[Any] | None = None
+        self.route_thread: threading.Thread | None = None
         self.has_cancelled = False
         self._respond: Callable[[], Coroutine[Any, Any, None]] | None = None
         self._variables: Context | None = None
@@ -52,6 +67,9 @@ class RequestDeadline(Deadline):
         self._timer: asyncio.TimerHandle | None = None
         self._stopping: asyncio.Task[None] | None = None
         self._closed: asyncio.Future[None] | None = None
+        self._informed: asyncio.Task[Any] | None = None  # the task of the route, once it has received the timeout
+        # The calls for the end of each thread, and under None those for the end of the request. Few requests have any.
+        self._at_end: dict[threading.Thread | None, list[Callable[[], object]]] | None = None
 
     def begin(self, timeout_s: float, respond: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Start the time. `respond` sends the response to a timeout, with the present context variables."""
@@ -63,9 +81,11 @@ class RequestDeadline(Deadline):
 
     def set_timer(self, at_least_s: float = 0.0) -> None:
         """Check the deadline when it is due."""
+        if self._stopping is not None:
+            return
         if self._timer is not None:
             self._timer.cancel()
-        if self.cancellation is not None and not self.is_lifted and self._stopping is None:
+        if self.cancellation is not None and not self.is_lifted and self.due_s < math.inf:
             delay_s = max(self.remaining_s, at_least_s)
             self._timer = asyncio.get_running_loop().call_later(delay_s, self._check, context=Context())
 
@@ -83,6 +103,47 @@ class RequestDeadline(Deadline):
         if self.cancellation is not None and not self.has_cancelled:
             self.has_cancelled = True
             self.cancellation.reschedule(0)
+            if self.has_expired and self._task is not None:  # directly behind the cancellation, which is scheduled too
+                asyncio.get_running_loop().call_soon(self._inform, self._task, context=Context())
+
+    def fail_route(self) -> None:
+        """Note that the route has ended with an error. If it has received the timeout, its middleware gets it now."""
+        self.route_task = None
+        if self._informed is not None and self._informed is not self._task:
+            self.cancel_tasks()
+
+    @override
+    def note_receipt(self) -> None:
+        super().note_receipt()
+        if self.is_on_own_loop() and asyncio.current_task() is (self.route_task or self._task):
+            self._informed = asyncio.current_task()
+
+    @override
+    def is_route(self, runner: object) -> bool:
+        return runner is self.route_task or runner is self.route_thread or runner is self._task
+
+    @override
+    def is_on_own_loop(self) -> bool:
+        task = self._task
+        return task is not None and task.get_loop() is asyncio._get_running_loop()
+
+    @override
+    def call_at_thread_end(self, call: Callable[[], object]) -> None:
+        self._call_at_end(threading.current_thread(), call)
+
+    def call_at_close(self, call: Callable[[], object]) -> None:
+        """Make a call on the event loop when the code of the request has ended."""
+        if self._task is not None:
+            self._call_at_end(None, call)
+
+    def run_in_route(self, function: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
+        """Call a dependency or the handler in the current thread."""
+        thread = self.route_thread = threading.current_thread()
+        try:
+            return function(*arguments, **options)
+        finally:
+            self.route_thread = None
+            self._make_calls(thread)
 
     def close(self) -> None:
         """Note that the code of the request has ended. Call this before leaving `cancellation`."""
@@ -92,12 +153,26 @@ class RequestDeadline(Deadline):
             self._timer.cancel()
         if self._closed is not None:
             self._closed.set_result(None)
+            self._informed = None
         self.cancellation = self.route_task = self._task = self._timer = self._respond = self._variables = None
+        if self._at_end is not None:
+            self._make_calls(None)
 
     async def wait_for_response(self) -> None:
         """Wait until the response to the timeout is sent."""
         if self._stopping is not None:
             await self._stopping
+
+    def _call_at_end(self, thread: threading.Thread | None, call: Callable[[], object]) -> None:
+        with self._lock:
+            if self._at_end is None:
+                self._at_end = {}
+            self._at_end.setdefault(thread, []).append(call)
+
+    def _make_calls(self, thread: threading.Thread | None) -> None:
+        if self._at_end is not None:
+            for call in self._at_end.pop(thread, ()):
+                call()
 
     def _check(self) -> None:
         expired = None if self.remaining_s else self.expire()
@@ -111,6 +186,8 @@ class RequestDeadline(Deadline):
         assert self._variables is not None
         loop = asyncio.get_running_loop()
         self._closed = loop.create_future()
+        self._variables.run(RECEIVED_TIMEOUT.set, self)  # exception handlers run there
+        guard_own_engines()  # a handler may have imported SQLAlchemy
         cutting = [_cleanups.start(cut, "cut of a connection", self._variables.copy()) for cut in cuts]
         work = self._finish(cutting, closers, self._closed, self._respond)
         self._stopping = loop.create_task(work, name="timeout of a request", context=self._variables)
@@ -124,27 +201,69 @@ class RequestDeadline(Deadline):
     ) -> None:
         if cutting:  # first, because a cancelled task may close its connection and leave its statement running
             await asyncio.wait(cutting, timeout=CUT_S)
-        self.cancel_tasks()
-        # Behind middleware, anyio would hold back the cancellation while the handler's thread is running.
-        if self.route_task is not None and self.route_task is not self._task:
-            self.route_task.cancel()
+        self._interrupt()
         closing = [_cleanups.start(close(), "rollback") for close in closers]
         await asyncio.wait([closed, *closing], timeout=UNWIND_S)
         await respond()
 
+    def _interrupt(self) -> None:
+        """Give the timeout to the route exactly once. Another cancellation would end its record of the failure.
+
+        Middleware is cancelled later, because anyio passes that on at each `await`, and not at all to a thread.
+        """
+        task = self.route_task or self._task
+        if task is None:
+            return
+        if task is self._task and task is not self._informed:
+            self.cancel_tasks()
+            return
+        if task is not self._informed:
+            self._informed = task
+            task.cancel()
+            self._inform(task)
+        self._timer = asyncio.get_running_loop().call_later(RECORD_S, self._cancel_all, context=Context())
+
+    def _cancel_all(self) -> None:
+        self.cancel_tasks()
+        if self.route_task is not None and self.route_task is not self._task:
+            self.route_task.cancel()
+
+    def _inform(self, task: asyncio.Task[Any]) -> None:
+        """Let a cancelled task record the failure, also in the tasks and threads that it starts from now on."""
+        if not task.done():
+            _find_context(task).run(RECEIVED_TIMEOUT.set, self)
+
 
 _cleanups = BackgroundTasks("a request after its deadline")
+
+
+def _find_context(task: asyncio.Task[Any]) -> Context:
+    if sys.version_info >= (3, 12):
+        return task.get_context()
+    else:  # noqa: RET505 - type checkers skip only the branches
+        referents = [getattr(task, "_context", None), *gc.get_referents(task)]  # its own comes before any other
+        return next(referent for referent in referents if isinstance(referent, Context))
+
+
+def guard_own_engines() -> None:
+    """Let the application's own engines follow the deadlines, if it uses SQLAlchemy 2."""
+    version = getattr(sys.modules.get("sqlalchemy"), "__version__", None)
+    if version is not None and not version.startswith("1."):
+        from app_framework.sql import own_engines
+
+        own_engines.guard_own_engines()
 
 
 class TimeLimits:
     """Sets the timers of the requests that are still pending after a moment. One timer waits for that moment.
 
     Args:
-        timeout_s: the time from the arrival of a request until its response must have begun.
+        timeout_s: the time from the arrival of a request until its response must have begun; 0 for no limit.
     """
 
     def __init__(self, timeout_s: float) -> None:
-        self._timeout_s = timeout_s
+        guard_own_engines()
+        self._timeout_s = timeout_s or math.inf
         self._loop: asyncio.AbstractEventLoop | None = None
         self._without_timer: set[RequestDeadline] = set()
         self._is_waiting = False
