@@ -184,6 +184,8 @@ class Application:
     ) -> int:
         """Run until a signal arrives or the application requests its own stop.
 
+        It returns also if threads or tasks outlive the stop. The exit of the program then does not wait for them.
+
         Args:
             arguments: ``--KEY=VALUE`` settings; those of the process when None.
             config: a file or folder that replaces the default locations.
@@ -216,10 +218,11 @@ class Application:
             )
         )
         signals = StopSignals(context)
-        code = 0
-        with signals.ending_at_once(), create_runner(context._watches_sockets) as runner:
+        code: int | None = None
+        with signals.ending_at_once():
+            runner = create_runner(context._watches_sockets)
             try:
-                runner.run(_serve(context, ready_file, signals, before_start))
+                process_end.run(runner, _serve(context, ready_file, signals, before_start))
                 code = context.exit_code
             except (KeyboardInterrupt, asyncio.CancelledError):
                 code = 128 + signals.number
@@ -227,8 +230,9 @@ class Application:
                 _report(context, error, debug, report or sys.stderr.write)
                 code = 1
             finally:
-                process_end.release()  # also if `SystemExit` reaches a caller that catches it
-            process_end.leave(code)
+                if process_end.is_given_up:
+                    context._release_process()
+                process_end.close(runner, code)
         return code
 
     async def __call__(

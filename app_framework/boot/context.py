@@ -320,6 +320,14 @@ class ApplicationContext:
             self._logging.flush()
         if last_word:
             _logger.info(last_word)
+        self._stop_logging()
+
+    def _release_process(self) -> None:
+        """Give back what the whole process shares, after a stop that was given up."""
+        self._core.options._units.remove(self)
+        self._stop_logging()
+
+    def _stop_logging(self) -> None:
         if self._logging is not None:
             self._logging.stop()
             self._logging = None

@@ -18,8 +18,10 @@ def main() -> None:
     # Ctrl+C ends the process directly until an application handles the signal. Nothing has to be closed before that,
     # and a KeyboardInterrupt during an import may be swallowed or changed to another error by the imported library.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
+    from app_framework._internal.system import ownership
     from app_framework._internal.system.terminal import use_utf8_streams
     from app_framework.cli.program import program
 
+    ownership.is_own_process = True
     use_utf8_streams()
     program.main()

@@ -14,6 +14,7 @@ PACKAGE = Path(__file__).parents[2] / "app_framework"
 PLAIN_DAEMONS = {
     "_internal/concurrency/daemon_threads.py": "the mechanism itself",
     "_internal/system/processes.py": "waits for a child process",
+    "_internal/system/program_exit.py": "ends the process",
     "boot/management/watchdog.py": "reads stacks and logs",
     "boot/process_end.py": "ends the process",
     "cli/commands/open.py": "opens a browser",

@@ -187,7 +187,7 @@ def test_a_stop_ends_in_time_although_a_component_ignores_its_cancellation(tmp_p
     running.process.send_signal(signal.SIGTERM)
     code, _, err = running.end()
     assert code == 0
-    assert "the stop took longer than 0.3 s, so the process is exiting now" in err.splitlines()[-1]
+    assert "the stop took longer than 0.3 s, and is given up" in err.splitlines()[-1]
 
 
 @pytest.mark.processes

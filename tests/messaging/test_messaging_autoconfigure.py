@@ -133,7 +133,8 @@ def test_a_server_that_ends_is_started_again_where_it_was(tmp_path: Path) -> Non
         async with on_nats(tmp_path).start() as context:
             server = embedded(context).server
             before = server.pid
-            os.kill(before or 0, signal.SIGKILL)
+            assert before
+            os.kill(before, signal.SIGKILL)
             async with asyncio.timeout(60):
                 while not (server.running and server.pid != before and context[Messenger].connected):
                     with suppress(AssertionError):

@@ -107,7 +107,8 @@ def test_an_unexpected_end_is_reported_on_any_thread(tmp_path: Path) -> None:
         codes: list[int] = []
         watcher = threading.Thread(target=lambda: codes.append(asyncio.run(server.exited())))
         watcher.start()
-        os.kill(server.pid or 0, signal.SIGKILL)
+        assert server.pid
+        os.kill(server.pid, signal.SIGKILL)
         assert await server.exited() == -9
         await asyncio.to_thread(watcher.join, 30)
         assert codes == [-9]

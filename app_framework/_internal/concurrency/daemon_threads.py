@@ -16,6 +16,8 @@ _logger = logging.getLogger("app_framework.daemon_threads")
 
 EXIT_WAIT_S = 10.0
 """The time that the exit waits for all threads together. `Application.run` has `app.lifecycle.exit-timeout` instead."""
+ABANDONED: set[threading.Thread] = set()
+"""The threads that have outlived such a time, so that the exit does not wait for them again."""
 
 
 class DaemonThread(threading.Thread):
@@ -66,7 +68,9 @@ class DaemonTimer(DaemonThread):
 def _wait_for_threads() -> None:
     until_s = time.monotonic() + EXIT_WAIT_S
     while threads := [
-        thread for thread in threading.enumerate() if isinstance(thread, DaemonThread) and thread.is_alive()
+        thread
+        for thread in threading.enumerate()
+        if isinstance(thread, DaemonThread) and thread.is_alive() and thread not in ABANDONED
     ]:
         if time.monotonic() >= until_s:
             names = ", ".join(repr(thread.name) for thread in threads)
