@@ -32,7 +32,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests import tools
 from tests.brief_report import BriefReport
 from tests.divided_files import DividedFiles
-from tests.marked_files import MarkedFiles
+from tests.marked_files import OUTSIDE_MARKS, MarkedFiles
 from tests.open_connections import OpenConnections
 from tests.passed_tests import PassedTests
 from tests.slowest_files import SlowestFiles
@@ -143,8 +143,14 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Tests over the budget are slow ones. They have their own mark, because CI also runs them on the newest Python."""
-    if item.get_closest_marker("over_budget") and not item.get_closest_marker("slow"):
+    """Tests over the budget are slow ones. They have their own mark, because CI also runs them on the newest Python.
+
+    The test of a guarantee stays in the default suite, also in a file that is over the budget.
+    """
+    if item.get_closest_marker("promise"):
+        if other := next((name for name in OUTSIDE_MARKS if item.get_closest_marker(name)), None):
+            raise pytest.UsageError(f"{item.nodeid} has the mark promise, but the mark {other} keeps it from make test")
+    elif item.get_closest_marker("over_budget") and not item.get_closest_marker("slow"):
         item.add_marker(pytest.mark.slow)
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-MARKED = re.compile(
-    rb"^pytestmark = \[?pytest\.mark\.(acceptance|browser|installed|over_budget|processes|slow|soak)\b", re.MULTILINE
-)
+OUTSIDE_MARKS = ("acceptance", "browser", "installed", "processes", "slow", "soak")
+MARKED = re.compile(rf"^pytestmark = \[?pytest\.mark\.({'|'.join(OUTSIDE_MARKS)}|over_budget)\b".encode(), re.MULTILINE)
 
 
 class MarkedFiles:
     def pytest_ignore_collect(self, collection_path: Path) -> bool | None:
-        if collection_path.match("test_*.py") and MARKED.search(collection_path.read_bytes()):
-            return True
-        return None
+        if not collection_path.match("test_*.py"):
+            return None
+        source = collection_path.read_bytes()
+        return True if MARKED.search(source) and b"pytest.mark.promise" not in source else None

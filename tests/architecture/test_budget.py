@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from tests.budget.propose import Record, choose_staying, report_coverage, write_marks
+from tests.conftest import pytest_itemcollected
+from tests.marked_files import MarkedFiles
 from tests.slowest_files import SlowestFiles
 
 TESTS = '''"""Tests."""
@@ -50,6 +53,27 @@ def test_the_tests_with_the_most_new_lines_per_second_stay() -> None:
     functions = {name.partition("::")[2] for name in staying if "::" in name}
     assert functions == {"test_quick", "test_broad", "test_only_one_of_its_package"}
     assert report_coverage(RECORDS, staying)
+
+
+def test_the_test_of_a_guarantee_stays_although_it_adds_no_line() -> None:
+    name = "test_b.py::test_with_a_slow_fixture"
+    records = {**RECORDS, name: replace(RECORDS[name], is_promise=True)}
+    assert {name, "test_b.py"} <= choose_staying(records, budget_s=0)
+
+
+@pytest.mark.slow
+def test_the_mark_of_a_guarantee_beats_that_of_its_file(pytester: pytest.Pytester) -> None:
+    pytester.makeini("[pytest]\nmarkers =\n over_budget\n promise\n slow")
+    source = "import pytest\npytestmark = pytest.mark.{}\n@pytest.mark.promise\ndef test_a(): pass\ndef test_b(): pass"
+    plugins = [MarkedFiles(), SimpleMarks]
+    pytester.makepyfile(test_a=source.format("over_budget"))
+    pytester.runpytest_inprocess("-m", "not slow", plugins=plugins).assert_outcomes(passed=1, deselected=1)
+    pytester.makepyfile(test_a=source.format("slow"))
+    assert pytester.runpytest_inprocess(plugins=plugins).ret != 0
+
+
+class SimpleMarks:
+    pytest_itemcollected = staticmethod(pytest_itemcollected)
 
 
 def test_a_budget_that_loses_a_package_is_refused() -> None:

@@ -1,7 +1,8 @@
 """Proposes which tests leave the default suite, from the records of `tests.budget.recorder`. See `make test-budget`.
 
-The tests that add the most lines of the framework per second stay, until the budget is used. Only whole functions and
-whole files leave, and only those that are slow enough to be worth a mark.
+Tests with the mark `promise` always stay: a forbidden request runs few new lines, but nothing else notices when it is
+accepted. Of the others, those that add the most lines of the framework per second stay, until the budget is used. Only
+whole functions and whole files leave, and only those that are slow enough to be worth a mark.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ class Record:
 
     seconds: float = 0.0
     lines: frozenset[Line] = frozenset()
+    is_promise: bool = False
 
 
 def main() -> None:
@@ -57,9 +59,9 @@ def read_records(folder: Path) -> dict[str, Record]:
     """Return the records of all workers, by the name of the function or file."""
     records = {}
     for path in folder.glob("*.pickle"):
-        for name, (seconds, files) in pickle.loads(path.read_bytes()).items():
+        for name, (seconds, files, is_promise) in pickle.loads(path.read_bytes()).items():
             lines = frozenset((file, number) for file, numbers in files.items() for number in numbers)
-            records[name] = Record(seconds, lines)
+            records[name] = Record(seconds, lines, is_promise)
     for file in {file_of(name) for name in records}:
         records.setdefault(file, Record())
     return records
@@ -93,8 +95,9 @@ def choose_staying(records: Mapping[str, Record], budget_s: float) -> set[str]:
 
     for file, names in functions.items():
         is_cheap = sum(records[name].seconds for name in (file, *names)) < 2 * WORTH_A_MARK_S
-        if is_cheap or not Path(file).name.startswith("test_"):  # examples in docstrings cannot have a mark
-            for name in names:
+        is_example = not Path(file).name.startswith("test_")  # examples in docstrings cannot have a mark
+        for name in names:
+            if is_cheap or is_example or records[name].is_promise:
                 add(name)
     # A function's gain hardly ever grows, so it is enough to measure the best one again before it is taken.
     queue = [(-float("inf"), name) for names in functions.values() for name in names]

@@ -36,6 +36,7 @@ class Recorder:
         self._coverage = coverage.Coverage(data_file=None, config_file=False, include=[f"{self._package}/*"])
         self._seconds: dict[str, float] = defaultdict(float)
         self._lines: dict[str, dict[str, set[int]]] = defaultdict(lambda: defaultdict(set))
+        self._promises: set[str] = set()
         self._recorded_until = 0.0
 
     def pytest_collection_finish(self) -> None:
@@ -57,13 +58,18 @@ class Recorder:
         try:
             return (yield)
         finally:
-            self._record(item.nodeid.partition("[")[0])
+            name = item.nodeid.partition("[")[0]
+            self._record(name)
+            if item.get_closest_marker("promise"):
+                self._promises.add(name)
 
     def pytest_sessionfinish(self) -> None:
         if not self._seconds:
             return
         self._coverage.stop()
-        records = {name: (seconds, dict(self._lines[name])) for name, seconds in self._seconds.items()}
+        records = {
+            name: (seconds, dict(self._lines[name]), name in self._promises) for name, seconds in self._seconds.items()
+        }
         self._folder.mkdir(parents=True, exist_ok=True)
         (self._folder / f"{os.getpid()}.pickle").write_bytes(pickle.dumps(records))
 

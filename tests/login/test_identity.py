@@ -19,6 +19,7 @@ def read_user(claims, *, is_login=False, **settings):
     return mapping.principal(claims, is_login=is_login)
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("claims", "name"),
     [
@@ -40,15 +41,18 @@ def test_only_the_token_of_a_program_is_named_after_its_client(claims, name):
     assert read_user(claims).name == name
 
 
+@pytest.mark.promise
 def test_a_login_is_never_that_of_a_program():
     assert read_user({**PERSON, "idtyp": "app"}, is_login=True).name == "u1"
 
 
+@pytest.mark.promise
 def test_a_setting_keeps_the_former_names_but_not_the_shared_keys():
     users = [read_user({**PERSON, "sub": subject}, **{"token-names": "client"}) for subject in ("u1", "u2")]
     assert ([user.name for user in users], len(set(map(identify_user, users)))) == (["portal", "portal"], 2)
 
 
+@pytest.mark.promise
 def test_keys_follow_the_account_and_not_its_name():
     tokens = [PERSON, {**PERSON, "preferred_username": "ana"}, {"sub": "u2", "preferred_username": "ana"}]
     first, renamed, namesake = (identify_user(read_user(claims)) for claims in tokens)

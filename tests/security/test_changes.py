@@ -14,6 +14,7 @@ from app_framework.security import (
 from app_framework.security.changes import Author, DataChange, check_change, list_unmet_branch_rules
 from app_framework.security.cube_rules import CubeRule, CubeRules
 
+pytestmark = pytest.mark.promise
 POST = frozenset({"POST"})
 READER = Principal.of("rita", ["reader"])
 WRITER = Principal.of("walt", ["writer"])

@@ -27,6 +27,7 @@ async def claim(seat: str, tables: Autowired[AsyncTables]) -> None:
     await tables["seats"].execute([{"do": "insert", "key": seat, "value": "taken"}], idempotency_key="claim")
 
 
+@pytest.mark.promise
 def test_a_user_differs_from_a_token_of_the_same_name_and_from_nobody():
     users = [ANA, replace(ANA, _account="token ana"), replace(ANA, name="token ana"), replace(ANA, name="nobody"), None]
     assert len({identify_user(user) for user in users}) == len(users)
@@ -37,6 +38,7 @@ def store(key):
     return {name: Outcome("", (1,), is_alias=name != key.name) for name in key.names}
 
 
+@pytest.mark.promise
 def test_each_release_finds_the_outcome_that_the_other_has_stored():
     own, other, former = (RequestKey.of(owner, "portal", "k", "plans", "") for owner in ("ana", "ben", ""))
     assert former == RequestKey(name_request("portal", "k"), "plans", "")
@@ -45,6 +47,7 @@ def test_each_release_finds_the_outcome_that_the_other_has_stored():
     assert not own.find(store(replace(own, table="notes")))
 
 
+@pytest.mark.promise
 def test_release_08_takes_the_write_of_a_handler_for_that_of_the_application():
     """It would demand a role of any caller, and stores the keys of handlers without a name."""
     write = TableWrite("plans", "master", "json", b"[]", caller=Caller.of(ANA, is_direct=False), request_id="k")
@@ -55,6 +58,7 @@ def test_release_08_takes_the_write_of_a_handler_for_that_of_the_application():
     assert write.identify().former_id == name_request(None, "k")
 
 
+@pytest.mark.promise
 def test_release_08_gets_the_name_under_which_it_stores_keys():
     write = TableWrite("plans", "master", "json", request_id="k").with_sender(replace(ANA, _former_name="portal"))
     assert (write.caller.name, write.caller.author.principal.name) == ("portal", "ana")
@@ -69,6 +73,7 @@ class Partition(dict):
         return bool(rows)
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("owners", "counted"),
     [
@@ -82,12 +87,14 @@ def test_a_keyed_table_counts_the_key_of_each_user_once(owners, counted):
     assert [partition.count(owner) for owner in owners] == counted
 
 
+@pytest.mark.promise
 def test_a_keyed_table_knows_the_second_user_when_the_first_one_has_expired():
     partition = Partition()
     assert [partition.count("ana"), partition.count("ben", 200_000)] == [True, True]
     assert [partition.count("ben", 400_000), partition.count("ana", 400_000)] == [False, True]
 
 
+@pytest.mark.promise
 def test_the_message_to_the_owner_of_a_partition_has_only_the_fields_of_release_08():
     request = TableRequest("seats", 3, [], "k", "ana")
     assert len(json.loads(request.to_bytes())) == 4

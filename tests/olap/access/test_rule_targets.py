@@ -8,6 +8,7 @@ from app_framework.database import ModelError, Table
 from app_framework.olap.access.rule_targets import check_renamed_tables, warn_of_unknown_targets
 from app_framework.security.properties import AccessRuleProperties
 
+pytestmark = pytest.mark.promise
 EMPLOYEES = [Table("employees", renamed_from="Staff")]
 CLOSED = {"path": "/database/tables/staff/**", "role": "admin"}
 
