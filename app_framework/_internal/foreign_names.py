@@ -185,6 +185,17 @@ KEYWORDS: Mapping[str, Mapping[str, str]] = {
 }
 """Advice for keyword arguments that users pass, by function."""
 
+SCOPES: Mapping[str, str] = {
+    "prototype transient factory dependent": "For a new instance at each use, inject a @bean that returns a "
+    'function which creates one. For one in each request or job, write scope="request".',
+    "singleton app": "For one instance, leave out `scope`.",
+    "session websocket": "Keep the state of a session in a database or a keyed table.",
+}
+"""Advice for the scopes of other containers."""
+
+DATA_KEYS: Mapping[str, str] = {"joins join relationships relations foreign-keys": "database.references"}
+"""Our keys for foreign ones at any depth of the sections `database` and `schemas`."""
+
 SETTINGS: Mapping[str, str] = {
     "application.name": "app.name",
     "profiles.active": "app.profiles.active",

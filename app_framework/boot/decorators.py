@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, get_args, overload
 
 from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.injection import Scope
@@ -539,6 +539,7 @@ def _decorate(kind: type[Any], arguments: tuple[Any, ...], **fields: Any) -> Any
     """Support both forms: ``@component`` and ``@component(condition, …)``."""
     if any(isinstance(argument, str) for argument in arguments):
         raise TypeError(f"the arguments without a keyword are conditions. Write name={arguments[0]!r} for a name")
+    _check_scope(fields.get("scope", "application"))
     bare = len(arguments) == 1 and (
         isinstance(arguments[0], type) or hasattr(arguments[0], "__code__") or hasattr(arguments[0], "__wrapped__")
     )
@@ -549,6 +550,15 @@ def _decorate(kind: type[Any], arguments: tuple[Any, ...], **fields: Any) -> Any
         return mark(target, makes(conditions=conditions, **fields))
 
     return decorate(arguments[0]) if bare else decorate
+
+
+def _check_scope(scope: object) -> None:
+    if scope in get_args(Scope):
+        return
+    from app_framework._internal.foreign_names import SCOPES, find_advice
+
+    advice = find_advice(SCOPES, str(scope))
+    raise ValueError(f'scope={scope!r} does not exist. The scopes are "application" and "request". {advice}'.rstrip())
 
 
 def _derive_auto_configuration_id(class_name: str) -> str:

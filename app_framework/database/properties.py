@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from datetime import date, timedelta
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import AfterValidator, ValidationError, create_model, model_validator
+from pydantic import AfterValidator, ValidationError, create_model, field_validator, model_validator
 
 from app_framework._internal.system.machine import data_threads
 from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
@@ -128,6 +129,7 @@ def file_settings(values: Mapping[str, object]) -> FileSettings:
         raise ValueError(f"{'.'.join(map(str, problem['loc']))}: {problem['msg']}".replace("_", "-")) from None
 
 
+_TABLE_NAME = re.compile(r'(?:(?:[\w$-]+|"[^"]+"|`[^`]+`)(?:\.(?!$)|$))+')
 _FIELDS = {name: f"{name}_" if hasattr(FileProperties, name) else name for name in SOURCES}
 """The fields of sources by format. Pydantic has a method `json`."""
 
@@ -224,6 +226,14 @@ class SourceProperties(_FilesByFormat):
         description="Whether rows of a ClickHouse table with the same sorting key count as one even in different "
         "partitions. By default they do in replacing and collapsing tables, but not in summing and aggregating ones.",
     )
+
+    @field_validator("sql")
+    @classmethod
+    def _refuse_table_name(cls, sql: str) -> str:
+        name = sql.strip().rstrip("; ")
+        if _TABLE_NAME.fullmatch(name):
+            raise ValueError(f"is the name of a table, not a query. Write `sql: SELECT * FROM {name}`")  # noqa: S608
+        return sql
 
     @model_validator(mode="after")
     def _one_format(self) -> SourceProperties:

@@ -49,6 +49,11 @@ def find_flaw(selection: ComponentChoice, definitions: Definitions) -> str:
         if unhashable and parameter.collection in (set, frozenset) and not parameter.has_lazy_items:
             return f"{unhashable[0].name!r} is not hashable, so it cannot be in a set. Use a list or a tuple"
         return ""
+    if parameter.fastapi_marker:
+        return (
+            f"FastAPI resolves {parameter.fastapi_marker}(…) only in routes and their dependencies, not in components. "
+            "Remove it and provide the value with a @bean, or pass the value from the route to a method"
+        )
     if wanted is None or (isinstance(wanted, type) and wanted is not Lazy and wanted not in _VAGUE):
         return ""
     if (name := next(filter(None, map(quoted_name, parts_of(wanted))), None)) and ":" not in name:

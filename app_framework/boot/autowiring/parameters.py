@@ -58,6 +58,7 @@ class Parameter:
     has_lazy_items: bool = False  # whether the items of the collection are `Lazy`
     whole: Parameter | None = None  # for a collection: the request for one bean that is the collection
     made_by: object = None  # for ``self`` of a bean method: the class of the component
+    fastapi_marker: str = ""  # the name of a marker in its default or its hint that only FastAPI reads, such as Depends
 
     @property
     def is_many(self) -> bool:

@@ -24,6 +24,7 @@ from app_framework.boot.config.properties import (
     Located,
     format_duration,
     kebab,
+    parse_duration,
     prefix_of,
 )
 from app_framework.boot.config.property_source import Binary, ConfigValue, KeyPath, dotted, text_of_bytes
@@ -66,7 +67,7 @@ def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
     data = plain_input(section, shape, context.directory) if section else {}
     base = {"directory": context.directory}
     try:
-        instance = model.model_validate(data, context=base)
+        instance = _validate_model(model, data, base)
         if errors := list(_check_defaults(instance, (), base)):
             raise ValidationError.from_exception_data(model.__name__, errors)
     except ValidationError as error:
@@ -81,6 +82,36 @@ def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
             return Bound(None, (_describe_undefined_name(model, error),))
         raise
     return Bound(instance)
+
+
+def _validate_model(model: type[ConfigProperties], data: object, context: dict[str, Any]) -> ConfigProperties:
+    """Return the properties for some values. A plain `timedelta` accepts the texts of a `Duration`, too.
+
+    Only texts that pydantic has refused are converted, so that the model's own validators see what was written.
+    """
+    try:
+        return model.model_validate(data, context=context)
+    except ValidationError as error:
+        refused = [detail for detail in error.errors() if detail["type"] == "time_delta_parsing"]
+        converted = [detail for detail in refused if _convert_duration(data, detail["loc"])]
+        if not converted:
+            raise
+    return model.model_validate(data, context=context)
+
+
+def _convert_duration(data: Any, place: Sequence[str | int]) -> bool:
+    """Replace the text at the place of an error by its duration. Return False if it is none."""
+    for step in place:
+        is_key = isinstance(data, dict) and step in data
+        is_index = isinstance(data, list) and isinstance(step, int) and step < len(data)
+        if not (is_key or is_index):  # it names a member of a union
+            continue
+        if isinstance(data[step], str):
+            with contextlib.suppress(ValueError):
+                data[step] = parse_duration(data[step])
+            return isinstance(data[step], timedelta)
+        data = data[step]
+    return False
 
 
 def _describe_undefined_name(model: type, error: NameError) -> ConfigProblem:

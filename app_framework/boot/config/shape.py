@@ -406,9 +406,12 @@ def unknown_key(
     key: str, shape: Shape, path: KeyPath, origin: Origin | None, root: Shape, below: Iterable[str] = ()
 ) -> ConfigProblem:
     """Return the problem for a key that the models at its place do not have. `below` are the keys that it contains."""
-    from app_framework._internal.foreign_names import find_setting
+    from app_framework._internal.foreign_names import DATA_KEYS, find_advice, find_setting
 
     problem = _describe_unknown(key, shape, path, origin, root)
+    is_about_data = path[0] in ("database", "schemas") if path else "database" in root.fields
+    if is_about_data and (meant := find_advice(DATA_KEYS, key)):
+        return replace(problem, near=(), action=f"Write {meant} instead of {problem.key}.")
     written = dict.fromkeys(".".join(filter(None, (dotted(path), key, suffix))) for suffix in below or [""])
     replacements = {spelling: found for spelling in written if (found := find_setting(spelling)) not in ("", spelling)}
     suggested = {dotted((*path, near_key)) for near_key in problem.near[:1] if path}

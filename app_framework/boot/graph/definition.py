@@ -20,7 +20,7 @@ from app_framework.boot.autowiring.forms import (
     is_union,
     unwrap,
 )
-from app_framework.boot.autowiring.matching import Fit, compare, is_named, loaded_class
+from app_framework.boot.autowiring.matching import Fit, compare, is_named, limits_of, loaded_class
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.decorators import BeanMarker, FunctionMarker, MethodMarker, marked_attributes, marker_of
 from app_framework.boot.injection import Named, Scope
@@ -121,11 +121,13 @@ class Definition:
         A class can also be named, as ``module:Class``, so that it need not be imported.
         """
         if isinstance(wanted, type) and isinstance(self.provides, type):  # the usual case, asked a thousand times
-            return wanted in self._ancestors or self._has_methods_of(wanted)
+            return (wanted in self._ancestors and not self._is_withheld_from(wanted)) or self._has_methods_of(wanted)
         return self._fit(wanted) is not Fit.NONE
 
     def _fit(self, wanted: Any) -> Fit:
         """Return how closely this component satisfies a type."""
+        if self._is_withheld_from(wanted):
+            return Fit.NONE
         if isinstance(wanted, str):
             is_class = not isinstance(self.provides, typing.NewType)
             fit = (
@@ -148,6 +150,20 @@ class Definition:
                 fit = compare(self.provides, core)
         is_wrapped = self.labels or self.is_optional or self.fallback or (self._is_union and self.provides != wanted)
         return min(fit, Fit.DERIVED) if is_wrapped else fit
+
+    def _is_withheld_from(self, wanted: Any) -> bool:
+        """Return whether it is the framework's own, and only happens to be a `str`, a `dict` or the like."""
+        if not self._is_of_framework or not isinstance(self.provides, type) or isinstance(wanted, str):
+            return False
+        core, _ = unwrap(wanted)
+        limits = limits_of(core) if isinstance(core, TypeVar) else (core,)
+        classes = (class_of(limit) for limit in limits if not is_union(limit))
+        return any(cls is not object and cls.__module__ in STANDARD_MODULES for cls in classes)
+
+    @cached_property
+    def _is_of_framework(self) -> bool:
+        module = getattr(self.target, "__module__", None) or ""
+        return module.partition(".")[0] == __name__.partition(".")[0]
 
     def _has_labels(self, labels: tuple[object, ...]) -> bool:
         """Return whether it has the name that `Named` requires, and no metadata that contradicts that of a hint."""
@@ -274,8 +290,7 @@ class Definitions(dict[str, Definition]):
 
 def is_ours(definition: Definition) -> bool:
     """Return whether the framework or a starter defines a component."""
-    module = getattr(definition.target, "__module__", None) or ""
-    return definition.owner is not None or module.partition(".")[0] == __name__.partition(".")[0]
+    return definition.owner is not None or definition._is_of_framework
 
 
 def _takes_no_arguments(cls: type, name: str) -> bool:

@@ -36,7 +36,7 @@ from app_framework.boot.decorators import (
 )
 from app_framework.boot.graph.conditions import Condition
 from app_framework.boot.graph.definition import Definition, FactoryKind
-from app_framework.boot.injection import Named
+from app_framework.boot.injection import AutowiredMarker, Named
 from app_framework.boot.origin import describe, locate
 from app_framework.errors import UserError
 
@@ -392,10 +392,22 @@ def _apply_hint(definition: Definition, hint: Any) -> Definition:
 
 
 def _parameters(parameters: Iterable[inspect.Parameter], hints: dict[str, Any]) -> tuple[Parameter, ...]:
-    return tuple(
-        read_parameter(parameter.name, hints.get(parameter.name), parameter.default is not parameter.empty)
-        for parameter in parameters
-    )
+    return tuple(_read_injected(parameter, hints.get(parameter.name)) for parameter in parameters)
+
+
+def _read_injected(parameter: inspect.Parameter, hint: Any) -> Parameter:
+    """Read a parameter. A default such as ``Depends(…)`` is no value that it could keep."""
+    if marker := _name_fastapi_marker(parameter.default):
+        return replace(read_parameter(parameter.name, hint), fastapi_marker=marker)
+    read = read_parameter(parameter.name, hint, parameter.default is not parameter.empty)
+    marker = next(filter(None, map(_name_fastapi_marker, (read.whole or read).labels)), "")
+    return replace(read, fastapi_marker=marker) if marker else read
+
+
+def _name_fastapi_marker(value: object) -> str:
+    is_marker = type(value).__module__ == "fastapi.params"
+    is_autowired = is_marker and isinstance(getattr(value, "dependency", None), AutowiredMarker)
+    return type(value).__name__ if is_marker and not is_autowired else ""
 
 
 def _collect_type_names(cls: type) -> set[str]:

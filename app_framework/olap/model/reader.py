@@ -68,7 +68,7 @@ class ShapeReader:
         for key in value:
             if key not in known:
                 is_section = key in ("data-cube", "query-cube")  # other products set these on the cube
-                near = (f"distribution.{key}s",) if is_section else near_matches(str(key), known)
+                near = (f"distribution.{key}s",) if is_section else _suggest_keys(str(key), known)
                 self.add((*path, str(key)), "UNKNOWN_KEY", f"{what} has no key {str(key)!r}.", near, of_key=True)
 
     def text(self, entries: Mapping[str, object], key: str, path: ConfigurationPath) -> str | None:
@@ -672,3 +672,10 @@ def _guess_import_path(function: Callable[..., object]) -> str:
 def _is_text(value: object) -> bool:
     """Return whether a value from YAML can be an expression. Numbers such as ``1`` can."""
     return isinstance(value, str | int | float) and not isinstance(value, bool)
+
+
+def _suggest_keys(key: str, known: Sequence[str]) -> tuple[str, ...]:
+    from app_framework._internal.foreign_names import DATA_KEYS, find_advice  # only errors need it
+
+    meant = find_advice(DATA_KEYS, key)
+    return (meant,) if meant else near_matches(key, known)
