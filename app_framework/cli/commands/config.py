@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,7 +15,7 @@ from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import as_json, say, table, toned
 from app_framework.cli.schema_file import schema_text, write_schema
-from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
+from app_framework.cli.selection import MAIN_MODULE, TAKES_SETTINGS, Selection, selecting
 from app_framework.cli.setting_tree import setting_tree, to_yaml, unknown_key, without_secrets
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ command = CommandGroup("config", help="Check, show and explain the configuration
 
 
 @command.command("check", **TAKES_SETTINGS)
-@selecting()
+@selecting(suggests_main=False)
 @click.option(
     "--data",
     is_flag=True,
@@ -36,21 +37,39 @@ def check(selection: Selection, data: bool) -> None:
 
     Exit code 0 when the application would get as far as creating its components, otherwise 1, with a list of all
     problems. Data files must exist, but are not opened, so a missing column is only reported at startup.
+    The application is that of main.py in the current folder, unless you name another one.
 
     With --data, it also loads the tables and builds the cubes, and changes nothing. It shows what the start would
     create, keep, rename, convert, reload, lose or refuse. The exit code is 1 if the start would be refused.
     """
+    selection = _select_main(selection)
     context = selection.checked()
     for line in _summarize_configuration(context):
         click.echo(line)
     advised = (f"{problem}. {problem.action}" for problem in context.environment.warnings)
     for problem in (*advised, *context.wiring.warnings):
         say(f"{toned('warning', 'yellow')}: {problem}")
-    if selection.overlooks_main:
-        say(selection.suggest_main())
     if data:
         _show_dry_run(selection, context)
     click.echo(toned("ok", "green"))
+
+
+def _select_main(selection: Selection) -> Selection:
+    """Select the application of `main.py` if none is named. A `main.py` without one is another program."""
+    if not selection.overlooks_main:
+        return selection
+    from app_framework.boot import Application
+
+    with_main = replace(selection, target=MAIN_MODULE)
+    try:
+        with_main.application()
+    except CommandError:
+        module = sys.modules.get(MAIN_MODULE)
+        if module is None or any(isinstance(value, Application) for value in vars(module).values()):
+            raise
+        say(f"{MAIN_MODULE}.py has no Application, so only the configuration is checked.")
+        return selection
+    return with_main
 
 
 def _show_dry_run(selection: Selection, context: ApplicationContext) -> None:

@@ -149,12 +149,36 @@ def test_the_schema_covers_the_installed_starters(af: Af, folder: Path) -> None:
 
 
 @pytest.mark.slow
+def test_check_uses_the_application_of_the_main_module(af: Af, folder: Path) -> None:
+    (folder / "main.py").write_text(
+        "from app_framework import Application, ConfigProperties\n"
+        "class Greeting(ConfigProperties, prefix='greeting'):\n    times: int = 1\n"
+        "app = Application(sources=[Greeting])\n"
+    )
+    assert af("config", "check", "--greeting.times=2").exit_code == 0
+    refused = af("config", "check", "--greeting.times=often")
+    assert refused.exit_code == 1
+    assert "'often' is not a whole number" in refused.stderr
+    assert "main:app" not in refused.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("code", "exit_code", "said"), [("", 0, "has no Application"), ("1 / 0", 1, "ZeroDivision")])
+def test_check_reports_a_main_module_that_gives_no_application(
+    af: Af, folder: Path, code: str, exit_code: int, said: str
+) -> None:
+    (folder / "main.py").write_text(code)
+    done = af("config", "check")
+    assert done.exit_code == exit_code
+    assert said in done.stderr
+
+
+@pytest.mark.slow
 def test_messages_suggest_the_main_module_without_importing_it(af: Af, folder: Path) -> None:
     assert "main:app" not in af("config", "check").output
     (folder / "main.py").write_text("raise SystemExit('imported')\n")
-    assert "add main:app to the command" in af("config", "check").stderr
     (folder / "application.yml").write_text("greeting: {word: Servus}\n")
-    for command in (["config", "check"], ["config", "show"], ["run", "--server.port=0"]):
+    for command in (["config", "show"], ["run", "--server.port=0"]):
         done = af(*command)
         assert done.exit_code == 1
         assert "add main:app to the command" in done.stderr
