@@ -91,6 +91,12 @@ class LoopbackOnlyError(RequestError):
     address: str  # the local address of the connection
 
     def __str__(self) -> str:
+        if not self.address.strip("[]0.:"):  # such as Granian, which reports the address on which it listens
+            return (
+                f"this server listens on {self.address} and does not report the address on which a connection arrives. "
+                "Without users or tokens, a node serves its own endpoints only on the loopback interface. Let the "
+                "server listen on 127.0.0.1, or give the node users (security.users) or tokens"
+            )
         return (
             f"the connection arrived on {self.address}, but without users or tokens a node serves its own endpoints "
             "only on the loopback interface. To reach them from other machines, give it users (security.users) or "
@@ -271,7 +277,7 @@ class AddressUnavailableError(FrameworkError):
 
 @dataclass(eq=False)
 class UndecidedRoutesError(FrameworkError):
-    """Raised when the source code does not decide which routers and applications of modules are served."""
+    """Raised when the source code does not decide what a scan serves, or a scan may bypass a guard or a switch."""
 
     description: str  # names the candidates
     action: str  # the fix

@@ -19,6 +19,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from app_framework.boot import Application, ApplicationContext
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp
+from app_framework.web.errors import LoopbackOnlyError
+from app_framework.web.serving.guard import LoopbackGuard
 
 NETWORK = ("192.0.2.1", 8000)
 EXPOSED = {
@@ -151,3 +153,9 @@ def test_with_a_token_the_login_decides(web: ContextRunner) -> None:
     with web.properties({"security.tokens.ops": {"token": token, "roles": ["admin"]}}).run() as context:
         assert request(context, "GET", "/actuator") == 401
         assert request(context, "GET", "/actuator", headers=[(b"authorization", f"Bearer {token}".encode())]) == 200
+
+
+@pytest.mark.parametrize("address", ["0.0.0.0", "::", "[::]"])
+def test_a_server_that_reports_only_its_listening_address_is_named_as_the_reason(address: str) -> None:
+    with pytest.raises(LoopbackOnlyError, match="does not report the address"):
+        LoopbackGuard("/actuator/health", ()).check(address, "GET", "/cubes")
