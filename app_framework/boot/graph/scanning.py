@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import os
 import pkgutil
@@ -18,6 +19,7 @@ from types import ModuleType
 from app_framework.boot.autowiring.diagnosis import advise_on_route
 from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.failure import describe_error
+from app_framework.boot.graph.import_records import record_imports
 from app_framework.errors import UserError, did_you_mean, near_matches
 
 _TESTS = re.compile(r"tests?|conftest|test_.*|.*_test")
@@ -165,7 +167,11 @@ def _is_scanned_folder(name: str, scans: Iterable[Scan]) -> bool:
 
 def import_scanned(sources: Iterable[object]) -> list[ModuleType]:
     """Import the packages that some sources scan, and return each of their modules once."""
-    return list(dict.fromkeys(module for source in sources if isinstance(source, Scan) for module in source.modules))
+    sources = list(sources)
+    scans = [source for source in sources if isinstance(source, Scan)]
+    is_imported = all("modules" in vars(scan) for scan in scans)
+    with contextlib.nullcontext() if is_imported else record_imports((scan.package for scan in scans), sources):
+        return list(dict.fromkeys(module for scan in scans for module in scan.modules))
 
 
 def list_modules(package: str, folders: Iterable[str], above: frozenset[str] = frozenset()) -> Iterator[str]:

@@ -157,6 +157,13 @@ def list_own_files(home: Home | None, read: Sequence[ModuleType], listed: Sequen
     return list({file.name: file for file in (*files, *islice(below, FILES_MAX + 1))}.values())[: FILES_MAX + 1]
 
 
+def list_files_beside(packages: Iterable[ModuleType]) -> list[OwnFile]:
+    """Return the modules in the folders that contain some outermost packages, unless these are installed."""
+    folders = dict.fromkeys(Path(path).parent for package in packages for path in getattr(package, "__path__", ()))
+    own = (folder for folder in folders if _LIBRARIES.isdisjoint(folder.parts))
+    return list(islice((file for folder in own for file in _list_top_level(folder, {}, ())), FILES_MAX))
+
+
 def _list_around(package: str, packages: dict[str, list[str]], read: Sequence[ModuleType]) -> Iterator[OwnFile]:
     """Yield the imported modules of the outermost package, and add those parts of it to `packages` that are in use.
 

@@ -22,6 +22,7 @@ _NAMES = "|".join(sorted(_DECORATORS))
 _MAY_DECLARE = re.compile(rf"@(?:\w+\.)*(?:{_NAMES})\b")
 _IMPORT = re.compile(r"^.*import(?:[\w ]*\([^)]*|(?:.*\\\n)*.*)", re.MULTILINE)
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
+_BRANCHES = ast.If | ast.IfExp | ast.BoolOp | ast.Match | ast.Try | ast.For | ast.While | ast.Lambda | _Function
 
 
 @dataclass(frozen=True)
@@ -101,7 +102,22 @@ class SourceText:
 
     def list_imports(self) -> Iterator[str]:
         """Yield the full names that it imports, and those of the packages around them."""
-        for node in self._nodes:
+        return self._list_imported_names(self._nodes)
+
+    def list_conditional_imports(self) -> Iterator[tuple[str, int]]:
+        """Yield those that it may not import, as under an `if` or in a function, each with its line."""
+        waiting: list[tuple[ast.AST, bool]] = [(self._tree, False)]
+        while waiting:
+            node, is_conditional = waiting.pop()
+            if is_conditional and isinstance(node, ast.stmt | ast.expr):
+                yield from ((name, node.lineno) for name in self._list_imported_names([node]))
+            children = list(ast.iter_child_nodes(node))
+            if isinstance(node, ast.If) and _read_dotted(node.test).endswith("TYPE_CHECKING"):
+                children = list(node.orelse)
+            waiting += [(child, is_conditional or isinstance(node, _BRANCHES)) for child in children]
+
+    def _list_imported_names(self, nodes: Iterable[ast.AST]) -> Iterator[str]:
+        for node in nodes:
             names: list[str] = []
             if isinstance(node, ast.Import):
                 names = [alias.name for alias in node.names]

@@ -57,6 +57,7 @@ def warn_of_idle_routes(context: ApplicationContext, owners: Owners, api: object
             warnings += _find_unreachable(owners.tree.outermost)
     messages = [(logging.WARNING, warning) for warning in warnings]
     if sources.selection is not None:
+        messages += [(logging.WARNING, warning) for warning in sources.selection.warnings]
         messages += sources.selection.describe_left_out(reached)
     ignored = context.environment.bind(AppProperties).ignore_warnings
     for level, message in dict.fromkeys(messages):

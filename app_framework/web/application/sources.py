@@ -13,7 +13,7 @@ from starlette.routing import BaseRoute, Host, Mount, Router
 
 from app_framework.boot.context import core_of
 from app_framework.boot.graph.definition import FactoryKind
-from app_framework.boot.graph.scanning import import_scanned
+from app_framework.boot.graph.scanning import Scan, import_scanned
 from app_framework.web.application.parts import find_nested, is_application, layers_of, list_wrapped
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ class WebSources:
     Attributes:
         routers: the routers, and last one with the single routes.
         applications: the applications of FastAPI and Starlette, with the middleware around them.
-        selection: the decisions about what was only found in modules; None if there is nothing of that kind.
+        selection: the decisions about what was only found in modules; None without that and without a scan.
         mounts: the mounts that are sources themselves.
         at_root: the mounts that serve every path, first those of `applications`.
         outer: the middleware that runs before the login, which has a negative `order`.
@@ -115,10 +115,10 @@ def check_sources(context: ApplicationContext) -> None:
 
 
 def _select_found(candidates: Sequence[object], of_beans: Iterable[object], options: RunOptions) -> Selection | None:
-    """Decide about the candidates that the author has neither listed nor provided; None if there are none."""
+    """Decide about the candidates that the author has neither listed nor provided; None without them or a scan."""
     chosen_ids = set(map(id, (*options.sources, *options.overrides.values(), *of_beans)))
     found = [target for target in candidates if id(target) not in chosen_ids]
-    if not found:
+    if not found and not any(isinstance(source, Scan) for source in options.sources):
         return None
     from app_framework.web.application.inclusions.selection import Selection
 

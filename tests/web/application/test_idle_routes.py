@@ -107,4 +107,6 @@ CASES = {
 def test_what_cannot_work_is_named(project: Project, caplog: pytest.LogCaptureFixture, case: str) -> None:
     code, expected = CASES[case]
     project.write({**MAIN, "shop/web.py": HEADER + code})
-    assert [warning.partition(" (")[0] for warning in read_warnings(project.web_runner(), caplog)] == expected
+    warnings = read_warnings(project.web_runner(), caplog)
+    of_routes = [warning for warning in warnings if not warning.startswith(("only the scan", "nothing includes"))]
+    assert [warning.partition(" (")[0] for warning in of_routes] == expected

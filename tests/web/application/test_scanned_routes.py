@@ -1,4 +1,4 @@
-"""A scan never serves more than the author's own wiring would. Plain FastAPI is the reference."""
+"""A scan serves a router only where the author's code includes it. Plain FastAPI is the reference."""
 
 from __future__ import annotations
 
@@ -286,18 +286,19 @@ def test_the_check_of_the_configuration_makes_the_same_decision(project: Project
         project.web_runner().prepare().check()
 
 
-def test_code_beyond_the_limit_stops_the_start_until_the_routers_are_listed(
-    project: Project, monkeypatch: pytest.MonkeyPatch
+def test_code_beyond_the_limit_stops_the_start_until_the_application_is_listed(
+    project: Project, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(work, "STEPS_MAX", 10)
     write_switched_off(project, WAYS["keyword"])
     failure = project.web_runner().fails().to_text()
     for text in ("more than 10 steps", "shop.debug.router", "shop.web.api", "sources=[", "scan_exclude=["):
         assert text in failure
-    main = "from shop.web import api\napp = Application('a', [api], scan='shop', scan_exclude='shop.debug')"
+    main = "from shop.web import api\napp = Application('a', [api], scan='shop')"
     project.write({"main.py": main})
     del sys.modules["main"]
     assert serve(project, "/debug", "/ping") == [404, 200]
+    assert "shop.debug.router is not served, because the analysis of the source code gave up" in caplog.text
 
 
 def test_a_router_that_a_large_table_of_functions_receives_is_not_served(project: Project) -> None:
@@ -331,19 +332,24 @@ def describe():
     return get_openapi(title="Shop", version="1", routes=api.routes)
 
 def main():
-    import admin_pages, metrics
-    from fastapi_utils import cbv
-    admin_pages.install(api)
-    meter = metrics.Instrumentator().instrument(api).expose(api)
+    client = TestClient(api)
+    print(api.title, api.openapi(), [route.path for route in api.routes])
+    return uvicorn.Server(uvicorn.Config(api))
+
+def set_up():
     logging.getLogger().info("%s", debug.router)
     for route in api.routes + debug.router.routes:
         route.operation_id = route.name
     api.router.routes.insert(0, api.router.routes.pop())
-    @cbv(debug.router)
-    class View: ...
-    client = TestClient(api)
-    job = admin_pages.schedule(print, args=[api])
-    return uvicorn.Server(uvicorn.Config(api))
+    if ON:
+        import admin_pages, metrics
+        from fastapi_utils import cbv
+        admin_pages.install(api)
+        meter = metrics.Instrumentator().instrument(api).expose(api)
+        @cbv(debug.router)
+        class View: ...
+
+set_up()
 
 class Plugin:
     def __init__(self, app): self.app = app
@@ -379,7 +385,6 @@ LAYOUTS = {
         {"shop/web.py": UNCALLED, "main.py": "import shop.web\napp = Application('a', [shop.web])"}
     ),
     "outside the scan": Layout({"shop/web.py": UNCALLED, "main.py": "app = Application(scan='shop.debug')"}),
-    "old entry point": Layout({"server.py": UNCALLED}),
     "imported late": Layout(
         {
             "main.py": f"def debug():\n    import extras\n{MAIN}",
@@ -421,10 +426,26 @@ def test_an_uncalled_factory_counts_in_all_own_code_but_tests(
     assert ("shop.debug.router is not served" in caplog.text) == (LAYOUTS[layout].status == 404)
 
 
-def test_a_router_that_is_switched_off_causes_no_warning(project: Project, caplog: pytest.LogCaptureFixture) -> None:
-    write_switched_off(project, WAYS["keyword"])
-    assert serve(project, "/debug") == [404]
+@pytest.mark.parametrize(
+    "code", ["if ON: api.include_router(debug.router)", "for one in [debug.router][:ON]: api.include_router(one)"]
+)
+def test_a_router_that_is_switched_off_causes_no_warning(
+    project: Project, caplog: pytest.LogCaptureFixture, code: str
+) -> None:
+    web = f"{USE_COMMON}from shop import debug\napi = FastAPI()\n{code}"
+    main = "from shop.web import api\napp = Application('a', [api], scan='shop')"
+    project.write({**PROJECT, "shop/web.py": web, "main.py": main})
+    with caplog.at_level(logging.INFO):
+        assert serve(project, "/debug") == [404]
     assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []
+    assert "shop.debug.router is not served" in caplog.text
+    assert "sources=[" not in caplog.text
+
+
+def test_the_advice_names_the_factory_that_has_not_run(project: Project, caplog: pytest.LogCaptureFixture) -> None:
+    project.write({**PROJECT, "shop/web.py": UNCALLED.replace("create_app", "build")})
+    assert serve(project, "/debug") == [404]
+    assert "sources=[build()]" in caplog.text
 
 
 def test_middleware_that_is_switched_off_is_not_used(project: Project) -> None:

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from types import BuiltinFunctionType, FunctionType, MethodType
 
-from starlette.applications import Starlette
 from starlette.routing import Router
 
 from app_framework.boot.inspection.own_code import OwnFile
+from app_framework.web.application.inclusions.unrun_code import HARMLESS_CALLS, SERVERS, CallGraph
 from app_framework.web.application.inclusions.values import (
     NOTHING,
     Argument,
@@ -45,7 +45,6 @@ _INSPECTORS = re.compile(
     r"|debug|info|warning|error|exception|get_openapi|TestClient|ASGITransport|expose|instrument\w*"
 )
 """Functions that neither serve what they receive, nor return it in a wrapper."""
-_SERVERS = ("uvicorn", "hypercorn", "granian", "daphne")
 _READERS = ("get", "pop", "popitem", "values", "items", "keys", "copy", "setdefault", "union")
 _CALLABLES = (type, FunctionType, BuiltinFunctionType, MethodType)
 _FACTORY = re.compile(r"\w*Router|FastAPI|Starlette")
@@ -57,7 +56,7 @@ class Effect(Enum):
     INCLUDES = "includes or mounts"
     LISTS = "provides or lists"
     WRAPS = "wraps"
-    GUARDS = "has not run, and would add middleware to"
+    GUARDS = "has not run, and may add a guard to"
     PASSES = "calls code that may include or wrap"
     COMPUTES = "includes something by a computed name, which may be"
     UNREADABLE = "cannot be read as source code, and may include"
@@ -75,6 +74,7 @@ class Place:
     file: OwnFile
     line: int
     is_conditional: bool = False  # whether it stands under an `if`
+    code: Scope | None = None  # the function or module with which it runs; None in a script that is not running
 
 
 @dataclass(frozen=True)
@@ -83,6 +83,25 @@ class Use:
 
     effect: Effect
     place: Place
+
+
+@dataclass(frozen=True)
+class Findings:
+    """The result of the tracing."""
+
+    uses: dict[int, list[Use]] = field(default_factory=dict)  # by the `id` of the object
+    unrun_creations: list[Place] = field(default_factory=list)  # the lines that would create an application
+    running: set[Scope] = field(default_factory=set)  # the modules and functions that have run, or that the node runs
+    limit: str = ""  # the limit at which the tracing has given up, if it has
+
+    def list_uses(self, target: object) -> list[Use]:
+        """Return the lines that keep an object from being served by itself."""
+        return self.uses.get(id(target), [])
+
+    def find_certain_use(self, target: object) -> Use | None:
+        """Return a line that decides where an object is served, preferably one without a condition."""
+        uses = [use for use in self.list_uses(target) if use.effect.is_certain]
+        return min(uses, key=lambda use: use.place.is_conditional, default=None)
 
 
 @dataclass(frozen=True)
@@ -119,12 +138,59 @@ class Calls:
 
     Attributes:
         uses: the uses of each tracked object in the current pass.
+        creations: the lines that create an application.
+        graph: the calls between the application's own functions.
     """
 
     def __init__(self, variables: Variables) -> None:
         self.uses: dict[Existing, list[Use]] = {}
+        self.creations: dict[Place, None] = {}
+        self.graph = CallGraph(variables)
         self._variables = variables
         self._by_name: dict[str, frozenset[Existing]] = {}
+        self._application_classes = {"FastAPI", "Starlette"}
+        variables.words.update(self._application_classes)
+
+    def summarize(self) -> Findings:
+        """Return the result of the last pass. A guard that running code adds is there, as under any server."""
+        running = self.graph.list_running()
+        uses = {
+            target.identity: [use for use in uses if use.effect is not Effect.GUARDS or use.place.code not in running]
+            for target, uses in self.uses.items()
+        }
+        return Findings(uses, [place for place in self.creations if place.code not in running], running)
+
+    def add_class(self, cls: Scope, bases: Values) -> None:
+        """Note a class whose calls create an application."""
+        names = {base.name if isinstance(base, Scope) else _name_callee(base)[1] for base in bases}
+        if names & self._application_classes and cls.name not in self._application_classes:
+            self._application_classes.add(cls.name)
+            self._variables.words.add(cls.name)
+            self._variables.work.record_change(cls)
+
+    def record_doubt(self, values: Values, place: Place) -> None:
+        """Record a use that is not known to be harmless, for the applications among some values."""
+        for target in self._list_tracked(values):
+            if is_application(target.target):
+                self.uses.setdefault(target, []).append(Use(Effect.GUARDS, place))
+                self.graph.follow_callers(place.code)
+
+    def record_arguments(self, call: Call) -> None:
+        """Record the applications that a call receives, and the functions that it gives to one or to a router."""
+        arguments = call.arguments
+        self.graph.add_calls(call.place.code, call.keywords.get("lifespan", NOTHING))
+        self.record_handlers(call.receivers, arguments, call.place)
+        if any(self._list_tracked(arguments)):
+            origins = set(map(_name_callee, call.callees)) - {("", "")}
+            libraries = {module.partition(".")[0] for module, _ in origins}
+            is_harmless = libraries <= {*SERVERS, "app_framework"} or {name for _, name in origins} <= HARMLESS_CALLS
+            if not (origins and is_harmless) or self._find_definitions(call):
+                self.record_doubt(arguments, call.place)
+
+    def record_handlers(self, receivers: Values, functions: Values, place: Place) -> None:
+        """Record that the node runs the functions that a router or an application receives."""
+        if any(self._list_tracked(receivers)):
+            self.graph.add_calls(place.code, functions)
 
     def apply(self, call: Call) -> Values:
         """Return the values of a call's result."""
@@ -144,6 +210,9 @@ class Calls:
         result = call.receivers if call.name in _READERS else NOTHING
         if any(map(_FACTORY.fullmatch, names)):
             result |= {Created(call.node)}
+        if not names.isdisjoint(self._application_classes):
+            self.creations[call.place] = None
+            self.graph.follow_callers(call.place.code)
         if any(isinstance(callee, Computed) for callee in call.callees) and call.name not in _READERS:
             result |= {Computed()}
         if Unfollowed() in call.callees and self._receives_known(call):
@@ -158,6 +227,7 @@ class Calls:
         definitions = self._find_definitions(call)
         if not definitions:
             return NOTHING
+        self.graph.add_calls(call.place.code, frozenset(definitions))
         select = self._variables.select_followed
         followed = replace(
             call,
@@ -223,25 +293,13 @@ class Calls:
         elif not names.isdisjoint(MOUNTS) and (mounted := call.read_argument(1, "app") | call.read_argument(2)):
             self.record_inclusion(mounted, call.place, call.receivers)
         elif "add_middleware" in names:
-            self._add_middleware(call)
+            self.record(Effect.PASSES, call.arguments & self._variables.tracked, call.place, call.receivers)
         elif not names.isdisjoint(_ROUTES):
             endpoints = call.read_argument(1, "endpoint", "route")
             self.record(Effect.INCLUDES, endpoints, call.place, call.receivers)
         else:
             return None
         return self.apply_definitions(call)  # a function of the application may have such a name
-
-    def _add_middleware(self, call: Call) -> None:
-        """Record what middleware receives, and the middleware that a factory or a script has not added yet."""
-        self.record(Effect.PASSES, call.arguments & self._variables.tracked, call.place, call.receivers)
-        classes = call.read_argument(0, "middleware_class")
-        names = {value.name if isinstance(value, Scope) else _name_callee(value)[1] for value in classes} - {""}
-        if names and not call.place.is_conditional and Argument() not in call.receivers:
-            for receiver in self._variables.tracked & call.receivers:
-                if isinstance(receiver.target, Starlette) and names.isdisjoint(
-                    getattr(middleware.cls, "__name__", "") for middleware in receiver.target.user_middleware
-                ):
-                    self.record(Effect.GUARDS, [receiver], call.place)
 
     def _has_made_wrapper(self, call: Call) -> bool:
         """Return whether a call has run, and its result is a tracked wrapper around all the tracked arguments."""
@@ -272,9 +330,11 @@ class Calls:
             if definition.has_decorator("cache", "lru_cache", "cached"):
                 return result | {replace(value, is_returned=True) for value in result if isinstance(value, Created)}
             return frozenset(replace(v, is_returned=True) if isinstance(v, Created) else v for v in result)
+        ancestors = self._variables.list_ancestors(definition)
+        constructors = self._variables.list_methods(ancestors, "__init__")
+        self.graph.add_calls(call.place.code, frozenset(constructors))
         if not call.arguments:
             return NOTHING
-        ancestors = self._variables.list_ancestors(definition)
         existing = [
             value for value in self._variables.select_followed(ancestors | call.callees) if isinstance(value, Existing)
         ]
@@ -283,7 +343,7 @@ class Calls:
             len(_list_parameters(method)) == 4 for method in calls
         ):
             return self._wrap(call)
-        if constructors := self._variables.list_methods(ancestors, "__init__"):
+        if constructors:
             for constructor in constructors:
                 self._bind(call, constructor)
             return NOTHING
@@ -318,7 +378,7 @@ class Calls:
 
     def _apply_library(self, call: Call, names: set[str]) -> Values:
         libraries = {_name_callee(callee)[0].partition(".")[0] for callee in call.callees} - {""}
-        if any(map(_INSPECTORS.fullmatch, names)) or (libraries and libraries <= {*_SERVERS, "logging"}):
+        if any(map(_INSPECTORS.fullmatch, names)) or (libraries and libraries <= {*SERVERS, "logging"}):
             return NOTHING
         if libraries == {"app_framework"}:
             self.record_listing(call.arguments, call.place)
@@ -369,19 +429,7 @@ class Calls:
             return NOTHING
         if call.is_discarded or call.is_decorator or not may_wrap:
             return NOTHING
-        written = [
-            *call.node.args[: len(call.positional)],
-            *(keyword.value for keyword in call.node.keywords if keyword.arg),
-        ]
-        # An application in a list, as in `args=[app]`, is meant for some other function.
-        single = [
-            values
-            for values, node in zip([*call.positional, *call.keywords.values()], written, strict=False)
-            if not isinstance(node, ast.List | ast.Tuple | ast.Dict)
-        ]
-        applications = frozenset(
-            target for target in given & call.unpacked.union(*single) if is_application(target.target)
-        )
+        applications = frozenset(target for target in given & call.arguments if is_application(target.target))
         self.record(Effect.PASSES, applications, call.place, call.receivers)
         return applications
 

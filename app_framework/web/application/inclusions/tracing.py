@@ -11,13 +11,15 @@ import builtins
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from importlib.machinery import SourcelessFileLoader
 from types import CodeType
 
 from app_framework.boot.inspection.own_code import OwnFile, read_words
 from app_framework.boot.inspection.source_text import parse_text, resolve_import
-from app_framework.web.application.inclusions.calls import LOOKUPS, MOUNTS, Call, Calls, Effect, Place, Use
+from app_framework.web.application.inclusions.calls import LOOKUPS, MOUNTS, Call, Calls, Effect, Findings, Place
+from app_framework.web.application.inclusions.unrun_code import HARMLESS_ASSIGNMENTS, HARMLESS_ATTRIBUTES
 from app_framework.web.application.inclusions.values import (
     NOTHING,
     Argument,
@@ -39,13 +41,14 @@ _DECLARATION = re.compile(
 """The only ways in which most modules mention their router. Such a module is not parsed."""
 _CHARACTERS_PER_STEP = 10
 """Parsing this much text takes about as long as a step of the tracing."""
+_SCRIPT = re.compile(r"__name__ (==|in) .*'__main__'|'__main__' ==")
 _WRITERS = ("append", "appendleft", "extend", "insert", "add", "update", "setdefault")
 _ROUTE_LISTS = ("routes", "user_middleware")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 
-def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> dict[int, list[Use]]:
-    """Return the lines that keep each of some objects from being served by itself, by the `id` of the object.
+def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> Findings:
+    """Return the lines that keep each of some objects from being served by itself.
 
     Raises:
         TooManyStepsError: if the code is too large or too entangled to be followed to the end.
@@ -62,7 +65,7 @@ def find_uses(files: Sequence[OwnFile], objects: Iterable[object]) -> dict[int, 
                 variables.words.add(name)
     calls = Calls(variables)
     _Passes(variables, calls).run()
-    return {target.identity: uses for target, uses in calls.uses.items()}
+    return calls.summarize()
 
 
 class _Passes:
@@ -130,7 +133,8 @@ class _Passes:
             needed = self._variables.list_needed(file.name)
             statements = [statement for statement in statements if _may_assign(statement, needed, file)]
         try:
-            _Tracer(self._variables.enter(tree, file, None), self._variables, self._calls).run(statements)
+            module = self._variables.enter(tree, file, None)
+            _Tracer(module, self._variables, self._calls, module).run(statements)
         except RecursionError:
             return False
         return True
@@ -160,14 +164,15 @@ def _list_names(code: object) -> Iterator[str]:
             yield from _list_names(constant)
 
 
+@dataclass(frozen=True)
 class _Tracer:
     """One pass through the code of a module, a class or a function."""
 
-    def __init__(self, scope: Scope, variables: Variables, calls: Calls, *, is_conditional: bool = False) -> None:
-        self._scope = scope
-        self._variables = variables
-        self._calls = calls
-        self._is_conditional = is_conditional
+    _scope: Scope
+    _variables: Variables
+    _calls: Calls
+    _code: Scope | None  # as in `Place`
+    _is_conditional: bool = False
 
     def run(self, nodes: Iterable[ast.AST]) -> Values:
         """Trace statements or expressions, and return the values of all of them."""
@@ -218,7 +223,7 @@ class _Tracer:
             case ast.Name(name):
                 return self._variables.read(self._scope, name) or read_object(vars(builtins).get(name))
             case ast.Attribute(owner, name):
-                return self._variables.read_attribute(self._evaluate(owner), name, self._find_class(owner))
+                return self._variables.read_attribute(self._evaluate_owner(node), name, self._find_class(owner))
             case ast.Call():
                 return self._call(node)
             case ast.Lambda():
@@ -234,12 +239,21 @@ class _Tracer:
                 return self._evaluate(owner)
             case ast.IfExp(condition, first, second):
                 self._evaluate(condition)
-                return _Tracer(self._scope, self._variables, self._calls, is_conditional=True).run([first, second])
+                return replace(self, _is_conditional=True).run([first, second])
             case ast.Compare() | ast.JoinedStr() | ast.UnaryOp():
                 self.run(ast.iter_child_nodes(node))
             case _:
                 return self.run(ast.iter_child_nodes(node))
         return NOTHING
+
+    def _evaluate_owner(self, node: ast.Attribute) -> Values:
+        """Return the objects whose attribute is used."""
+        owners = self._evaluate(node.value)
+        if owners and node.attr not in (
+            HARMLESS_ATTRIBUTES if isinstance(node.ctx, ast.Load) else HARMLESS_ASSIGNMENTS
+        ):
+            self._calls.record_doubt(owners, self._locate(node))
+        return owners
 
     def _import(self, node: ast.Import | ast.ImportFrom) -> None:
         for alias in node.names:
@@ -252,11 +266,15 @@ class _Tracer:
 
     def _define(self, node: _Function | ast.ClassDef) -> Values:
         scope = self._variables.enter(node, self._scope.file, self._scope)
-        inner = _Tracer(scope, self._variables, self._calls, is_conditional=self._is_conditional)
+        inner = replace(self, _scope=scope, _code=self._code if isinstance(node, ast.ClassDef) else scope)
+        if scope.has_decorator("bean"):
+            self._calls.graph.add_calls(self._code, frozenset([scope]))
         for decorator in getattr(node, "decorator_list", ()):
             self._decorate(decorator, scope)
         if isinstance(node, ast.ClassDef):
-            self._variables.assign_bases(scope, self.run(node.bases))
+            bases = self.run(node.bases)
+            self._variables.assign_bases(scope, bases)
+            self._calls.add_class(scope, bases)
         elif self._is_worth_tracing(scope):
             self._assign_parameters(node, scope)
         else:
@@ -277,6 +295,9 @@ class _Tracer:
         """Give a function to its decorator, if it returns a tracked object. The decorator may include that."""
         if isinstance(decorator, ast.Call):
             callees = self._call(decorator, is_decorator=True)
+            if isinstance(decorator.func, ast.Attribute):
+                receivers = self._evaluate(decorator.func.value)
+                self._calls.record_handlers(receivers, frozenset([decorated]), self._locate(decorator))
         else:
             callees = self._evaluate(decorator)
         if self._variables.is_relevant(decorated):
@@ -306,11 +327,12 @@ class _Tracer:
                 if name := getattr(pattern, "name", None):
                     self._variables.assign(self._scope, name, subject)
         # The code of a script is not a choice. It is what the author runs.
-        is_script = (
-            isinstance(node, ast.If) and "__main__" in self._scope.words and "__main__" in ast.unparse(node.test)
-        )
-        inner = _Tracer(self._scope, self._variables, self._calls, is_conditional=self._is_conditional or not is_script)
-        inner.run(ast.iter_child_nodes(node))
+        if isinstance(node, ast.If) and "__main__" in self._scope.words and _SCRIPT.search(ast.unparse(node.test)):
+            is_running = getattr(self._scope.file.module, "__name__", "") == "__main__"
+            replace(self, _code=self._code if is_running else None).run(node.body)
+            self.run([node.test, *node.orelse])
+        else:
+            replace(self, _is_conditional=True).run(ast.iter_child_nodes(node))
 
     def _return(self, node: ast.stmt | ast.expr, values: Values) -> None:
         self._variables.assign_result(self._scope, values)
@@ -346,7 +368,7 @@ class _Tracer:
             case ast.Name(name):
                 self._variables.assign(self._scope, name, values)
             case ast.Attribute(owner, name):
-                owners = self._evaluate(owner)
+                owners = self._evaluate_owner(target)
                 if name in _ROUTE_LISTS and self._find_class(owner) is None:
                     self._calls.record_inclusion(values, self._locate(target), owners)
                 else:
@@ -365,7 +387,7 @@ class _Tracer:
         if isinstance(collection, ast.Name):
             for scope, original in self._variables.list_aliases(self._scope, collection.id):
                 if original not in seen:
-                    _Tracer(scope, self._variables, self._calls)._add_items(original, values, (*seen, original))
+                    replace(self, _scope=scope)._add_items(original, values, (*seen, original))
             self._variables.add_items(self._scope, collection.id, values)
             signature = getattr(self._scope.node, "args", None)
             if signature is None or collection.id not in [parameter.arg for parameter in signature.args]:
@@ -386,7 +408,7 @@ class _Tracer:
         receivers = NOTHING
         if isinstance(node.func, ast.Attribute):
             name = node.func.attr
-            receivers = self._evaluate(node.func.value)
+            receivers = self._evaluate_owner(node.func)
             callees = self._variables.read_attribute(receivers, name, self._find_class(node.func.value))
             if isinstance(node.func.value, ast.Call) and (cls := self._find_class(node.func.value.func, ("super",))):
                 callees |= self._variables.read_attribute(self._variables.list_ancestors(cls), name)
@@ -408,6 +430,7 @@ class _Tracer:
             may_be_included=not (is_discarded or is_decorator or self._scope.words.isdisjoint(_INCLUDING_WORDS)),
             assigned=list(assigned),
         )
+        self._calls.record_arguments(call)
         result = self._call_with_name(call)
         if result is not None:
             return result
@@ -447,7 +470,7 @@ class _Tracer:
         return scope
 
     def _locate(self, node: ast.expr) -> Place:
-        return Place(self._scope.file, node.lineno, self._is_conditional)
+        return Place(self._scope.file, node.lineno, self._is_conditional, self._code)
 
 
 @lru_cache(maxsize=1)

@@ -99,6 +99,10 @@ class Variables:
                     self.work.record_change((place, "def", scope.name))
         return self._scopes[node]
 
+    def list_modules(self) -> list[Scope]:
+        """Return the scopes of the modules that have been traced."""
+        return [scope for scope in self._scopes.values() if scope.parent is None]
+
     def list_definitions(self, name: str, place: Scope | str | None = None) -> list[Scope]:
         """Return the classes and functions with a name: those of a class, those in a module at any depth, or all."""
         self.work.record_read((place, "def", name))

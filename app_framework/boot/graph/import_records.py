@@ -1,0 +1,269 @@
+"""Records what each module that a scan imports does to the routers and web applications of other modules.
+
+A scan imports modules that the author's own program never imports, such as an entry point for development. Afterwards,
+the objects do not show which module has changed them.
+"""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+import sys
+import threading
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from importlib.machinery import ModuleSpec
+from itertools import accumulate
+from types import FunctionType, GetSetDescriptorType, MemberDescriptorType, ModuleType
+from typing import Any
+
+_RECORD = "_af_import_record"
+"""The attribute of a module's spec. A module is imported once, so later scans in the process need its record, too."""
+_LIBRARIES = ("site-packages", "dist-packages")
+_HOLDERS_MAX = 4  # the depth of `server.app.app`
+
+
+@dataclass(frozen=True, eq=False)
+class WebState:
+    """The parts of a router or an application that decide what it serves, and to whom."""
+
+    routes: list[Any]
+    overrides: dict[Any, Any]  # these three are empty for a router
+    middleware: list[Any]
+    dependencies: list[Any]
+
+
+@dataclass(frozen=True, eq=False)
+class WebChange:
+    """A change of a router or an application while one module was running."""
+
+    target: object
+    before: WebState
+    after: WebState
+
+
+@dataclass(eq=False)
+class ImportRecord:
+    """The effects of a module that was first imported during a scan."""
+
+    module: str
+    imported: set[str] = field(default_factory=set)  # the names in the imports that it has run
+    created: list[object] = field(default_factory=list)  # the routers and applications that it was the first to have
+    changes: list[WebChange] = field(default_factory=list)
+
+
+def list_records(modules: Iterable[str]) -> list[ImportRecord]:
+    """Return the records of some modules and of all that they have imported. Those from before a scan have none."""
+    records: dict[str, ImportRecord] = {}
+    waiting = list(modules)
+    while waiting:
+        name = waiting.pop()
+        spec = _read_attributes(sys.modules.get(name)).get("__spec__")
+        record = getattr(spec, _RECORD, None)
+        if record is not None and name not in records:
+            records[name] = record
+            waiting += record.imported
+    return [records[name] for name in sorted(records)]
+
+
+@contextlib.contextmanager
+def record_imports(packages: Iterable[str], sources: Iterable[object]) -> Iterator[None]:
+    """Record the imports of the application's own modules in this thread.
+
+    Args:
+        packages: the scanned packages, which may be installed like libraries.
+        sources: the sources of the application, of which some may be in no module.
+    """
+    recorder = _Recorder({package.partition(".")[0] for package in packages})
+    recorder.watch_existing(sources)
+    hook = recorder.run_import
+    sys.meta_path.insert(0, recorder)
+    builtins.__import__ = hook  # finders see only the first import of each module
+    try:
+        yield
+    finally:
+        recorder.stop()
+        if builtins.__import__ is hook:  # else a module has put its own hook around it
+            builtins.__import__ = recorder.original_import
+        with contextlib.suppress(ValueError):
+            sys.meta_path.remove(recorder)
+
+
+class _Recorder:
+    """A finder that compares the routers and applications whenever an own module begins or ends."""
+
+    def __init__(self, packages: set[str]) -> None:
+        self.original_import = builtins.__import__
+        self._packages = packages
+        self._thread: int | None = threading.get_ident()
+        self._running: list[tuple[ModuleType, ImportRecord]] = []
+        self._searched: set[str] = set()  # another finder may delegate to all finders, too
+        self._routers: dict[int, tuple[Any, WebState]] = {}
+        self._applications: dict[int, tuple[Any, WebState]] = {}
+
+    def watch_existing(self, sources: Iterable[object]) -> None:
+        """Watch the routers and applications that exist before the scan."""
+        if "starlette.routing" not in sys.modules:
+            return
+        self._watch(sources)
+        for name, module in sys.modules.copy().items():
+            variables = _read_attributes(module)
+            if self._is_own(name, variables.get("__file__")):
+                self._watch(list(variables.values()))
+
+    def stop(self) -> None:
+        """Record nothing more, even if a module has retained a hook or a loader."""
+        self._thread = None
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        """Return what the other finders return, with a loader that records if the module is an own one."""
+        if threading.get_ident() != self._thread or name in self._searched:
+            return None
+        self._searched.add(name)
+        try:
+            finders = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
+            spec = next(filter(None, (finder.find_spec(name, path, target) for finder in finders)), None)
+        finally:
+            self._searched.remove(name)
+        if spec is not None and hasattr(spec.loader, "exec_module") and self._is_own(name, spec.origin):
+            spec.loader = _RecordingLoader(spec, self)  # type: ignore[assignment]
+        return spec
+
+    def run_import(
+        self,
+        name: str,
+        globals: Any = None,  # noqa: A002 - callers of `__import__` use these keywords
+        locals: Any = None,  # noqa: A002
+        fromlist: Any = (),
+        level: int = 0,
+    ) -> ModuleType:
+        """Run an import statement, and record its names for the module that is running."""
+        module = self.original_import(name, globals, locals, fromlist, level)
+        if self._running and threading.get_ident() == self._thread:
+            _, record = self._running[-1]
+            full_name = _read_attributes(module).get("__name__", name) if level else name
+            record.imported.update(accumulate(full_name.split("."), "{}.{}".format))
+            if isinstance(fromlist, tuple | list):
+                record.imported.update(f"{full_name}.{member}" for member in fromlist)
+        return module
+
+    def run_module(self, module: ModuleType, spec: ModuleSpec, loader: Any) -> None:
+        """Run the code of a module, and record its effects."""
+        if threading.get_ident() != self._thread:
+            loader.exec_module(module)
+            return
+        record = ImportRecord(spec.name)
+        setattr(spec, _RECORD, record)
+        if self._running:
+            _, importer = self._running[-1]
+            importer.imported.add(spec.name)
+            self._record_effects()
+        self._running.append((module, record))
+        try:
+            loader.exec_module(module)
+        finally:
+            self._record_effects()
+            self._running.pop()
+
+    def _is_own(self, name: str, file: object) -> bool:
+        package = name.partition(".")[0]
+        if package in self._packages:
+            return True
+        if package in sys.stdlib_module_names or package == "app_framework" or not isinstance(file, str):
+            return False
+        return not any(folder in file for folder in _LIBRARIES)
+
+    def _record_effects(self) -> None:
+        """Attribute everything since the last call to the module that is running."""
+        if "starlette.routing" not in sys.modules:
+            return
+        module, record = self._running[-1]
+        for router, before in list(self._routers.values()):
+            if router.routes != before.routes:
+                after = _read_router(router)
+                record.changes.append(WebChange(router, before, after))
+                self._routers[id(router)] = (router, after)
+        for application, before in list(self._applications.values()):
+            after = _read_application(application)
+            if vars(after) != vars(before):
+                record.changes.append(WebChange(application, before, after))
+                self._applications[id(application)] = (application, after)
+        record.created += self._watch(list(_read_attributes(module).values()))
+
+    def _watch(self, values: Iterable[object]) -> list[object]:
+        """Watch the routers and applications among some values and their attributes. Return the new ones."""
+        router_class = getattr(sys.modules.get("starlette.routing"), "Router", ())
+        application_class = getattr(sys.modules.get("starlette.applications"), "Starlette", ())
+        new: list[object] = []
+        for value in _list_with_held(values):
+            if id(value) in self._routers or id(value) in self._applications:
+                continue
+            if issubclass(type(value), application_class) and "router" in _read_attributes(value):
+                self._applications[id(value)] = (value, _read_application(value))
+                new.append(value)
+            elif issubclass(type(value), router_class) and "routes" in _read_attributes(value):
+                self._routers[id(value)] = (value, _read_router(value))
+                new.append(value)
+        return new
+
+
+class _RecordingLoader:
+    """Stands in for the loader of a module until the module runs, so that its code sees the real one."""
+
+    def __init__(self, spec: ModuleSpec, recorder: _Recorder) -> None:
+        self._spec = spec
+        self._loader: Any = spec.loader
+        self._recorder = recorder
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_loader"), name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Run the module."""
+        loader: object = self._spec.loader
+        if loader is self:  # else another hook has put its own around it
+            self._spec.loader = self._loader
+            module.__loader__ = self._loader
+        self._recorder.run_module(module, self._spec, self._loader)
+
+
+def _read_router(router: Any) -> WebState:
+    return WebState(list(router.routes), {}, [], [])
+
+
+def _read_application(application: Any) -> WebState:
+    return WebState(
+        list(application.routes),
+        dict(getattr(application, "dependency_overrides", {})),
+        list(application.user_middleware),
+        list(getattr(application.router, "dependencies", ())),
+    )
+
+
+def _list_with_held(values: Iterable[object]) -> Iterator[object]:
+    """Yield some values, the attributes of the instances among them, and what middleware among those wraps."""
+    for value in values:
+        if issubclass(type(value), (type, ModuleType, FunctionType)):
+            continue
+        yield value
+        attributes = _read_attributes(value)
+        if "user_middleware" in attributes:  # the router of an application is watched with it
+            continue
+        yield from list(attributes.values())
+        for _ in range(_HOLDERS_MAX):
+            if "app" not in attributes:
+                break
+            yield attributes["app"]
+            attributes = _read_attributes(attributes["app"])
+
+
+def _read_attributes(target: object) -> Mapping[str, Any]:
+    """Return the attributes of an object without asking it, because proxies and lazy modules would compute them."""
+    descriptor = next((vars(base)["__dict__"] for base in type(target).__mro__ if "__dict__" in vars(base)), None)
+    if type(descriptor) not in (GetSetDescriptorType, MemberDescriptorType):
+        return {}
+    try:
+        attributes = object.__getattribute__(target, "__dict__")
+    except Exception:  # a proxy that is written in C may fail in any way
+        return {}
+    return attributes if type(attributes) is dict else {}

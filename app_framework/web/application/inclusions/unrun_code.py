@@ -1,0 +1,55 @@
+"""Finds the code that has not run, and lists the few uses of an application that are harmless there."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from app_framework.web.application.inclusions.values import Scope, Values
+from app_framework.web.application.inclusions.variables import Variables
+
+HARMLESS_ASSIGNMENTS = frozenset(
+    {"title", "summary", "description", "version", "openapi", "openapi_schema", "name", "tags", "operation_id"}
+)
+HARMLESS_ATTRIBUTES = HARMLESS_ASSIGNMENTS | {
+    *("state", "router", "routes", "path", "methods", "url_path_for", "openapi_url", "openapi_version", "openapi_tags"),
+    *("get", "post", "put", "patch", "delete", "head", "options", "websocket", "api_route", "add_api_route"),
+    *("include_router", "mount", "exception_handler", "add_exception_handler"),
+}
+"""Attributes of an application and its routes. Every other use may add a guard, so no guard is listed anywhere."""
+HARMLESS_CALLS = frozenset({"print", "len", "isinstance", "get_openapi", "TestClient", "ASGITransport"})
+SERVERS = frozenset({"uvicorn", "hypercorn", "granian", "daphne"})
+
+
+class CallGraph:
+    """The calls between modules and functions. All branches count, because they are the same under another server."""
+
+    def __init__(self, variables: Variables) -> None:
+        self._variables = variables
+        self._callees: dict[Scope | None, set[Scope]] = defaultdict(set)
+        self._followed: set[Scope] = set()
+
+    def add_calls(self, caller: Scope | None, callees: Values) -> None:
+        """Record that some functions run if other code does. None stands for a script that is not running."""
+        for callee in callees:
+            if isinstance(callee, Scope):
+                self._callees[caller].add(callee)
+                if callee in self._followed:
+                    self.follow_callers(caller)
+
+    def follow_callers(self, code: Scope | None) -> None:
+        """Have the callers of a function traced, because it matters whether it has run."""
+        if code is not None and code not in self._followed:
+            self._followed.add(code)
+            self._variables.work.record_change(code)
+            if code.parent is not None and code.parent.parent is None:  # names of methods are too common
+                self._variables.words.add(code.name)
+
+    def list_running(self) -> set[Scope]:
+        """Return the modules that have been imported, and the functions that they call or give to the node."""
+        waiting = [code for code in self._variables.list_modules() if code.file.module is not None]
+        running = set(waiting)
+        while waiting:
+            further = self._callees[waiting.pop()] - running
+            running |= further
+            waiting += further
+        return running
