@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.commits.compression import QUIET_S, Compression
 from app_framework.database.engine.memory_guard import MemoryGuard
-from app_framework.database.versions.history import HIDDEN_ROW_BYTES, Effect, rewrite_rows
+from app_framework.database.errors import EngineError
+from app_framework.database.versions.history import HIDDEN_ROW_BYTES, PREFIX, Effect, rewrite_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
@@ -104,8 +105,8 @@ class Checkpoints:
             self._engine.reopen("a commit has run out of memory")
         elif deletion := _DELETION.match(cursor.exhausted_by):
             self.make()
-            with self._engine.checkpointing(), closing(self._engine.cursor()) as own, own.transaction():
-                rewrite_rows(own, deletion["table"])
+            with self._engine.checkpointing(), closing(self._engine.cursor()) as own:
+                _copy_rows(own, deletion["table"])
         self.make()
 
     def _is_needed(self, *, is_idle: bool) -> bool:
@@ -119,3 +120,16 @@ class Checkpoints:
         if is_idle and (self._transactions >= IDLE_TRANSACTIONS_MIN or grown >= IDLE_LOG_BYTES_MIN):
             return True
         return self._transactions >= TRANSACTIONS_MAX or self._rows >= ROWS_MAX or grown >= self._log_bytes_max
+
+
+def _copy_rows(cursor: Cursor, stored: str) -> None:
+    """Replace a stored table with a copy. The failed transaction may have created it, or given it its history."""
+    try:
+        with cursor.transaction():
+            rewrite_rows(cursor, stored)
+    except EngineError as error:
+        if error.kind != "binding":
+            raise
+        if stored.startswith(with_history := f'main."{PREFIX}'):
+            plain = 'main."' + stored.removeprefix(with_history)
+            cursor.execute(f"CREATE OR REPLACE TABLE {plain} AS FROM {plain}")

@@ -54,6 +54,13 @@ def test_the_rows_of_a_refused_commit_can_be_written(tmp_path: Path, table: Tabl
         assert database.query("SELECT count(*) FROM t") == [(ROWS + 1 - 2_000,)]
 
 
+def test_the_first_commit_to_a_table_in_memory_is_refused_in_the_same_way(table: Table) -> None:
+    with Database.open(tables=[table], limits=TIGHT) as database:
+        with pytest.raises(ResultTooLargeError, match="The commit needs more memory"):
+            database.commit([Delete("t", Condition(SCATTERED))])
+        delete_in_batches(database)
+
+
 def test_a_log_that_needs_more_than_the_limit_is_replayed(tmp_path: Path, table: Table) -> None:
     with Database.open(tmp_path / "running/a.duckdb", tables=[table]) as database:
         database.commit([Delete("t", Condition(SCATTERED))])
