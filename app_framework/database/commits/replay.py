@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from app_framework.database.commits.request import CheckedRows
 from app_framework.database.commits.staging import BATCH, ROW, try_insert
 from app_framework.database.errors import DatabaseError
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
@@ -84,13 +85,15 @@ class Replay:
             return quote(table.name)
         return self.open_overlay(branch).source(table)
 
-    def apply(self, branch: str, change: Change) -> int:
+    def apply(self, branch: str, change: Change | CheckedRows) -> int:
         """Apply a change to master or a branch, and return the number of rows that it added or removed."""
         if branch != MASTER:
             overlay = self.open_overlay(branch)
             self._advance_branch(overlay.branch)
             return self.of_branches.apply(change, overlay, None)
-        return self.master.apply(change, self._open_trunk(), None)
+        count = self.master.apply(change, self._open_trunk(), None)
+        self.master.flush()
+        return count
 
     def create_branch(self, name: str, id_: str, *, follows: bool) -> None:
         """Create a logged branch of master as it is now."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow as pa
 
+from app_framework.database.commits.request import FEW_ROWS, CheckedRows, check_few_rows
 from app_framework.database.commits.staging import BATCH, ROW, explain_unreadable, try_insert
 from app_framework.database.errors import EngineError
 from app_framework.database.model.changes import Condition, Delete, Insert
@@ -26,6 +27,14 @@ if TYPE_CHECKING:
 VALUE_BYTES = 8
 _BATCH_ROWS = 65_536
 _COUNT = "#count"
+_PLAIN_TYPES = {
+    "BOOLEAN": pa.bool_(),
+    "SMALLINT": pa.int16(),
+    "INTEGER": pa.int32(),
+    "BIGINT": pa.int64(),
+    "DOUBLE": pa.float64(),
+    "VARCHAR": pa.string(),
+}
 
 
 def list_columns(table: TableSchema) -> Columns:
@@ -114,6 +123,19 @@ def unpack_change(table: TableSchema, data: bytes, deletes_by: Columns | None) -
         raise UserError(f"a delete compares column {min(lacking)!r}, which this node lacks")
     types = {own[name]: DataType.of_engine(kind) for name, kind in deletes_by.items()}
     return Delete(table.name, _match_values(table, types, [rows[name].to_pylist() for name in deletes_by]))
+
+
+def check_plain_rows(table: TableSchema, change: Insert | Delete) -> Insert | Delete | CheckedRows:
+    """Return an unpacked insert as checked rows if they are few, and Python has their exact values.
+
+    The writer applies these with a third of the statements.
+    """
+    if not isinstance(change, Insert) or not isinstance(rows := change.rows, pa.Table) or len(rows) > FEW_ROWS:
+        return change
+    if any(_PLAIN_TYPES.get(table.columns[column.name].type.sql) != column.type for column in rows.schema):
+        return change
+    (checked,) = check_few_rows({table.name: table}, [Insert(table.name, rows.to_pylist())])
+    return checked if isinstance(checked, CheckedRows) else change
 
 
 def _select_filled(table: TableSchema, rows: pa.Table) -> dict[str, Any]:

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, cast
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.approval import select_records
 from app_framework.database.versions.branch_differences import Difference, find_difference
-from app_framework.distribution.written.payloads import measure_rows, pack_rows, unpack_change
+from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.written.payloads import check_plain_rows, measure_rows, pack_rows, unpack_change
 from app_framework.distribution.written.records import BranchState, Columns, Payload, Step
 
 if TYPE_CHECKING:
@@ -121,7 +122,9 @@ def apply_step(replay: Replay, tables: Mapping[str, TableSchema], step: Step, da
         replay.subtract_rows(_unpack_rows(tables[step.table], data))
     else:
         assert step.action == "change", "other steps let a node load the table"
-        replay.apply(step.branch, unpack_change(tables[step.table], data, step.deletes_by))
+        table = tables[step.table]
+        change = unpack_change(table, data, step.deletes_by)
+        replay.apply(step.branch, check_plain_rows(table, change) if step.branch == MASTER else change)
 
 
 def _unpack_rows(table: TableSchema, data: bytes) -> Insert:
