@@ -177,6 +177,8 @@ class DatabaseAccess(CommitLog):
     async def change_branch(self, change: BranchChange, caller: Caller | None) -> dict[str, int] | None:
         """Create or delete a branch, and return its version by node; None if it is not one for the log."""
         is_new = change.action == "create"
+        if not is_new and change.name == MASTER:  # as a branch without the log, it would need all nodes for its refusal
+            raise NoSuchBranchError(MASTER)
         if not (self.will_log(follow=change.follow) if is_new else self.may_be_logged(change.name)):
             return None
         request = LogRequest(change.action, create_id(), change.name, caller=caller, follow=change.follow)
