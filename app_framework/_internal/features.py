@@ -16,6 +16,7 @@ class Feature(StrEnum):
     """A feature of a node. Nodes send the values to each other, so they never change."""
 
     DOCUMENTS = "documents"  # it can have document databases and keyed tables
+    BRANCH_RECORDS = "branch-records"  # its snapshots of the log keep the records for approving a following branch
 
 
 OF_STARTERS = frozenset({Feature.DOCUMENTS})

@@ -56,3 +56,6 @@ def replace_rows(
             f"There is no backup with rows of {'a written table' if table == '*' else f'table {table!r}'}.",
             "--replace is for tables with `copies: all` and no source. Restore other data with --as.",
         )
+    others = [f"{kind}/{name}" for kind, name in things_of(repository, until) if kind != "tables" or not is_log(name)]
+    if wanted is None and others:
+        click.echo(f"Not restored, because --replace covers only tables with a log: {', '.join(others)}.")

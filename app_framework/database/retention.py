@@ -25,7 +25,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.retention_period import parse_retention_period
 from app_framework.database.model.schema import Reference
-from app_framework.database.versions.receipt import Receipt
+from app_framework.database.versions.receipt import RETENTION, Receipt
 from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.errors import FrameworkError, UserError, near_matches, plain_words
 
@@ -59,7 +59,7 @@ class Retention(ABC):
         self._core = core_of(database)
         self._clock = self._core.clock
         self._confirmed = confirmed
-        self._source = f"retention of {name}"
+        self._source = RETENTION.format(name)
         self._tasks = BackgroundTasks(self._source)
 
     async def could_spoil_start(self) -> bool:

@@ -8,7 +8,9 @@ from itertools import cycle
 
 import httpx
 import pytest
+from click.testing import CliRunner
 
+from app_framework.cli.program import program
 from tests.acceptance.cluster import cluster, until
 from tests.acceptance.former_releases import former_af as former_af
 from tests.distribution.written import committing
@@ -113,7 +115,7 @@ def test_the_logs_of_the_tables_of_a_stopped_cluster_become_one_although_a_node_
 def test_a_running_cluster_is_upgraded_node_by_node_under_writes(tmp_path, former_af, order):
     with (
         run_members(tmp_path, former_af) as (nodes, members),
-        closing(Comparison(1, members)) as comparison,
+        closing(Comparison(1, members, can_approve=False)) as comparison,
         ThreadPoolExecutor(1) as threads,
     ):
 
@@ -143,7 +145,10 @@ def test_a_running_cluster_is_upgraded_node_by_node_under_writes(tmp_path, forme
 
 @pytest.mark.parametrize("former_af", ["15a6fd36"], indirect=True)
 def test_a_cluster_that_has_appended_the_deletion_of_master_recovers_when_it_is_upgraded(tmp_path, former_af):
-    with run_members(tmp_path, former_af) as (nodes, members), closing(Comparison(1, members)) as comparison:
+    with (
+        run_members(tmp_path, former_af) as (nodes, members),
+        closing(Comparison(1, members, can_approve=False)) as comparison,
+    ):
         a, b, c = members
         comparison.work(15)
         assert a.client.delete("/database/branches/master").json()["code"] == "MAYBE_WRITTEN"
@@ -154,3 +159,61 @@ def test_a_cluster_that_has_appended_the_deletion_of_master_recovers_when_it_is_
         await_health(nodes, a)
         comparison.work(10)
         comparison.check(fresh=True)
+
+
+@pytest.mark.parametrize("former_af", ["15a6fd36"], indirect=True)
+def test_nodes_of_release_0_8_apply_approvals_and_restores_and_their_scenarios_are_refused_if_unclear(
+    tmp_path, former_af
+):
+    def run(*arguments):
+        result = CliRunner().invoke(program, [*arguments, "--url", a.node.url])
+        assert result.exit_code == 0, result.output
+        return result.output
+
+    def load(member, day, amount):
+        body = {"changes": [{"table": "events", "rows": [{"amount": amount}]}], "receipt": day}
+        return member.client.post("/commit", json=body).json()["repeated"]
+
+    def approve(name):
+        return a.client.post(f"/database/branches/{name}/fast-forward", json={})
+
+    def read_totals(table, branch):
+        return {read_total(member.client, table, branch=branch, fresh=True) for member in members}
+
+    def create(name, table, body):
+        c.client.post("/database/branches", json={"name": name, "follow": True}).raise_for_status()
+        write(c.client, body, table, params={"branch": name})
+
+    with run_members(tmp_path, former_af) as (nodes, members):
+        a, b, c = members
+        backups = str(tmp_path / "backups")
+        for table in TABLES:
+            write(b.client, [{"id": 1, "amount": 1}, {"id": 2, "amount": 20}], table)
+        create("offer", "plans", [{"id": 1, "amount": 300}])
+        create("rival", "plans", [{"id": 1, "amount": 4000}])
+        create("savings", "events", {"where": {"id": 2}})
+        run("backup", "--to", backups)
+        load(b, "monday", 300)
+        a.upgrade()
+        a.start()
+        await_health(nodes, a)
+        create("mixed", "events", {"where": {"id": 1}})
+        load(a, "tuesday", 4000)
+        assert load(b, "tuesday", 4000)
+        assert approve("offer").json()["follow"]
+        assert read_totals("plans", "master") == read_totals("plans", "offer") == {320}
+        assert "with (id) = (1)." in approve("rival").json()["detail"]
+        write(b.client, {"where": {}}, "events")
+        assert "has not recorded them: mixed, savings." in run("restore", backups, "--replace")
+        assert [read_totals("events", name) for name in ("master", "savings", "mixed")] == [{21}, {1}, {20}]
+        assert not load(b, "monday", 300)
+        assert not load(c, "tuesday", 4000)
+        for member in (b, c):
+            member.upgrade()
+            member.start()
+            await_health(nodes, member)
+        create("new", "events", {"where": {"id": 1}})
+        load(a, "wednesday", 50_000)
+        assert all("has not recorded" in approve(name).json()["detail"] for name in ("savings", "mixed"))
+        assert approve("new").is_success
+        assert read_totals("events", "master") == {54_320}

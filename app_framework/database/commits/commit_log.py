@@ -104,5 +104,12 @@ class CommitLog(ABC):
         """Return the receipts of a source that `here` finds on this node, followed by those in the log."""
 
     @abstractmethod
+    async def settle_origin(self, id_: str, known: str) -> str | None:
+        """Return the text that describes the files of a frozen branch. The first `known` one that is not empty counts.
+
+        Until then it is empty, or None if release 0.8 may have created the branch, which stores none.
+        """
+
+    @abstractmethod
     async def is_preferred(self, table: str) -> bool:
         """Wait until this node has read the log, and return whether it is the first choice for appending to a table."""

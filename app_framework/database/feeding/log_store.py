@@ -21,6 +21,10 @@ class LogReader(ABC):
     async def read(self, table: str, keys: Sequence[str]) -> list[Any]:
         """Return the values of some keys at one moment; None for a missing one."""
 
+    @abstractmethod
+    async def list_keys(self, table: str, prefix: str, limit: int) -> list[str]:
+        """Return the first keys with a prefix."""
+
 
 class LogStore(LogReader):
     """Keeps logs on several nodes. No user can reach them. The first reading creates one.
@@ -39,10 +43,6 @@ class LogStore(LogReader):
     @abstractmethod
     async def change(self, table: str, operations: Sequence[Mapping[str, Any]]) -> bool:
         """Run operations of keyed tables in one transaction. Return False if one was refused, so that none counts."""
-
-    @abstractmethod
-    async def list_keys(self, table: str, prefix: str, limit: int) -> list[str]:
-        """Return the first keys with a prefix."""
 
     @abstractmethod
     def count_copies(self, table: str) -> tuple[int, int]:

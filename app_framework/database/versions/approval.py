@@ -16,7 +16,7 @@ from app_framework.database.errors import BranchConflictError
 from app_framework.database.model.changes import Condition
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.version_columns import ID
-from app_framework.database.versions.branch_differences import Difference, has_any, pick_rows
+from app_framework.database.versions.branch_differences import Difference, compare_rows, has_any, pick_rows
 from app_framework.database.versions.branches import NO_ROW, match_rows
 from app_framework.database.versions.history import number_rows, present_rows
 from app_framework.database.versions.version import META
@@ -30,6 +30,7 @@ NAMED_MAX = 10
 """The most rows of one table that a refusal names."""
 VALUE_CHARS_MAX = 40
 _ID = quote(ID)
+_FOUND = quote("##found")
 _NEW_ID = f"nextval('{META}.rows')"
 _HINT = (
     "To settle a row, write it to the branch as master has it, or write it and delete it if master has none. Then"
@@ -110,6 +111,23 @@ def assign_records(cursor: Cursor, overlay: Overlay, table: TableSchema, foreign
     cursor.execute(f"UPDATE {left_out} SET {_ID} = {NO_ROW} WHERE ({key}) IN (SELECT {key} FROM {foreign})")
     others = f"(SELECT {key} FROM {left_out} WHERE {_ID} IS NULL EXCEPT SELECT {key} FROM {unknown})"
     cursor.execute(f"UPDATE {left_out} SET {_ID} = {_NEW_ID} WHERE ({key}) IN {others}")
+
+
+def hide_again(cursor: Cursor, overlay: Overlay, table: TableSchema, still_lost: str) -> int:
+    """Let a following branch hide an equal row of master for each lost one, except some. Return their number."""
+    lost = _select_lost(overlay, table)
+    wanted = compare_rows(table, [lost], [still_lost]).added
+    if not has_any(cursor, wanted):
+        return 0
+    left_out = overlay._left_out(table)
+    number_rows(cursor, table, present_rows(table), Condition("true"))
+    shown = match_rows(present_rows(table), "ANTI", left_out, [ID])
+    found = f"SELECT {names([ID, *table.columns])} FROM {pick_rows(table, shown, wanted)}"
+    count = cursor.count(f"CREATE OR REPLACE TEMP TABLE {_FOUND} AS {found}")
+    cursor.execute(f"DELETE FROM {left_out} WHERE {_ID} IN (SELECT {_ID} FROM {pick_rows(table, lost, _FOUND)})")
+    cursor.execute(f"INSERT INTO {left_out} BY NAME FROM {_FOUND}")
+    cursor.execute(f"DROP TABLE temp.{_FOUND}")
+    return count
 
 
 def _select_lost(overlay: Overlay, table: TableSchema) -> str:

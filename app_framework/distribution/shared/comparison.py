@@ -25,6 +25,7 @@ from app_framework.distribution.placement.tables import LOGGED
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.subjects import SubjectNames, token
 from app_framework.distribution.shared.digests import TableDigests, find_own_version
+from app_framework.distribution.shared.origins import BranchOrigins
 from app_framework.distribution.shared.records import BranchRecord, NodeRecord, compare_records, list_lost_tables
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
@@ -94,6 +95,7 @@ class CopyComparison:
         self._unsourced = unsourced
         self._written_before = frozenset(core_of(database).written)
         self._digests = TableDigests(database)
+        self._origins = BranchOrigins(self._digests)
         self._prefix = ""
         self._known: Mapping[str, tuple[int, NodeRecord | None]] = {}  # with their revisions, by key
         self._own: tuple[int, NodeRecord] | None = None  # with the version of master; None until it is compared
@@ -322,6 +324,7 @@ class CopyComparison:
             held.end.cancel()
         self._known = {}
         self._own = None
+        self._origins = BranchOrigins(self._digests)
         self._holds = {}
 
     async def forget(self, staying: Collection[str]) -> None:
@@ -337,11 +340,18 @@ class CopyComparison:
                 await self.store.barrier()  # an old disk also has an old copy of the store
                 for stored_entry in await self.store.entries(self._prefix):
                     self._take(stored_entry)
-            if self._own is None or self._has_changed(*self._own):
+            own = self._own
+            if own is None or self._has_changed(*own):
                 stored = self._known.get(key, (0, None))[1]
-                self._own = await self.database.submit_job(lambda cursor: self._read(cursor, stored), READ_S).wait()
+                own = await self.database.submit_job(lambda cursor: self._read(cursor, stored), READ_S).wait()
+            version, record = own
+            if self._core.log is not None:
+                record = await self._origins.check(self._core.log, record, self._before)
+            if self._origins.has_failed:
+                self._due.set()
+            if self._own != (version, record):
+                self._own = version, record
                 self._announce()
-            record = self._own[1]
             if self._known.get(key, (0, None))[1] != record:
                 entry = await change_record(self.store, key, lambda _: write_json(record))
                 assert entry is not None
@@ -364,7 +374,7 @@ class CopyComparison:
     def _read_logged(self, cursor: Cursor, name: str, id_: str, known: BranchRecord | None) -> BranchRecord:
         read = replace(self._digests.read_branch(cursor, name, self._unlogged), id=id_)
         if known is not None and known.id == id_:
-            return replace(read, is_rebuilt=known.is_rebuilt, shrunk=known.shrunk)
+            return replace(read, is_rebuilt=known.is_rebuilt, shrunk=known.shrunk, foreign=known.foreign)
         if (before := self._before.get(id_)) is None:
             is_late = self._core.log is not None and id_ in self._core.log.late_branches
             return replace(read, is_rebuilt=is_late or self._own is None)
@@ -420,7 +430,7 @@ class CopyComparison:
     async def _follow_records(self) -> None:
         async for change in follow_records(self.store, self._prefix):
             self._take(change)
-            if change.value is None:
+            if change.value is None or self._origins.is_waiting:
                 self._due.set()
 
     def _take(self, change: Change | Entry) -> None:

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import is_logged
@@ -39,6 +40,7 @@ class TableDigests:
         self._master: Mapping[str, _Sums] = {}
         self._version = 0
         self._bases: dict[tuple[int, str], _Sums] = {}  # by the base version of branches, and table
+        self._engine = ""  # the version of the engine, on which hashes depend
 
     def read_master(self, cursor: Cursor, tables: Collection[str]) -> tuple[int, Digests]:
         """Return the newest version of master, and the digests of some tables in it."""
@@ -59,6 +61,7 @@ class TableDigests:
 
     def read_branch(self, cursor: Cursor, name: str, tables: Collection[str]) -> BranchRecord:
         """Return the digests of a branch. Of one that follows master, they cover only its own changes."""
+        self._engine = self._engine or str(cursor.rows("SELECT version()")[0][0])
         bases = {branch.base for branch in self._database.branches.values()}
         self._bases = {key: sums for key, sums in self._bases.items() if key[0] in bases}
 
@@ -82,6 +85,20 @@ class TableDigests:
 
         record, self._bases = self._database.read(cursor, read, branch=name)
         return record
+
+    def describe_base(self, name: str) -> dict[str, tuple[str, str]]:
+        """Return the form and the digest of each table without a log in the base of a frozen branch that was read."""
+        branch = self._database.branches.get(name)
+        if branch is None or branch.follows:
+            return {}
+        tables = self._database.tables
+        sums = {table: parts for (base, table), parts in self._bases.items() if base == branch.base}
+        described = {}
+        for table, parts in _write_digests(sums).items():
+            if not is_logged(tables[table]):
+                columns = sorted((column.name, column.type.sql) for column in tables[table].columns.values())
+                described[table] = hash_document([self._engine, columns])[:8], parts.get("0", "")
+        return described
 
     def _sum_own(self, cursor: Cursor, table: TableSchema, branch: Branch) -> _Sums:
         """Return the sums of the rows that a following branch adds, less those of the keys that it hides."""

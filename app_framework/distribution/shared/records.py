@@ -24,6 +24,7 @@ class BranchRecord:
     written: tuple[str, ...] = ()  # the tables to which it has written
     is_rebuilt: bool = False  # whether the node has got it late, or with other rows than it once had
     shrunk: tuple[str, ...] = ()  # the written tables that had other rows before a start of the node
+    foreign: tuple[str, ...] = ()  # the tables that it has rebuilt from other files; see `BranchOrigins`
 
     def shows_loss(self, version: int) -> bool:
         """Return whether the same node lacks changes of the branch if it has some version later."""
@@ -61,7 +62,7 @@ def list_lost_tables(records: Collection[NodeRecord], branch: str, own: BranchRe
                 is_lost = digest not in trusted
             else:
                 is_shared = any(other.digests[table][part] == digest and table in other.written for other in copies)
-                is_lost = (table in own.shrunk or is_written_elsewhere) and not is_shared
+                is_lost = table in own.foreign or ((table in own.shrunk or is_written_elsewhere) and not is_shared)
             if is_lost:
                 lost.add(table)
     return lost

@@ -296,7 +296,7 @@ class Appender:
         receipt = request.receipt if request.receipt and (resolution.drafts or request.receipt.replaces) else None
         if (
             new := await self._log.append(
-                head, Addition(resolution.drafts, outcomes, receipt, resolution.measured, tables)
+                head, Addition(resolution.drafts, outcomes, receipt, resolution.measured, tables, request.branch)
             )
         ) is None:
             return None

@@ -41,6 +41,7 @@ from app_framework.olap.execution.row_formats import RowFormatError
 from app_framework.olap.model.aggregation import AGGREGATIONS
 
 if TYPE_CHECKING:
+    from app_framework._internal.features import ClusterFeatures
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.database.feeding.log_store import LogStore
@@ -86,6 +87,7 @@ class ClusterLog:
         limits: DistributionLimits,
         read_records: Callable[[], Mapping[str, NodeRecord]],
         set_readiness: Callable[[str], None],
+        find_features: Callable[[], ClusterFeatures | None],
     ) -> None:
         self.node = node
         self.copy = LocalCopy(database)
@@ -93,6 +95,7 @@ class ClusterLog:
         self.membership: Membership | None = None
         self.read_records = read_records
         self._set_readiness = set_readiness
+        self._find_features = find_features
         self._store = WatchedStore(store)
         self._messenger = messenger
         self._guard = guard
@@ -102,7 +105,7 @@ class ClusterLog:
         self._running = AsyncExitStack()
         if problems := [*check_local_copy(self.copy, limits.written_bytes_max)]:
             raise ModelError(problems)
-        store.restore_rows = partial(restore_rows, self.copy, self._send)
+        store.restore_rows = partial(restore_rows, self)
 
     @property
     def joined(self) -> Membership:
@@ -126,7 +129,12 @@ class ClusterLog:
         follower = LogFollower(self.copy, RowLog(self._store), peers, self._update_readiness)
         compactor = LogCompactor(follower)
         resolver = Resolver(
-            self.copy, self._guard, self._limits.written_bytes_max, self.read_records, lambda: follower.obstacles
+            self.copy,
+            self._guard,
+            self._limits.written_bytes_max,
+            self.read_records,
+            lambda: follower.obstacles,
+            self._find_features(),
         )
         appender = Appender(follower, resolver, compactor, self.catch_up, self._update_copies)
         feeds = {name: LoggedTableFeed(name, follower) for name in self.tables}
@@ -208,9 +216,6 @@ class ClusterLog:
         if complete >= wanted:
             return {}
         return {name: f"The log of table {name!r} has {complete} of {wanted} copies." for name in self.tables}
-
-    async def _send(self, request: LogRequest) -> LogReply:
-        return await self.joined.sender.send(request)
 
     async def _follow_branches(self, follower: LogFollower) -> None:
         """Follow the log on a node without its tables, which has no feed that would."""

@@ -250,7 +250,7 @@ class DatabaseAccess(CommitLog):
 
         async def forward(turn: _Turn) -> Branch:
             await self._catch_up()
-            version, changed, written = await self.log.copy.read_branch(name)
+            branch, changed, written = await self.log.copy.read_branch(name)
             head = self.log.joined.follower.head
             state = head.branches.get(name) if head else None
             if sender is not None:  # the appender checks again, but may have other rules or an earlier release
@@ -260,11 +260,11 @@ class DatabaseAccess(CommitLog):
                 return await here().wait()
             if expected is not None and (not self.log.copy.tables or self.log.joined.follower.obstacles):
                 raise BranchConflictError(name, "this node lacks its rows; send `version` to the node that issued it")
-            if expected not in (None, version):
-                raise BranchConflictError(name, f"it is at version {version} on this node, not at {expected}")
+            if expected is not None and not branch._is_unchanged_since(expected):
+                raise BranchConflictError(name, f"it is at version {branch.version} on this node, not at {expected}")
             request = LogRequest("fast-forward", create_id(), name, caller=_find_caller(sender))
             reply = await self._send_in_turn(replace(request, expected=changed if expected else ""), turn)
-            return self._describe_branch(name, reply)
+            return self._describe_branch(name, reply, follow=branch.follows)
 
         return self._submit(forward)
 
@@ -290,6 +290,10 @@ class DatabaseAccess(CommitLog):
             return [*(receipt for receipt in own if receipt not in copied), *logged]
 
         return _LogResult(self._find_running(), read, self._context.copy(), instead)
+
+    @override
+    async def settle_origin(self, id_: str, known: str) -> str | None:
+        return await self.log.joined.follower.log.settle_origin(id_, known)
 
     @override
     async def is_preferred(self, table: str) -> bool:

@@ -14,7 +14,7 @@ from app_framework.database.model.schema import is_elsewhere, is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import has_hidden_columns, rows_since
 from app_framework.database.versions.receipt import DISCARDED_COPY, LOG_POSITION, WRITTEN_LOG, Receipt, Receipts
-from app_framework.database.versions.version import Ledger
+from app_framework.database.versions.version import Branch, Ledger
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.shared.digests import digest_rows
 from app_framework.distribution.written.payloads import list_columns, measure_rows
@@ -125,15 +125,15 @@ class LocalCopy:
 
         return await self._read(export)
 
-    async def read_branch(self, name: str) -> tuple[int, str, Collection[str]]:
-        """Return the version of a logged branch, the id of its last entry, and the tables to which it has written."""
+    async def read_branch(self, name: str) -> tuple[Branch, str, Collection[str]]:
+        """Return a logged branch, the id of its last entry, and the tables to which it has written."""
 
-        def read(cursor: Cursor) -> tuple[int, str, Collection[str]]:
+        def read(cursor: Cursor) -> tuple[Branch, str, Collection[str]]:
             branch = Ledger(cursor, self._core.clock).branch(name)
             position = _read_position(cursor, Position, LOG_POSITION)
             state = position.branches.get(name) if position else None
             written = Overlay(cursor, branch, self.database.tables).written_tables
-            return branch.version, state.changed if state else "", written
+            return branch, state.changed if state else "", written
 
         return await self._read(read)
 

@@ -95,6 +95,8 @@ class BranchState:
     master: int  # the last entry that had changed master when it was created
     changed: str  # the id of the last entry that changed it
     tables: tuple[str, ...] = ()  # those to which it has written
+    # Whether it was created while no member ran release 0.8, whose snapshots lack the lost rows of branches.
+    is_recorded: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +123,7 @@ class Draft:
     step: Step
     payload: Payload | None = None
     state: TableState | None = None  # that of a loaded table
+    is_recorded: bool = False  # for a new branch; see `BranchState`
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,7 +169,7 @@ class Head:
     def _add_step(self, draft: Draft) -> Head:
         step = draft.step
         if step.action == "create":
-            created = BranchState(step.id, step.follows, self.master, self.id)
+            created = BranchState(step.id, step.follows, self.master, self.id, is_recorded=draft.is_recorded)
             return replace(self, branches={**self.branches, step.branch: created})
         if step.action == "drop":
             return replace(self, branches={name: state for name, state in self.branches.items() if name != step.branch})

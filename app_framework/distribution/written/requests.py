@@ -66,6 +66,8 @@ class LogRequest:
     follow: bool = False
     expected: str = ""  # for a fast-forward, the last entry of the branch that the caller has seen
     skips_copies: bool = False  # whether the sender waits for the other nodes itself, so that the reply need not
+    # For `replace`, the result of `pack_lost_rows` for each table. An appender of release 0.8 ignores it.
+    lost_rows: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     lengths: tuple[int, ...] = ()  # those of the bodies, while it is sent
 
     @property

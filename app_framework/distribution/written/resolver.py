@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.database.commits.merging import ChangeMerger, MergedDelete
 from app_framework.database.commits.replay import Replay, stage_rows, store_rows
 from app_framework.database.commits.request import CheckedRows
@@ -19,6 +20,7 @@ from app_framework.database.database import core_of
 from app_framework.database.errors import BranchConflictError, BranchExistsError, NoSuchBranchError
 from app_framework.database.model.changes import Condition, Delete, IncomingRow, Insert
 from app_framework.database.model.quoting import quote
+from app_framework.database.versions.approval import check_conflicts, find_changes
 from app_framework.database.versions.branch_differences import Difference, compare_rows, find_difference
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
@@ -35,6 +37,7 @@ from app_framework.distribution.written.records import (
     list_inexact,
 )
 from app_framework.distribution.written.requests import LackingColumnError
+from app_framework.distribution.written.restored_branches import draft_hiding
 from app_framework.distribution.written.table_rows import apply_step, measure_table
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.security.changes import DataChange
@@ -77,6 +80,7 @@ class Resolver:
     bytes_max: int  # the largest size of a table
     read_records: Callable[[], Mapping[str, NodeRecord]]  # those of the other nodes
     obstacles: Callable[[], Collection[str]]  # returns the tables that do not follow the log
+    features: ClusterFeatures | None  # None without a cluster
 
     def needs_check(self, table: str, branch: str) -> bool:
         """Return whether other rows can refuse those of an insert."""
@@ -95,6 +99,8 @@ class Resolver:
         resolution = self._draft_steps(replay, head, request, changes)
         for draft in resolution.drafts:
             self._apply(replay, draft)
+        if request.action == "replace":
+            self._hide_restored_rows(replay, head, request, resolution)
         return resolution
 
     def _draft_steps(
@@ -105,7 +111,7 @@ class Resolver:
             return self._replace(replay, head, cast("Sequence[PackedRows]", changes))
         if request.action == "create":
             self._check_new_branch(replay, name)
-            return Resolution([_create_branch(name, follows=request.follow)])
+            return Resolution([self._create_branch(name, follows=request.follow)])
         if name not in head.branches:
             raise NoSuchBranchError(name)
         if request.action == "delete":
@@ -195,16 +201,23 @@ class Resolver:
             raise BranchConflictError(name, reason)
         if not state.tables:
             return Resolution()
+        tables = [self._find_complete(head, written) for written in state.tables if written in head.tables]
+        if state.follows:
+            differences = _approve_changes(replay, head, name, tables)
+        else:
+            differences = [(table, find_difference(overlay, table)) for table in tables]
         drafts = []
-        for table in (self._find_complete(head, written) for written in state.tables):
-            if difference := find_difference(overlay, table):
+        for table, difference in differences:
+            if difference:
                 drafts += self._write_difference(replay, table, difference)
-        return Resolution([*drafts, Draft(Step("drop", branch=name)), _create_branch(name, follows=False)])
+        return Resolution([*drafts, Draft(Step("drop", branch=name)), self._create_branch(name, follows=state.follows)])
+
+    def _create_branch(self, name: str, *, follows: bool) -> Draft:
+        is_recorded = self.features is None or not self.features.lacking(Feature.BRANCH_RECORDS)
+        return Draft(Step("create", branch=name, id=create_id(), follows=follows), is_recorded=is_recorded)
 
     def _find_conflict(self, head: Head, request: LogRequest, state: BranchState, written: Collection[str]) -> str:
-        if state.follows:
-            return "it follows master and cannot be applied; write its rows to master"
-        if state.master != head.master:
+        if not state.follows and state.master != head.master:
             return "master was changed since the branch was created; create a new branch, and write to it again"
         if request.expected not in ("", state.changed):
             return "it was changed since that version"
@@ -226,6 +239,12 @@ class Resolver:
                 difference = compare_rows(table, [wanted], [quote(table.name)])
                 resolution.drafts += self._write_difference(replay, table, difference)
         return resolution
+
+    def _hide_restored_rows(self, replay: Replay, head: Head, request: LogRequest, resolution: Resolution) -> None:
+        """Let the steps of a restore, which are applied, also hide the rows that following branches had deleted."""
+        for name in map(str.casefold, request.tables):
+            if load := draft_hiding(replay, head, self.copy.tables[name], request.lost_rows.get(name, {})):
+                resolution.drafts = [*(draft for draft in resolution.drafts if draft.step.table != name), load]
 
     def _write_difference(self, replay: Replay, table: TableSchema, difference: Difference) -> list[Draft]:
         """Return the steps that apply a difference to master."""
@@ -263,5 +282,23 @@ def merge_inserts(inserts: Sequence[CheckedRows]) -> list[CheckedRows]:
     return [CheckedRows(table, Insert(table, [*rows.values()]), {}) for table, rows in by_table.items()]
 
 
-def _create_branch(name: str, *, follows: bool) -> Draft:
-    return Draft(Step("create", branch=name, id=create_id(), follows=follows))
+def _approve_changes(
+    replay: Replay, head: Head, name: str, tables: Sequence[TableSchema]
+) -> list[tuple[TableSchema, Difference | None]]:
+    """Return the changes that master gets from a following branch, for each table.
+
+    Raises:
+        BranchConflictError: they conflict with later changes of master, or that is unknown.
+    """
+    state = head.branches[name]
+    overlay = replay.open_overlay(name)
+    written = [table for table in tables if table.name in overlay.written_tables]
+    if state.master != head.master:
+        if not state.is_recorded and (keyless := [table.name for table in tables if not table.key]):
+            raise BranchConflictError(
+                name,
+                f"release 0.8 has not recorded whether master still has the rows that it has deleted from table"
+                f" {keyless[0]!r}. Export its rows with a drillthrough, and write them to master or to a new branch",
+            )
+        check_conflicts(replay.cursor, overlay, written, has_log=True)
+    return [(table, find_changes(overlay, table)) for table in written]

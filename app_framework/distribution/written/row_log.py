@@ -1,16 +1,15 @@
 """The log in its store.
 
-Its keys are `head`, the numbers of entries, `NUMBER/ID/PIECE` for large payloads, `request/ID` for recent writes, and
-`receipt/SOURCE/ITEM/DIGEST`.
+Its keys are `head`, the numbers of entries, `NUMBER/ID/PIECE` for large payloads, `request/ID` for recent writes,
+`origin/ID` for the files of frozen branches, and those of `stored_receipts`.
 """
 
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from hashlib import sha256
-from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.commits.request_keys import RETAINED_S
@@ -19,6 +18,15 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
 from app_framework.distribution.written.records import FORMAT, Blob, Draft, Entry, Head, Snapshot, Step, create_id
+from app_framework.distribution.written.stored_receipts import (
+    RECEIPTS,
+    StoredReceipt,
+    find_source_hash,
+    hash_text,
+    name_item,
+    name_receipt,
+    name_source,
+)
 from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
@@ -27,8 +35,9 @@ if TYPE_CHECKING:
 PIECE_BYTES = 512 << 10
 INLINE_BYTES = 16 << 10
 RECEIPTS_MAX = 1_000_000
-"""The most receipts of one source that can be listed."""
+"""The most receipts that can be listed: those of one source, or all for a restore."""
 HEAD = "head"
+_ORIGINS = "origin/"
 _KEYS_AT_ONCE = 64
 _SOURCES_MAX = 64
 _REMOVED_MAX = 100_000
@@ -68,6 +77,7 @@ class Addition:
     receipt: Receipt | None = None
     measured: Mapping[str, int] = field(default_factory=dict)  # the sizes of some tables afterwards
     tables: Collection[str] = ()  # those of the commit with the receipt
+    branch: str = MASTER  # the same
 
 
 @dataclass(frozen=True)
@@ -115,6 +125,17 @@ class LogView:
         keys = (f"{_name_blob(blob)}{piece}" for piece in range(blob.pieces))
         return b"".join([b64decode((await self.read_values([key]))[0]) for key in keys])
 
+    async def check_receipt_count(self) -> None:
+        """Check that `read_receipts` can return all receipts."""
+        await self._list_receipt_keys(RECEIPTS)
+
+    async def read_receipts(self, prefix: str = RECEIPTS) -> dict[str, StoredReceipt]:
+        """Return the receipts whose keys have a prefix, also those that are no longer valid."""
+        while True:
+            keys = await self._list_receipt_keys(prefix)
+            with suppress(EntryGoneError):  # a commit has replaced one
+                return dict(zip(keys, map(StoredReceipt.read, await self.read_values(keys)), strict=True))
+
     async def read_values(self, keys: Sequence[str]) -> list[str]:
         """Return the values of keys that a head has named."""
         texts = []
@@ -123,6 +144,12 @@ class LogView:
             if None in texts[at:]:
                 raise EntryGoneError
         return texts
+
+    async def _list_receipt_keys(self, prefix: str) -> list[str]:
+        keys = await self.store.list_keys(self.name, prefix, RECEIPTS_MAX + 1)
+        if len(keys) > RECEIPTS_MAX:
+            raise UserError(f"This would read more than {RECEIPTS_MAX:,} receipts from the log. Use `replaces=True`.")
+        return keys
 
 
 @dataclass(frozen=True)
@@ -140,8 +167,8 @@ class RowLog(LogView):
             operations.append({"do": "put", "key": name_entry(entry.number), "value": write_json(entry).decode()})
             new = head.add(entry.id, addition.drafts, addition.measured)
         if addition.receipt is not None:
-            operations += await self._write_receipt(addition.receipt, new, addition.tables)
-            new = _add_sources(new, [addition.receipt])
+            operations += await self._write_receipt(addition.receipt, new, addition)
+            new = _add_sources(new, [hash_text(addition.receipt.source)])
         return await self._swap(head, new, operations)
 
     async def store_blob(self, number: int, data: bytes) -> Blob:
@@ -167,29 +194,35 @@ class RowLog(LogView):
         keys = [key for key in await self.store.list_keys(self.name, "0", _REMOVED_MAX) if key <= end]
         numbers = [key for key in keys if "/" not in key]
         pieces = [key for key in keys if "/" in key and f"{key.rpartition('/')[0]}/" not in used]
+        unused = [*numbers, *await self._list_unused_origins()]
         # The store responds with the removed values, so large ones go one by one.
-        groups = [numbers[at : at + _KEYS_AT_ONCE] for at in range(0, len(numbers), _KEYS_AT_ONCE)]
+        groups = [unused[at : at + _KEYS_AT_ONCE] for at in range(0, len(unused), _KEYS_AT_ONCE)]
         for group in (*groups, *([key] for key in pieces)):
             await self.store.change(self.name, [{"do": "remove", "key": key} for key in group])
 
+    async def settle_origin(self, id_: str, known: str) -> str | None:
+        """See `CommitLog.settle_origin`."""
+        key = _ORIGINS + id_
+        if known and await self.store.change(self.name, [{"do": "insert", "key": key, "value": known}]):
+            return known
+        (stored,) = await self.store.read(self.name, [key])
+        if stored is not None:
+            return str(stored)
+        head, _ = await self.read_head()
+        return "" if head and any(own.id == id_ and own.is_recorded for own in head.branches.values()) else None
+
     async def has_receipt(self, receipt: Receipt, head: Head) -> bool:
         """Return whether a commit had an equal receipt."""
-        (row,) = await self.store.read(self.name, [_name_receipt(receipt)])
-        return row is not None and _is_valid(row, head)
+        (row,) = await self.store.read(self.name, [name_receipt(receipt)])
+        return row is not None and StoredReceipt.read(row).is_valid(head)
 
     async def list_receipts(self, source: str) -> list[Receipt]:
         """Return the receipts of a source, oldest first."""
         head, _ = await self.read_head()
         if head is None or not may_have_receipts(head.sources, source):
             return []
-        keys = await self.store.list_keys(self.name, f"receipt/{_hash_text(source)}/", RECEIPTS_MAX + 1)
-        if len(keys) > RECEIPTS_MAX:
-            raise UserError(f"Source {source!r} has more than {RECEIPTS_MAX:,} receipts. Use `replaces=True`.")
-        try:
-            rows: list[Any] = await self.read_values(keys)
-        except EntryGoneError:  # a commit has replaced one
-            return await self.list_receipts(source)
-        return [Receipt(source, *row[2:]) for row in sorted(rows, key=itemgetter(0)) if _is_valid(row, head)]
+        stored = sorted((await self.read_receipts(name_source(source))).values(), key=lambda receipt: receipt.number)
+        return [receipt.with_source(source) for receipt in stored if receipt.is_valid(head)]
 
     async def copy_receipts(self, table: str, receipts: Sequence[Receipt]) -> None:
         """Add the receipts of the commits that a table had before it entered the log, oldest first."""
@@ -201,15 +234,40 @@ class RowLog(LogView):
                 if head is None or table not in head.tables or await self.has_receipt(receipts[-1], head):
                     return
                 numbered = enumerate(some, at - len(receipts))  # before the first entry
-                operations = [_put_receipt(receipt, number, head, [table]) for number, receipt in numbered]
-                is_copied = await self._swap(head, _add_sources(head, some), operations) is not None
+                operations = [
+                    _put_receipt(receipt, StoredReceipt.of(receipt, number, head, [table], is_of_master=None))
+                    for number, receipt in numbered
+                ]
+                new = _add_sources(head, [hash_text(receipt.source) for receipt in some])
+                is_copied = await self._swap(head, new, operations) is not None
 
-    async def _write_receipt(self, receipt: Receipt, head: Head, tables: Collection[str]) -> list[dict[str, Any]]:
-        key = _name_receipt(receipt)
-        prefix = f"{key.rpartition('/')[0]}/"
-        replaced = await self.store.list_keys(self.name, prefix, _KEYS_AT_ONCE) if receipt.replaces else []
+    async def exchange_receipts(
+        self, stored: Mapping[str, StoredReceipt], changes: Mapping[str, StoredReceipt | None]
+    ) -> bool:
+        """Replace or remove receipts by key, in several transactions. Each fails if one of its receipts has changed."""
+        head, _ = await self.read_head()
+        if head is None:
+            return False
+        new = _add_sources(head, [find_source_hash(key) for key, receipt in changes.items() if receipt])
+        if new.sources != head.sources and await self._swap(head, new) is None:
+            return False
+        operations = [_exchange_receipt(key, stored.get(key), changes[key]) for key in sorted(changes)]
+        starts = range(0, len(operations), _KEYS_AT_ONCE)
+        return all([await self.store.change(self.name, operations[at : at + _KEYS_AT_ONCE]) for at in starts])
+
+    async def _list_unused_origins(self) -> list[str]:
+        if not (keys := await self.store.list_keys(self.name, _ORIGINS, _REMOVED_MAX)):
+            return []
+        head, _ = await self.read_head()  # after the keys, so that it has the branches that were created meanwhile
+        used = {_ORIGINS + branch.id for branch in head.branches.values()} if head else {*keys}
+        return [key for key in keys if key not in used]
+
+    async def _write_receipt(self, receipt: Receipt, head: Head, addition: Addition) -> list[dict[str, Any]]:
+        key = name_receipt(receipt)
+        stored = StoredReceipt.of(receipt, head.number, head, addition.tables, is_of_master=addition.branch == MASTER)
+        replaced = await self.store.list_keys(self.name, name_item(key), _KEYS_AT_ONCE) if receipt.replaces else []
         removals = [{"do": "remove", "key": old} for old in replaced if old != key]
-        return [_put_receipt(receipt, head.number, head, tables), *removals]
+        return [_put_receipt(receipt, stored), *removals]
 
     async def _store_payloads(self, head: Head, drafts: Sequence[Draft]) -> Entry:
         """Return the next entry. Its blob has the payloads of all steps without one that is still safe from removal."""
@@ -248,7 +306,7 @@ def name_outcome(request: str) -> str:
 
 def may_have_receipts(sources: Collection[str], source: str) -> bool:
     """Return whether a log with some `sources` may have receipts of one. It does not list more than a few."""
-    return len(sources) >= _SOURCES_MAX or _hash_text(source) in sources
+    return len(sources) >= _SOURCES_MAX or hash_text(source) in sources
 
 
 def _read_entry(text: str) -> Entry:
@@ -263,29 +321,20 @@ def _store_outcome(request: str, outcome: Outcome) -> dict[str, Any]:
     return {**operation, "do": "insert", "value": [outcome.digest, outcome.rows]}
 
 
-def _add_sources(head: Head, receipts: Sequence[Receipt]) -> Head:
-    hashes = {*head.sources, *(_hash_text(receipt.source) for receipt in receipts)}
-    return replace(head, sources=(*sorted(hashes)[:_SOURCES_MAX],))
+def _add_sources(head: Head, hashes: Collection[str]) -> Head:
+    return replace(head, sources=(*sorted({*head.sources, *hashes})[:_SOURCES_MAX],))
 
 
-def _put_receipt(receipt: Receipt, number: int, head: Head, tables: Collection[str]) -> dict[str, Any]:
-    generations = {name: head.tables[name].generation for name in tables}
-    value = [number, generations, receipt.item, receipt.digest, receipt.size, receipt.changed_ns]
-    return {"do": "put", "key": _name_receipt(receipt), "value": value}
+def _put_receipt(receipt: Receipt, stored: StoredReceipt) -> dict[str, Any]:
+    return {"do": "put", "key": name_receipt(receipt), "value": stored.write()}
 
 
-def _is_valid(row: Any, head: Head) -> bool:
-    """Return whether the tables of a stored receipt still have the rows of its commit."""
-    return all(name in head.tables and head.tables[name].generation == own for name, own in row[1].items())
+def _exchange_receipt(key: str, old: StoredReceipt | None, new: StoredReceipt | None) -> dict[str, Any]:
+    expected = {"expected": old.write()} if old else {}
+    if new is None:
+        return {"do": "remove", "key": key, **expected}
+    return {"do": "cas" if old else "insert", "key": key, "value": new.write(), **expected}
 
 
 def _name_blob(blob: Blob) -> str:
     return f"{name_entry(blob.number)}/{blob.id}/"
-
-
-def _name_receipt(receipt: Receipt) -> str:
-    return "/".join(["receipt", *map(_hash_text, (receipt.source, receipt.item, receipt.digest))])
-
-
-def _hash_text(text: str) -> str:
-    return sha256(text.encode()).hexdigest()[:24]

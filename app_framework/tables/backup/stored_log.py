@@ -32,6 +32,15 @@ class StoredLog(LogReader):
     async def read(self, table: str, keys: Sequence[str]) -> list[Any]:
         return await asyncio.to_thread(self._read_values, keys)
 
+    @override
+    async def list_keys(self, table: str, prefix: str, limit: int) -> list[str]:
+        return await asyncio.to_thread(self._list_keys, prefix, limit)
+
+    def _list_keys(self, prefix: str, limit: int) -> list[str]:
+        query = "SELECT key FROM entries WHERE substr(key, 1, ?) = ? AND entry IS NOT NULL ORDER BY key LIMIT ?"
+        with closing(sqlite3.connect(self.path)) as connection:
+            return [key for (key,) in connection.execute(query, (len(prefix), prefix, limit))]
+
     def _read_values(self, keys: Sequence[str]) -> list[Any]:
         query = "SELECT entry FROM entries WHERE key = ? AND entry IS NOT NULL"
         with closing(sqlite3.connect(self.path)) as connection:

@@ -84,7 +84,7 @@ def test_heartbeats_have_what_the_previous_release_looks_for(tmp_path: Path) -> 
         heartbeat = Heartbeat.from_bytes(received[0].data, received[0].headers)
         assert heartbeat is not None
         assert heartbeat.error == "the disk is full"
-        features = ["documents"]
+        features = ["branch-records", "documents"]
         assert json.loads(received[0].headers[HEADER]) == {"version": __version__, "features": features, "others": {}}
 
     run(tmp_path, scenario)

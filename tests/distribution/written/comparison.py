@@ -4,7 +4,9 @@ from collections import Counter
 from random import Random
 
 import httpx
+from click.testing import CliRunner
 
+from app_framework.cli.program import program
 from app_framework.database import Condition, Database, Delete, Insert, Table
 from app_framework.errors import UserError
 from tests.distribution.written.committing import read_changes
@@ -16,7 +18,8 @@ COLUMNS = {"id": "bigint", "tag": "text", "amount": "int"}
 class Comparison:
     """Makes the same commits and changes of branches on a cluster and in one database. Branches p and q follow."""
 
-    def __init__(self, seed, nodes):
+    def __init__(self, seed, nodes, *, can_approve=True):
+        self._can_approve = can_approve  # False if release 0.8 may get the request, or has created the branch
         self.nodes = nodes
         self.seen = Counter()
         self._draw = Random(seed)
@@ -34,9 +37,7 @@ class Comparison:
             if name not in self.plain.branches:
                 self.create(node, name)
             elif dice < 0.07:
-                self._compare(
-                    "delete", self.plain.delete_branch(name).result, node, "DELETE", f"/database/branches/{name}"
-                )
+                self.delete(node, name)
             elif dice < 0.15:
                 self.fast_forward(node, name)
             elif dice < 0.3:
@@ -52,8 +53,11 @@ class Comparison:
         )
         assert made["logged"]
 
-    def commit(self, node, branch):
-        changes = [self._draw_change() for _ in range(self._draw.randint(1, 4))]
+    def delete(self, node, name):
+        self._compare("delete", self.plain.delete_branch(name).result, node, "DELETE", f"/database/branches/{name}")
+
+    def commit(self, node, branch, changes=()):
+        changes = changes or [self._draw_change() for _ in range(self._draw.randint(1, 4))]
         body = {"changes": changes, "branch": branch, "receipt": f"commit {self.seen.total()}"}
         rows = [*self.plain.commit(read_changes(self.plain, changes), branch=branch).rows]
         made = self._send(node, "POST", "/commit", body).json()
@@ -77,7 +81,29 @@ class Comparison:
 
     def fast_forward(self, node, name):
         path = f"/database/branches/{name}/fast-forward"
-        self._compare("fast-forward", lambda: self._forward_by_values(name), node, "POST", path, {})
+        if not self.plain.branches[name].follows:
+            self._compare("fast-forward", lambda: self._forward_by_values(name), node, "POST", path, {})
+        elif self._can_approve:
+            self._compare("approval", lambda: self.plain.fast_forward(name).result(), node, "POST", path, {})
+
+    def undo_imports(self, node, folder):
+        """Undo commits that only the cluster gets with a restore. Then repeat the last one, which must count."""
+
+        def run(*arguments):
+            result = CliRunner().invoke(program, [*arguments, "--url", node.url])
+            assert result.exit_code == 0, result.output
+
+        self.commit(node, "master", [{"table": table, "rows": [{"id": 0, "amount": 1}]} for table in TABLES])
+        run("backup", "--to", str(folder))
+        for day in range(3):
+            changes = [self._draw_change(), self._draw_change(), {"table": "plans", "rows": [{"id": 1, "amount": 9}]}]
+            body = {"changes": changes, "receipt": f"import {self.seen.total()} {day}"}
+            self._send(node, "POST", "/commit", body).raise_for_status()
+        run("restore", str(folder), "--replace")
+        self.check()
+        rows = [*self.plain.commit(read_changes(self.plain, changes)).rows]
+        assert self._send(node, "POST", "/commit", body).json() == {"rows": rows, "repeated": False}
+        self.seen["restore"] += 1
 
     def replace_master(self, rows):
         """Give the plain database some rows by table, as a restore does."""
@@ -122,10 +148,14 @@ class Comparison:
 
     def _compare(self, kind, change_plain, node, method, path, body=None):
         response = self._send(node, method, path, body)
+        refusal = ""
         try:
             change_plain()
-        except UserError:
+        except UserError as error:
+            refusal = str(error)
+        if refusal:
             assert response.status_code == 409, (kind, response.text)
+            assert kind != "approval" or response.json()["detail"] == refusal
             self.seen[f"refused {kind}"] += 1
         else:
             assert response.is_success, (kind, response.text)
@@ -135,7 +165,7 @@ class Comparison:
     def _forward_by_values(self, name):
         """Unlike one database, a log knows no identity of equal rows, so it applies the difference by values."""
         branch = self.plain.branches[name]
-        if branch.follows or branch.base != self.plain.version:
+        if branch.base != self.plain.version:
             self.plain.fast_forward(name).result()
         self.replace_master({table: self.read_rows(table, name) for table in TABLES})
         self.plain.delete_branch(name).result()

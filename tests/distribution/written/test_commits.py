@@ -262,7 +262,7 @@ def test_a_node_that_cannot_serve_a_table_says_so_in_its_health(tmp_path):
     settings["database"]["tables"]["plans"]["key"] = ["id", "tag"]
     settings["distribution"]["join-timeout"] = "100ms"
     with run_node(tmp_path, settings) as (_, http):
-        wait_until(lambda: "its log has the key (id)" in http.get("/actuator/health").text)
+        wait_until(lambda: "'plans' cannot be read: its log has the key (id)" in http.get("/actuator/health").text)
         assert http.get("/actuator/health").json()["components"]["distribution"]["status"] == "DOWN"
 
 

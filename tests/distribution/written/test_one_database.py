@@ -74,9 +74,40 @@ def test_commits_and_scenarios_survive_a_kill_an_empty_disk_and_an_old_one():
         assert min(comparison.seen[kind] for kind in ("commit", "create", "fast-forward", "result")) > 0
 
 
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=pytest.mark.soak if seed else pytest.mark.slow) for seed in range(12)]
+)
+def test_approvals_and_restores_agree_on_a_node_that_loads_its_scenarios_from_snapshots(seed, tmp_path):
+    settings = configure("a")
+    del settings["database"]["path"]
+    save(tmp_path, settings)
+    with (
+        DistributionTestHelper(seed=seed) as helper,
+        closing(Comparison(seed, helper.cluster(app, nodes=1))) as comparison,
+    ):
+        (node,) = comparison.nodes
+        comparison.commit(node, "master")
+        for lap in range(6 if seed else 3):
+            for name in "pq":
+                if name not in comparison.plain.branches:
+                    comparison.create(node, name)
+            for branch in ("master", "p", "q", "p", "master")[: 4 + lap % 2]:
+                comparison.commit(node, branch)
+            if lap % 3 == 1:
+                comparison.undo_imports(node, tmp_path / "backups")
+            helper.stop(node)
+            helper.start(node)
+            check_soon(helper, comparison)
+            for name in "pq":
+                comparison.fast_forward(node, name)
+            comparison.check()
+            comparison.delete(node, "pq"[lap % 2])
+        assert min(comparison.seen[kind] for kind in ("approval", "refused approval", "restore")) > 0
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(12))
-def test_commits_and_scenarios_survive_all_faults(seed):
+def test_commits_and_scenarios_survive_all_faults(seed, tmp_path):
     with DistributionTestHelper(seed=seed) as helper, closing(Comparison(seed, helper.cluster(app))) as comparison:
         lose_nodes(helper, comparison, 16)
         for at, node in enumerate(comparison.nodes):
@@ -90,6 +121,9 @@ def test_commits_and_scenarios_survive_all_faults(seed):
             helper.start(node)
             check_soon(helper, comparison)
         helper.until(lambda: comparison.nodes[0].client.get("/api/cluster").json()["health"] == "healthy")
+        comparison.undo_imports(comparison.nodes[1], tmp_path / "backups")
+        comparison.work(12)
+        comparison.check()
 
 
 @pytest.mark.acceptance

@@ -83,6 +83,22 @@ def test_a_write_to_a_scenario_that_would_stay_on_one_node_is_refused(distributi
     assert "'events', which has no log" in a.client.post("/database/branches/visits/fast-forward", json={}).text
 
 
+def test_a_following_scenario_is_approved_beside_a_table_that_no_log_could_freeze(start):
+    def approve(name, **body):
+        return c.client.post(f"/database/branches/{name}/fast-forward", json=body)
+
+    a, b, c = nodes = start(has_file=False)
+    create(a, "offer", follow=True)
+    reviewed = send(b.client, [{"id": 1, "amount": 1}], params={"branch": "offer"}).json()["versions"]["c"]
+    write(a.client, [{"id": 2, "amount": 20}])
+    assert approve("offer", version=reviewed).json()["follow"]
+    assert approve("offer", version=reviewed).status_code == 409
+    write(b.client, [{"id": 2, "amount": 300}], params={"branch": "offer"})
+    write(a.client, [{"id": 1, "amount": 4000}, {"id": 2, "amount": 0}])
+    assert "with (id) = (2)." in approve("offer").json()["detail"]
+    assert [read_total(node.client, branch="offer") for node in nodes] == [4300] * 3
+
+
 def test_a_node_without_a_scenario_that_is_not_logged_forwards_or_marks(start, distribution):
     a, b, c = start(has_file=False)
     write(a.client, [{"id": 1, "amount": 1}])
