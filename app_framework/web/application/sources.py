@@ -19,7 +19,7 @@ from app_framework.web.application.parts import find_nested, is_application, lay
 if TYPE_CHECKING:
     from app_framework.boot import ApplicationContext
     from app_framework.boot.run_options import RunOptions
-    from app_framework.web.application.inclusions.selection import Selection
+    from app_framework.web.application.scanning.selection import Selection
 
 T = TypeVar("T")
 
@@ -120,7 +120,7 @@ def _select_found(candidates: Sequence[object], of_beans: Iterable[object], opti
     found = [target for target in candidates if id(target) not in chosen_ids]
     if not found and not any(isinstance(source, Scan) for source in options.sources):
         return None
-    from app_framework.web.application.inclusions.selection import Selection
+    from app_framework.web.application.scanning.selection import Selection
 
     chosen = [target for target in candidates if id(target) in chosen_ids]
     return Selection(found, chosen, options.sources, options._home)

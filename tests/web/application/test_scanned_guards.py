@@ -245,6 +245,10 @@ UNRUN = {
     "getter": "def find(): return api\ndef create():\n    find().add_middleware(Login)",
     "method": "class Server:\n    def __init__(self): self.inner = api\n    def start(self): self.inner.setup()",
     "script": "def secure(): api.add_middleware(Login)\nif __name__ == '__main__': secure()",
+    "name of another method": "class Server:\n    def run(self): api.add_middleware(Login)\n"
+    "class Job:\n    def run(self): ...\nJob().run()",
+    "factory under a condition": "def create():\n    api.add_middleware(Login)\n    return api\nif ON: create()",
+    "computed module": "def create(name): importlib.import_module(name).api.add_middleware(Login)",
     "module": "from shop import web\ndef create(): web.api.user_middleware.append(Login)",
 }
 
@@ -263,6 +267,7 @@ def test_code_that_has_not_run_may_use_a_scanned_application_only_in_harmless_wa
         "def secure(): api.add_middleware(GZipMiddleware)\ndef set_up(): secure()\nset_up()",
         "class Server:\n    def __init__(self): api.add_middleware(GZipMiddleware)\nServer()",
         "def trim(any_app): any_app.user_middleware.clear()\n@bean\ndef meter() -> int: return trim(api) or 1",
+        "class Server:\n    def set_up(self): api.add_middleware(GZipMiddleware)\nServer().set_up()",
         "def find(): return api.state.pool",
         "if __name__ == '__main__':\n    import uvicorn\n    uvicorn.run(api)",
     ],
@@ -305,6 +310,12 @@ def test_another_application_that_does_not_exist_yet_stops_the_start(project: Pr
     failure = refuse(project)
     assert "shop.web.api, but code that has not run creates another one" in failure
     assert f"{list(modules)[-1]}.py:" in failure
+
+
+def test_a_second_call_of_the_factory_that_has_not_run_stops_the_start(project: Project) -> None:
+    web = "def make(options): return FastAPI(**options)\napi = make({})\ndef create(): return make(GUARDED)"
+    write(project, SCANNED, web=web)
+    assert "shop.web.create() (shop/web.py:5)" in refuse(project)
 
 
 def test_excluding_the_other_factory_decides(project: Project) -> None:

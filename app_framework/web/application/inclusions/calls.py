@@ -148,6 +148,7 @@ class Calls:
         self.graph = CallGraph(variables)
         self._variables = variables
         self._by_name: dict[str, frozenset[Existing]] = {}
+        self._creating_calls: set[ast.Call] = set()
         self._application_classes = {"FastAPI", "Starlette"}
         variables.words.update(self._application_classes)
 
@@ -170,7 +171,8 @@ class Calls:
 
     def record_doubt(self, values: Values, place: Place) -> None:
         """Record a use that is not known to be harmless, for the applications among some values."""
-        for target in self._list_tracked(values):
+        names = [value.attribute for value in values if isinstance(value, Computed) and value.attribute]
+        for target in self._list_tracked(values.union(*map(self._find_by_name, names))):
             if is_application(target.target):
                 self.uses.setdefault(target, []).append(Use(Effect.GUARDS, place))
                 self.graph.follow_callers(place.code)
@@ -211,8 +213,7 @@ class Calls:
         if any(map(_FACTORY.fullmatch, names)):
             result |= {Created(call.node)}
         if not names.isdisjoint(self._application_classes):
-            self.creations[call.place] = None
-            self.graph.follow_callers(call.place.code)
+            self._record_creation(call)
         if any(isinstance(callee, Computed) for callee in call.callees) and call.name not in _READERS:
             result |= {Computed()}
         if Unfollowed() in call.callees and self._receives_known(call):
@@ -227,7 +228,6 @@ class Calls:
         definitions = self._find_definitions(call)
         if not definitions:
             return NOTHING
-        self.graph.add_calls(call.place.code, frozenset(definitions))
         select = self._variables.select_followed
         followed = replace(
             call,
@@ -320,7 +320,15 @@ class Calls:
             found += self._variables.list_definitions(call.name)
         return list(dict.fromkeys(found))
 
+    def _record_creation(self, call: Call) -> None:
+        self.creations[call.place] = None
+        self._creating_calls.add(call.node)
+        self.graph.follow_callers(call.place.code)
+
     def _apply_definition(self, call: Call, definition: Scope) -> Values:
+        # A function that returns an existing application may be the server's factory, whether or not a branch calls it.
+        if not call.place.is_conditional or call.arguments or not self._variables.is_relevant(definition):
+            self.graph.add_calls(call.place.code, frozenset([definition]))
         if not isinstance(definition.node, ast.ClassDef):
             if not call.arguments <= {Argument()} or not self._variables.tracked.isdisjoint(call.receivers):
                 self._bind(call, definition)
@@ -329,10 +337,12 @@ class Calls:
             result = self._variables.read_result(definition)
             if definition.has_decorator("cache", "lru_cache", "cached"):
                 return result | {replace(value, is_returned=True) for value in result if isinstance(value, Created)}
+            if any(isinstance(value, Created) and value.call in self._creating_calls for value in result):
+                self._record_creation(call)
             return frozenset(replace(v, is_returned=True) if isinstance(v, Created) else v for v in result)
         ancestors = self._variables.list_ancestors(definition)
         constructors = self._variables.list_methods(ancestors, "__init__")
-        self.graph.add_calls(call.place.code, frozenset(constructors))
+        self.graph.add_calls(call.place.code, ancestors.union(constructors))
         if not call.arguments:
             return NOTHING
         existing = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 from collections import defaultdict
 
 from app_framework.web.application.inclusions.values import Scope, Values
@@ -12,6 +13,7 @@ HARMLESS_ASSIGNMENTS = frozenset(
 )
 HARMLESS_ATTRIBUTES = HARMLESS_ASSIGNMENTS | {
     *("state", "router", "routes", "path", "methods", "url_path_for", "openapi_url", "openapi_version", "openapi_tags"),
+    *("servers", "contact", "license_info", "terms_of_service", "docs_url", "redoc_url", "root_path", "debug"),
     *("get", "post", "put", "patch", "delete", "head", "options", "websocket", "api_route", "add_api_route"),
     *("include_router", "mount", "exception_handler", "add_exception_handler"),
 }
@@ -46,10 +48,16 @@ class CallGraph:
 
     def list_running(self) -> set[Scope]:
         """Return the modules that have been imported, and the functions that they call or give to the node."""
-        waiting = [code for code in self._variables.list_modules() if code.file.module is not None]
-        running = set(waiting)
-        while waiting:
-            further = self._callees[waiting.pop()] - running
+        running = {code for code in self._variables.list_modules() if code.file.module is not None}
+        while further := {
+            callee for code in running for callee in self._callees[code] - running if _can_run(callee, running)
+        }:
             running |= further
-            waiting += further
         return running
+
+
+def _can_run(callee: Scope, running: set[Scope]) -> bool:
+    """Return False for a method whose class has no instance. Methods are found by their names, which others share."""
+    owner = callee.parent
+    is_method = owner is not None and isinstance(owner.node, ast.ClassDef)
+    return not is_method or owner in running or callee.has_decorator("classmethod", "staticmethod", "bean")

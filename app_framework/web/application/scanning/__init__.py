@@ -1,1 +1,1 @@
-"""Checks that a scan bypasses no guard or switch of the author, and names what it adds."""
+"""Selects what a scan serves, refuses what may bypass a guard or a switch, and names the other additions."""
