@@ -25,6 +25,7 @@ from app_framework._internal.concurrency.deadline import (
 )
 from app_framework._internal.concurrency.uninterrupted import in_thread
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection
+from app_framework.sql.dialects.asyncpg_cancellation import cancel_and_terminate
 from app_framework.sql.errors import DEADLINE_PASSED, DeadlinePassedError, TransactionError
 
 _logger = getLogger(__name__)
@@ -141,7 +142,7 @@ def cut_connection(connection: PoolProxiedConnection, reason: str) -> Coroutine[
     if isinstance(sqlite := getattr(driver, "_connection", driver), CuttableConnection):  # aiosqlite wraps one
         return _end_with(partial(in_thread, sqlite.cut, copy_context(), "cut"))
     if hasattr(driver, "terminate"):  # asyncpg
-        return _end_with(partial(_cancel_and_terminate, driver))
+        return _end_with(partial(cancel_and_terminate, driver, CANCEL_S))
     try:
         channel = socket.socket(fileno=socket.dup(driver.fileno()))  # now, before its number can be reused
     except Exception:  # it is closed, or the driver does not show its socket
@@ -179,23 +180,6 @@ async def _end_with(end: Callable[[], Coroutine[Any, Any, None]] | None) -> None
             await end()
     except Exception as error:  # such as a server that is unavailable
         _logger.warning("a statement could not be cancelled, so its locks may last until it ends: %s", error)
-
-
-async def _cancel_and_terminate(driver: Any) -> None:
-    """Cancel the statement of asyncpg, and wait until the server has closed the connection of the cancel request.
-
-    PgBouncer 1.18 crashes if the client closes that connection first. The public `close` does so as soon as the failed
-    statement closes the main connection too, because it sends the request from a task that belongs to the driver.
-    """
-    if driver.is_closed():
-        return
-    is_sent = asyncio.get_running_loop().create_future()
-    try:
-        async with asyncio.timeout(CANCEL_S):
-            await driver._cancel(is_sent)
-        await is_sent
-    finally:
-        driver.terminate()
 
 
 async def _cancel_and_disconnect(driver: Any, channel: socket.socket) -> None:

@@ -12,6 +12,7 @@ from sqlalchemy import Connection, Engine, NullPool, QueuePool, event
 from sqlalchemy.pool import PoolProxiedConnection
 
 from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE
+from app_framework.sql.dialects.asyncpg_cancellation import connect_shielded
 from app_framework.sql.interruption import (
     connect_within_deadline,
     guard_commits,
@@ -37,7 +38,10 @@ def guard_own_engines() -> None:
             return connect(engine)
         # Other drivers cannot be interrupted safely from outside, and closing may lose a database in memory.
         can_cut = engine.dialect.name == "postgresql" and (not engine.dialect.is_async or deadline.is_on_own_loop())
-        return connect_within_deadline(partial(connect, engine), can_cut=can_cut)
+        take = partial(connect, engine)
+        if engine.dialect.driver == "asyncpg":
+            take = partial(connect_shielded, take)
+        return connect_within_deadline(take, can_cut=can_cut)
 
     Engine.raw_connection = raw_connection  # type: ignore[method-assign, assignment]  # no event comes before the pool
     event.listen(Engine, "commit", _before_commit)

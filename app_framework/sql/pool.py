@@ -6,6 +6,7 @@ import asyncio
 import concurrent.futures
 import time
 from contextlib import nullcontext
+from functools import partial
 from logging import getLogger
 from typing import Any
 
@@ -13,9 +14,10 @@ from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, PoolProx
 from sqlalchemy.util import await_only
 from typing_extensions import override
 
-from app_framework.sql.admission import Admission
+from app_framework.sql.admission import Admission, Ticket
 from app_framework.sql.borrowers import BORROWER, Borrower
 from app_framework.sql.connection_guard import GUARD
+from app_framework.sql.dialects.asyncpg_cancellation import connect_shielded
 from app_framework.sql.errors import NoFreeConnectionError, PoolDeadlockError, UnreachableDatabaseError
 from app_framework.sql.interruption import connect_within_deadline, refuse_after_deadline
 from app_framework.sql.waiting import spare_thread
@@ -53,6 +55,15 @@ class ReservePool(QueuePool):
         try:
             if ticket.decision is not None:
                 self._wait_for(ticket.decision)
+        except BaseException:
+            self._admission.release(ticket)
+            raise
+        if getattr(self._dialect, "driver", None) == "asyncpg":
+            return connect_shielded(partial(self._check_out, ticket))
+        return self._check_out(ticket)
+
+    def _check_out(self, ticket: Ticket) -> PoolProxiedConnection:
+        try:
             connection = super().connect()
         except BaseException as error:
             self._admission.release(ticket)

@@ -282,3 +282,25 @@ def test_a_timeout_over_asyncpg_lets_the_server_close_the_cancel_request(
     gc.collect()
     assert closed_first_by == ["server"]
     assert "never retrieved" not in caplog.text
+
+
+def test_a_timeout_lets_asyncpg_finish_connecting_and_returns_the_connection(postgres_address: str) -> None:
+    router = APIRouter()
+    may_connect = asyncio.Event()
+
+    @router.post("/")
+    async def handle(session: Autowired[AsyncSession]) -> None:
+        await session.execute(READ)
+
+    async def let_connect() -> None:
+        may_connect.set()
+
+    address = postgres_address.replace("+psycopg", "+asyncpg")
+    with serve(address, router, **{"server.request-timeout": "500ms"}) as (node, client):
+        engine = node[AsyncEngine].sync_engine
+        pool: Any = engine.pool
+        event.listen(engine, "connect", lambda connection, _: connection.run_async(lambda _: may_connect.wait()))
+        client.get("/missing")
+        assert client.post("/").status_code == 504
+        node.call(let_connect())
+        asyncio.run(until(lambda: (pool.checkedin(), pool.checkedout()) == (1, 0), timeout_s=10))
