@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from sqlalchemy import Engine, NullPool, QueuePool, StaticPool, create_engine, text
+from sqlalchemy import Engine, NullPool, QueuePool, StaticPool, create_engine, event, text
 from sqlalchemy.orm import Session
 
 from app_framework import after_commit
@@ -142,6 +142,36 @@ def test_a_block_that_was_open_at_the_deadline_fails_with_the_timeout(shop: Shop
         (transactional(go_on) if goes_on_with == "the end of a part" else go_on)()
     shop.pay("maker")
     assert shop.count() == 1
+
+
+@pytest.mark.parametrize("step", ["statement", "commit"])
+def test_a_connection_that_was_cut_refuses_everything(shop: Shop, step: str) -> None:
+    with shop.database.engine.connect() as connection:
+        connection.execute(PAY)
+        shop.expire()
+        with raises_timeout():
+            connection.execute(PAY) if step == "statement" else connection.commit()
+    assert shop.count() == 0
+
+
+def test_a_connection_that_arrives_after_the_deadline_is_given_back(shop: Shop) -> None:
+    event.listen(shop.database.engine, "checkout", lambda *_: shop.expire())
+    with raises_timeout():
+        shop.pay("maker")
+    assert shop.database.engine.pool.status().endswith("Checked out connections: 0")
+
+
+def test_the_failed_transaction_stays_closed_for_code_that_has_received_the_timeout(shop: Shop) -> None:
+    def go_on() -> None:
+        shop.expire()
+        with raises_timeout():
+            shop.write()
+        with pytest.raises(TransactionError, match="new=True"):
+            shop.pay("block")
+
+    with raises_timeout():
+        transactional(go_on)()
+    assert shop.count() == 0
 
 
 def test_a_call_after_a_commit_in_time_may_write_after_the_deadline(shop: Shop) -> None:
