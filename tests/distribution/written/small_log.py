@@ -63,7 +63,7 @@ class SmallNode:
         copy = LocalCopy(database)
         alone = SimpleNamespace(node="a", list_statuses=lambda _: {})
         self.follower = LogFollower(copy, RowLog(store), alone, lambda: None)
-        resolver = Resolver(copy, WriteGuard(CubeRules()), 1 << 20, dict, tuple)
+        resolver = Resolver(copy, WriteGuard(CubeRules()), 1 << 20, dict, tuple, None)
         compactor = LogCompactor(self.follower)
         self.appender = Appender(self.follower, resolver, compactor, self.follower.follow, self._update_copies)
 
