@@ -44,7 +44,8 @@ class BranchOrigins:
         branches = dict(record.branches)
         for name, own in record.branches.items():
             if own.id and own.id not in self._checked and (bases := self._digests.describe_base(name)):
-                branches[name] = replace(own, foreign=await self._find_foreign(log, own, earlier.get(own.id), bases))
+                foreign = await self._find_foreign(log, own, earlier.get(own.id), bases)
+                branches[name] = replace(own, foreign=foreign, is_rebuilt=own.is_rebuilt or bool(foreign))
         return replace(record, branches=branches)
 
     async def _find_foreign(

@@ -248,7 +248,8 @@ class LogFollower:
                 # After a restore of the log, a deleted branch returns although no table has changed.
                 differing = branch.tables if branch.follows or branch.master == head.master else followed
                 changed |= {name: head.tables[name] for name in differing if name in followed}
-        if not self.is_near_head or (entries is None and self.copy.tables and position):
+        has_skipped = entries is None and (position or head.number > 1)  # as after the restore of a log
+        if not self.is_near_head or (has_skipped and self.copy.tables):
             self.late_branches |= {step.id for step, _ in steps if step.action == "create"}
         self.late_branches &= {branch.id for branch in head.branches.values()}
         return Update(reached, changed, steps, await self._read_tables(head, changed.keys() - replayed))

@@ -3,9 +3,12 @@
 from dataclasses import replace
 
 import pytest
+from click.testing import CliRunner
 
+from app_framework.cli.program import program
 from app_framework.distribution.shared.origins import list_foreign, recall_origin
 from app_framework.distribution.shared.records import BranchRecord, NodeRecord, list_lost_tables
+from app_framework.testing import DistributionTestHelper
 from tests.distribution.written.committing import app
 from tests.distribution.written.planning import configure, read_total, save, write
 
@@ -60,3 +63,29 @@ def test_the_marks_outlast_the_restart_of_the_last_node_and_end_with_the_origina
     assert "outdated on a, b, c" in a.client.get("/api/cluster").text
     rates.write_text("id,tag,amount\n1,x,1\n")
     assert restart(a)[0] == 1
+
+
+@pytest.mark.slow
+def test_a_backup_has_the_origin_for_a_new_cluster_with_other_files(tmp_path, monkeypatch):
+    def run(node, *arguments):
+        result = CliRunner().invoke(program, [*arguments, "--url", node.url])
+        assert result.exit_code == 0, result.output
+
+    monkeypatch.chdir(tmp_path)
+    rates = tmp_path / "rates.csv"
+    settings = configure("a", ["plans", "rates"])
+    settings["database"]["tables"]["rates"]["source"] = {"csv": "rates.csv"}
+    del settings["database"]["path"]
+    save(tmp_path, settings)
+    rates.write_text("id,tag,amount\n1,x,1\n")
+    with DistributionTestHelper(seed=1) as helper:
+        (node,) = helper.cluster(app, nodes=1)
+        node.client.post("/cubes/rates/branches", json={"name": "close"}).raise_for_status()
+        helper.advance("2s")
+        run(node, "backup", "--to", "backups")
+    rates.write_text("id,tag,amount\n1,x,20\n")
+    with DistributionTestHelper(seed=2) as helper:
+        (node,) = helper.cluster(app, nodes=1)
+        run(node, "restore", "backups", "--database", "_rows--all")
+        helper.advance("5s")
+        assert read_total(node.client, "rates", branch="close") == (20, "lost")
