@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures.thread
 import os
-import signal
 import sys
 import threading
 import time
@@ -18,6 +17,7 @@ from typing import Any
 
 from app_framework._internal.system import ownership
 from app_framework._internal.system.program_exit import LOOK_AGAIN_S, PROGRAM_EXIT, exit_now, flush_output, list_busy
+from app_framework._internal.system.signals import handle_interruptions, interrupt_main_thread
 
 _logger = getLogger("app_framework.application")
 
@@ -73,12 +73,11 @@ class ProcessEnd:
             return
         loop = asyncio.get_running_loop()
 
-        def interrupt(number: int, frame: FrameType | None) -> None:
+        def interrupt() -> None:
             if self.is_given_up and loop.is_running():
                 raise _StopGivenUp
 
-        if sys.platform != "win32":
-            self._handlers.callback(signal.signal, signal.SIGURG, signal.signal(signal.SIGURG, interrupt))
+        self._handlers.enter_context(handle_interruptions(interrupt))
         self._limit = threading.Thread(target=self._give_up, args=(seconds, code, loop), daemon=True)
         self._limit.start()
 
@@ -148,8 +147,7 @@ class ProcessEnd:
         for _ in range(round(INTERRUPTION_S / LOOK_AGAIN_S)):
             if self._is_over.wait(LOOK_AGAIN_S):
                 return
-            if sys.platform != "win32":
-                signal.pthread_kill(main, signal.SIGURG)
+            interrupt_main_thread()
         os._exit(code or 1)  # the caller never gets to say how it has fared, so this must not look like a success
 
     def _list_threads(self) -> list[threading.Thread]:

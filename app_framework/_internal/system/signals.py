@@ -69,5 +69,20 @@ def cancel_interruption() -> None:
         signal.setitimer(signal.ITIMER_REAL, 0)
 
 
+@contextmanager
+def handle_interruptions(interrupt: Callable[[], object]) -> Iterator[None]:
+    """Call a function amid the code of the main thread, also a blocking call, at each `interrupt_main_thread`."""
+    with ExitStack() as stack:
+        if sys.platform != "win32":  # this signal is ignored by default, so a late one does no harm
+            stack.callback(signal.signal, signal.SIGURG, signal.signal(signal.SIGURG, lambda *_: interrupt()))
+        yield
+
+
+def interrupt_main_thread() -> None:
+    """Let the main thread call the function of `handle_interruptions`. Nothing happens on Windows."""
+    if sys.platform != "win32" and (main := threading.main_thread().ident) is not None:
+        signal.pthread_kill(main, signal.SIGURG)
+
+
 def _has_timer() -> bool:
     return hasattr(signal, "setitimer") and threading.current_thread() is threading.main_thread()
