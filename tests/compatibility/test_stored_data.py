@@ -6,14 +6,13 @@ import contextlib
 import fcntl
 import hashlib
 import json
-import lzma
 import os
 import shutil
 import sqlite3
 import subprocess
 import tarfile
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -31,15 +30,41 @@ STORED = sorted(
 )
 RELEASES = sample(1, [path.parent for path in STORED])
 """The newest release is the first: each one offers more than the one before."""
-WITH_INVENTORY = [path.parent for path in STORED if b"state/inventory.json" in lzma.decompress(path.read_bytes())]
-"""The releases since 0.6, which also remember the former types of columns."""
-WITH_LOGS = [path.parent for path in STORED if b"one/opened/saved" in lzma.decompress(path.read_bytes())]
-"""The releases since 0.7, which also store the logs of written tables and the models of opened data."""
 
-START_DEADLINE_S = 120.0
+
+def list_files(archive: Path) -> set[str]:
+    """Return the paths in an archive."""
+    with tarfile.open(archive) as files:
+        return set(files.getnames())
+
+
+FILES_BY_RELEASE = {path.parent: list_files(path) for path in STORED}
+WITH_INVENTORY = [release for release, files in FILES_BY_RELEASE.items() if "one/state/inventory.json" in files]
+"""The releases since 0.6, which also remember the former types of columns."""
+WITH_LOGS = [release for release, files in FILES_BY_RELEASE.items() if "one/opened/saved" in files]
+"""The releases since 0.7, which also store the logs of written tables and the models of opened data."""
+WITH_RENAMES = [release for release, files in FILES_BY_RELEASE.items() if "one/edits" in files]
+"""The releases since 0.8, which also store renames, digests of loaded files, and one log with all scenarios."""
+
+NODES = ("node-a", "node-b", "node-c")
+LONG_TIMEOUTS = (
+    "--app.lifecycle.start-timeout=5m",
+    "--cluster.timings.heartbeat=2s",
+    "--cluster.timings.suspect=15s",
+    "--cluster.timings.inactive=20s",
+    "--cluster.timings.lease=30s",
+    "--cluster.timings.command=20s",
+    "--distribution.limits.heartbeat=2s",
+    "--distribution.limits.suspect=15s",
+    "--nats.start-timeout=2m",
+    "--nats.connect-timeout=1m",
+)
+"""On a busy machine, a node that is loading a snapshot must not be taken for dead."""
+START_DEADLINE_S = 300.0
 """Three nodes start at once, and other suites may run beside them."""
-ADMIN = {"Authorization": "Bearer token-of-the-released-test-cluster"}
+TOKEN = "token-of-the-released-test-cluster"
 """The token of the stored clusters that have users. The others do not look at it."""
+ADMIN = {"Authorization": f"Bearer {TOKEN}"}
 
 
 @pytest.fixture(params=RELEASES, ids=[path.parent.name for path in STORED])
@@ -63,7 +88,9 @@ def test_the_folder_of_one_node_opens(release: Path, tmp_path: Path) -> None:
             restore_backup(folder, urls["one"])
         if (folder / "backups" / "sql-db-own").exists():
             check_tasks(folder, urls["one"])
+            check_incremental_backup(folder, urls["one"])
             restore_files(folder)
+            check_copy_follows_source(folder, urls["one"])
 
 
 @pytest.mark.processes
@@ -80,26 +107,58 @@ def test_the_inventory_keeps_a_node_from_beginning_empty(release: Path, tmp_path
 @pytest.mark.parametrize("release", WITH_INVENTORY, indirect=True, ids=lambda path: path.name)
 def test_a_column_returns_to_the_type_from_which_it_was_widened(release: Path, tmp_path: Path) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path)
-    before, after = configuration(folder).split("amount: int}")
-    (folder / "application.yml").write_text(f"{before}amount: smallint}}{after}", encoding="utf-8")
+    edit_configuration(folder, {"amount: int}": "amount: smallint}"})
     with started({"one": folder}, "run") as urls:
-        query = {"method": "POST", "path": "/cubes/counts/query", "body": {"measures": ["n", "total"]}}
-        assert is_answered({**query, "status": 200, "answer": {"rows": [[2, 11]]}}, urls["one"]), log(folder)
+        assert is_answered(expect_totals("counts", 2, 11), urls["one"]), log(folder)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", WITH_RENAMES, indirect=True, ids=lambda path: path.name)
+def test_renamed_tables_keep_their_rows_and_can_get_their_names_back(release: Path, tmp_path: Path) -> None:
+    """The last start of the release has died after a rename, so the first start here has to undo that."""
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
+    # The stored digests must recognise the same rows in another order. A reload would drop the written rows.
+    write_amounts(folder / "stock.csv", [(3, 30), (2, 20), (1, 10)], newline="\r\n")
+    write_amounts(folder / "large.csv", [(number, 1) for number in reversed(range(170_000))])
+    with started({"": folder}, "run") as urls:
+        assert wrong_answers(folder, urls) == []
+
+        # Monday's file was fed under the table's former name, so only Tuesday's adds a row.
+        for name, amounts in {"monday.csv": [(1, 10), (2, 20)], "tuesday.csv": [(3, 1)]}.items():
+            write_amounts(folder / name, amounts)
+            (folder / name).rename(folder / "incoming" / name)
+        until(lambda: not any(folder.glob("incoming/*.csv")), "the feed has seen both files", lambda: log(folder))
+        assert is_answered(expect_totals("arrivals", 3, 31), urls[""]), log(folder)
+
+    write_amounts(folder / "stock.csv", [(1, 10), (2, 20), (3, 31)])
+    former_names = {
+        "budget: {renamed-from: plan": "plan: {renamed-from: budget",
+        "net: {type: int, renamed-from: amount}": "amount: {type: int, renamed-from: net}",
+        "zip: text": "zip: int",
+        "base: budget": "base: plan",
+        "sum: net": "sum: amount",
+    }
+    edit_configuration(folder, former_names)
+    with started({"": folder}, "run") as urls:
+        assert is_answered(expect_totals("budget", 2, 1070, branch="frozen"), urls[""]), log(folder)
+        assert is_answered(expect_totals("stock", 3, 61), urls[""]), log(folder)
 
 
 @pytest.mark.acceptance
 def test_the_folders_of_three_nodes_open(release: Path, tmp_path: Path) -> None:
     """The members find each other, and cubes over all of them answer."""
     folder = unpacked(release / "three.tar.xz", tmp_path)
-    folders = {name: folder / name for name in ("node-a", "node-b", "node-c")}
+    folders = {name: folder / name for name in NODES}
     audited = {file: file.read_bytes() for file in folder.glob("node-*/state/audit/*")}
-    with started(folders, "node", "start") as urls:
+    with start_cluster(folders) as urls:
         assert wrong_answers(folder, urls) == []
         for file, lines in audited.items():
             assert any(lines in each.read_bytes() for each in file.parent.iterdir())
         assert [members(url) for url in urls.values()] == [set(folders)] * 3
         if release in WITH_LOGS:
             check_logs_continue(urls)
+        if release in WITH_RENAMES:
+            check_return_to_backup(folder, urls)
 
 
 @pytest.mark.acceptance
@@ -107,16 +166,19 @@ def test_the_folders_of_three_nodes_open(release: Path, tmp_path: Path) -> None:
 def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path, tmp_path: Path) -> None:
     stored = unpacked(release / "three.tar.xz", tmp_path)
     shutil.rmtree(stored / "backups" / "nodes" / "node-c")  # now only the logs have its rows
-    folders = {name: tmp_path / name for name in ("node-a", "node-b", "node-c")}
+    folders = {name: tmp_path / name for name in NODES}
     for name, folder in folders.items():
-        folder.mkdir()
-        shutil.copy(stored / name / "application.yml", folder)
-        shutil.copy(stored / name / "visits.csv", folder)
-    with started(folders, "node", "start", "--restore-from", str(stored / "backups")) as urls:
-        for case in read_cases(stored):
-            if case.get("log"):
-                wait_for_response(case, urls[case["node"]])
-        check_logs_continue(urls)
+        shutil.copytree(stored / name, folder, ignore=shutil.ignore_patterns("state", "*.duckdb*"))
+    with start_cluster(folders, "--restore-from", str(stored / "backups")) as urls:
+        if release in WITH_RENAMES:
+            assert wrong_answers(stored, urls) == []
+            check_logs_continue(urls)
+            check_return_to_backup(stored, urls)
+        else:
+            for case in read_cases(stored):
+                if case.get("log"):
+                    wait_for_response(case, urls[case["node"]])
+            check_logs_continue(urls)
 
 
 @pytest.mark.processes
@@ -129,17 +191,22 @@ def test_a_saved_application_has_its_model_and_its_views(release: Path, tmp_path
 
 @pytest.mark.processes
 @pytest.mark.parametrize("release", WITH_LOGS, indirect=True, ids=lambda path: path.name)
-def test_opening_the_same_files_finds_their_views(release, tmp_path, monkeypatch) -> None:
+def test_opening_the_same_files_finds_their_views_and_corrections(release, tmp_path, monkeypatch) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
-    files = ["orders.csv", "products.csv"]
+    corrections = folder / "model-of-af-open.json"
+    files = ["data"] if corrections.exists() else ["orders.csv", "products.csv"]
     digest = hashlib.sha256(repr([str((folder / name).resolve()) for name in files]).encode()).hexdigest()
     views = tmp_path / "state" / "app-framework" / "views" / f"{digest[:32]}.json"
     views.parent.mkdir(parents=True)
     shutil.copy(folder / "views-of-af-open.json", views)
+    if corrections.exists():
+        shutil.copy(corrections, views.with_suffix(".model.json"))
     (folder / "application.yml").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    with started({"one": folder}, "open", *files, "--no-browser", "--port", "0") as urls:
-        assert [view["name"] for view in httpx.get(f"{urls['one']}/studio/views/file").json()] == ["Umsätze"]
+    with started({"": folder}, "open", *files, "--no-browser", "--port", "0") as urls:
+        assert [view["name"] for view in httpx.get(f"{urls['']}/studio/views/file").json()] == ["Umsätze"]
+        if corrections.exists():
+            assert wrong_answers(folder, urls) == []
 
 
 def unpacked(archive: Path, folder: Path) -> Path:
@@ -150,12 +217,19 @@ def unpacked(archive: Path, folder: Path) -> Path:
     return folder / archive.name.partition(".")[0]
 
 
+def start_cluster(folders: Mapping[str, Path], *options: str) -> contextlib.AbstractContextManager[dict[str, str]]:
+    """Run the nodes of a stored cluster, with their application if they have one; return their URLs."""
+    application = ["main:app"] if (folders["node-a"] / "main.py").exists() else []
+    return started(folders, "node", "start", *application, *options, *LONG_TIMEOUTS)
+
+
 @contextlib.contextmanager
 def started(folders: Mapping[str, Path], *command: str) -> Iterator[dict[str, str]]:
     """Run a node in each folder, all at once; return their URLs."""
     nodes: dict[str, subprocess.Popen[bytes]] = {}
     try:
         for name, folder in folders.items():
+            (folder / "ready.json").unlink(missing_ok=True)
             with (folder / "node.log").open("wb") as output:
                 nodes[name] = subprocess.Popen(
                     [AF, *command, "--ready-file", "ready.json"],
@@ -190,6 +264,21 @@ def environ_with_sql(folder: Path) -> dict[str, str]:
 def configuration(folder: Path) -> str:
     """Return the configuration of a stored node."""
     return (folder / "application.yml").read_text(encoding="utf-8")
+
+
+def edit_configuration(folder: Path, replacements: Mapping[str, str]) -> None:
+    """Replace texts in the configuration of a stored node. Each must occur once."""
+    text = configuration(folder)
+    for old, new in replacements.items():
+        assert text.count(old) == 1, old
+        text = text.replace(old, new)
+    (folder / "application.yml").write_text(text, encoding="utf-8")
+
+
+def write_amounts(file: Path, amounts: Iterable[tuple[int, int]], newline: str = "\n") -> None:
+    """Write ids and their amounts as a CSV file, with the regions that the release's files had."""
+    lines = [f"{number},r{number % 2},{amount}\n" for number, amount in amounts]
+    file.write_text("id,region,amount\n" + "".join(lines), encoding="utf-8", newline=newline)
 
 
 def ready_url(folder: Path, node: subprocess.Popen[bytes]) -> str:
@@ -242,6 +331,28 @@ def check_tasks(folder: Path, url: str) -> None:
     until(lambda: is_answered(copy, url), "the task has copied the document", lambda: log(folder))
 
 
+def check_incremental_backup(folder: Path, url: str) -> None:
+    """Check that the restored database has the increment and compare-exchange values, and restore a keyed table."""
+    with contextlib.chdir(folder):
+        done = CliRunner().invoke(program, ["restore", "backups", "--database", "prices", "--as", "old", "--url", url])
+    assert done.exit_code == 0, done.output
+    contents = {
+        "/databases/Again/docs/late/1": {"In": "the incremental backup"},
+        "/databases/Again/compare-exchange/names/bob": {"value": "users/2"},
+        "/tables/old/entries/tea": {"value": {"price": 3.25}},
+    }
+    for path, content in contents.items():
+        assert is_answered({"method": "GET", "path": path, "status": 200, "answer": content}, url), path
+
+
+def check_copy_follows_source(folder: Path, url: str) -> None:
+    """Delete a row in the source of a table, and wait until the stored copy has lost it too."""
+    with contextlib.closing(sqlite3.connect(folder / "shop.db")) as database:
+        database.execute("DELETE FROM orders WHERE id = 2")
+        database.commit()
+    wait_for_response(expect_totals("orders", 2, 23.5), url)
+
+
 def restore_files(folder: Path) -> None:
     """Restore the analytic database and an SQLite one. No migration has run twice in either copy of the latter."""
     for target in (["--into", "one-again.duckdb"], ["--database", "own", "--into", "own-again.db"]):
@@ -262,11 +373,20 @@ def check_logs_continue(urls: Mapping[str, str]) -> None:
         "headers": {"Idempotency-Key": "new"},
         "status": 200,
     }
-    query = {"method": "POST", "path": "/cubes/tallies/query", "body": {"measures": ["n", "total"]}, "status": 200}
     assert is_answered(write, urls["node-c"])
     assert is_answered(write, urls["node-a"])
     for url in urls.values():
-        wait_for_response({**query, "answer": {"rows": [[4, 26]]}}, url)
+        wait_for_response(expect_totals("tallies", 4, 26), url)
+
+
+def check_return_to_backup(folder: Path, urls: Mapping[str, str]) -> None:
+    """Replace the logged tables of a running cluster with the backup, and find the rows that it has."""
+    done = run_af(folder / "node-a", "restore", "../backups", "--replace", "--url", urls["node-a"], "--token", TOKEN)
+    assert done.returncode == 0, done.stdout + done.stderr
+    cases = [case for case in read_cases(folder) if case.get("replaced")]
+    assert cases
+    for case in cases:
+        wait_for_response(case, urls[case["node"]])
 
 
 def run_af(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
@@ -279,9 +399,12 @@ def run_af(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
 
 def wrong_answers(folder: Path, urls: Mapping[str, str]) -> list[Any]:
     """Send the requests in `requests.txt`, whose right responses are known, and return those with other responses."""
+    cases = [case for case in read_cases(folder) if not case.get("replaced")]
+    has_one_log = (folder / "backups" / "tables" / "_rows--all").exists()
     wrong = []
-    for case in read_cases(folder):
-        if case.get("log"):
+    for case in cases:
+        # A node may be behind a log, but a change that is marked `once` must be right at the first attempt.
+        if (has_one_log or case.get("log")) and not case.get("once"):
             wait_for_response(case, urls[case["node"]])
         elif not is_answered(case, urls[case["node"]]):
             wrong.append(case)
@@ -293,6 +416,17 @@ def read_cases(folder: Path) -> list[dict[str, Any]]:
     cases = [json.loads(line) for line in (folder / "requests.txt").read_text(encoding="utf-8").splitlines()]
     assert cases
     return cases
+
+
+def expect_totals(cube: str, count: int, total: float, branch: str = "master") -> dict[str, Any]:
+    """Return a query for the number of a cube's rows and their sum, with its right response."""
+    return {
+        "method": "POST",
+        "path": f"/cubes/{cube}/query",
+        "body": {"measures": ["n", "total"], "branch": branch},
+        "status": 200,
+        "answer": {"rows": [[count, total]]},
+    }
 
 
 def wait_for_response(case: Mapping[str, Any], url: str) -> None:
