@@ -142,7 +142,9 @@ def _describe_master(rules: AccessRules, groups: frozenset[str]) -> _Requirement
 
 
 def _is_for_master(rule: AccessRule) -> bool:
-    return rule.path.split("/")[3:4] == [_MASTER] and rule.leads("POST", f"{_BRANCHES}/{_MASTER}")
+    # No request to these paths can succeed, so a rule for either one can only mean the changes of master.
+    paths = (f"{_BRANCHES}/{_MASTER}", f"{_BRANCHES}/{_MASTER}/fast-forward")
+    return rule.path.split("/")[3:4] == [_MASTER] and any(rule.leads("POST", path) for path in paths)
 
 
 def list_unmet_branch_rules(principal: Principal | None, rules: AccessRules) -> tuple[tuple[int, bool, bool], ...]:

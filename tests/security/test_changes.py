@@ -65,6 +65,8 @@ def test_a_reader_to_whom_a_rule_gives_the_fast_forward_needs_no_other_role():
     [
         [AccessRule("/database/branches/master/**", Role.ADMIN, POST)],
         [AccessRule("/database/branches/master", Role.ADMIN)],
+        [AccessRule("/database/branches/master/*", Role.ADMIN, POST)],
+        [AccessRule("/database/branches/master/fast-forward", Role.ADMIN)],
         [AccessRule("/database/**", Role.WRITER), AccessRule("/database/branches/master/**", Role.ADMIN)],
         [for_group("/database/branches/master/**")],
     ],
