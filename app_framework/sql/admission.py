@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import threading
 import time
+from bisect import insort
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from app_framework.sql.borrowers import Borrower
 
@@ -20,6 +21,8 @@ RESERVE_MAX = 2
 CONNECTIONS_PER_RESERVED = 3
 LEND_AFTER = 0.4
 """The share of the timeout after which holders, such as streams, are no longer expected to need the reserve."""
+OVERTAKE_WITHIN = 0.3
+"""The share of the timeout by which a borrower can overtake others of its depth, if its work is older."""
 PRESUME_AFTER = 0.2
 """The share of the timeout after which holders are assumed to wait for the tasks and threads that they have started."""
 
@@ -31,7 +34,8 @@ class Ticket:
     borrower: Borrower
     depth: int  # at most the size of the reserve, but 1 without a reserve
     since_s: float  # when it began to wait, and later when it was admitted
-    decision: Future[bool] | None = field(default=None)  # False for the victim of a deadlock; None without a wait
+    rank_s: float = 0.0  # its place in the queue, the lowest first
+    decision: Future[bool] | None = None  # False for the victim of a deadlock; None without a wait
 
 
 class Admission:
@@ -66,10 +70,13 @@ class Admission:
             if self._size - len(self._holders) > self._reserve and not any(self._queues):
                 self._holders.append(ticket)
                 return ticket
-            depth = sum(borrower.may_block(holder.borrower) for holder in tuple(self._holders))
-            ticket.depth = min(max(depth, borrower.holds_up_others), len(self._queues) - 1)
+            blocked = [holder for holder in tuple(self._holders) if borrower.may_block(holder.borrower)]
+            ticket.depth = min(max(len(blocked), borrower.holds_up_others), len(self._queues) - 1)
+            # Old work goes first, so that it ends and frees a connection. Otherwise, all share one reserved connection.
+            began_s = blocked[0].since_s if blocked else ticket.since_s
+            ticket.rank_s = max(began_s, ticket.since_s - OVERTAKE_WITHIN * self._timeout_s)
             ticket.decision = Future()
-            self._queues[ticket.depth].append(ticket)
+            insort(self._queues[ticket.depth], ticket, key=lambda waiting: waiting.rank_s)
             self.decide()
             return ticket
 
@@ -125,7 +132,7 @@ class Admission:
         return self._clock() - self._holders[-1].since_s >= LEND_AFTER * self._timeout_s
 
     def _end_deadlock(self) -> bool:
-        """Reject the latest borrower that blocks a holder, if every holder is blocked."""
+        """Reject the last borrower that blocks a holder, if every holder is blocked."""
         if self._are_all_blocked(Borrower.blocks):
             victim = self._find_blocking(Borrower.blocks)[-1]
         elif self._are_all_blocked(Borrower.may_block):
@@ -144,7 +151,7 @@ class Admission:
         return all(any(blocks(ticket.borrower, holder.borrower) for ticket in nested) for holder in self._holders)
 
     def _find_blocking(self, blocks: Callable[[Borrower, Borrower], bool]) -> list[Ticket]:
-        """Return the waiting borrowers that block a holder, the deepest first, and then in the order of arrival."""
+        """Return the waiting borrowers that block a holder, the deepest first, and then in the order of their queue."""
         return [
             ticket
             for ticket in self._list_nested()

@@ -96,6 +96,22 @@ def test_only_the_latest_of_a_deadlock_fails() -> None:
     assert state(seconds[0]) == "holds"
 
 
+@pytest.mark.parametrize(("waited_s", "states"), [(1, ["holds", "waits"]), (3.5, ["waits", "holds"])])
+def test_older_work_overtakes_borrowers_that_have_not_waited_for_long(waited_s: float, states: list[str]) -> None:
+    pool = Pool(3)
+    older = Work()
+    pool.request(older)
+    pool.wait(0.1)
+    newer = Work()
+    pool.request(newer)
+    earlier_transaction = pool.request(Work(holds_up_others=True))
+    first_to_wait = pool.request(newer)
+    pool.wait(waited_s)
+    last_to_wait = pool.request(older)
+    pool.admission.release(earlier_transaction)
+    assert [state(last_to_wait), state(first_to_wait)] == states
+
+
 def test_holders_that_stay_for_long_lose_the_reserve_step_by_step() -> None:
     pool = Pool(10)
     tickets = [pool.request(Work()) for _ in range(11)]
