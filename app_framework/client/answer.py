@@ -242,7 +242,11 @@ class Rows(JsonAnswer, Sequence[Row]):
         return {"cube": self.cube, "versions": json.dumps(self.versions), **warnings}
 
     def _add_note(self, table: str) -> str:
-        return f"{table}\n{self.note}" if self.note else table
+        return "\n".join([table, *self._list_remarks()])
+
+    def _list_remarks(self) -> list[str]:
+        """Return the sentences below a table."""
+        return [self.note] if self.note else []
 
     def _shown(self, rows_max: int | None, *, exact: bool) -> tuple[list[str], list[list[str]], set[int], int]:
         """Return the headings, the cells, the indexes of number columns, and the number of omitted rows."""
@@ -292,7 +296,8 @@ class Rows(JsonAnswer, Sequence[Row]):
 
     def _repr_html_(self) -> str:
         """Return the first rows as HTML for a notebook. All values are escaped."""
-        return html_table(*self._shown(SHOWN_MAX, exact=False)) + (f"<p>{escape(self.note)}</p>" if self.note else "")
+        remarks = "".join(f"<p>{escape(remark)}</p>" for remark in self._list_remarks())
+        return html_table(*self._shown(SHOWN_MAX, exact=False)) + remarks
 
 
 class Answer(Rows):
@@ -302,6 +307,7 @@ class Answer(Rows):
         grouping: a number for each row. Its bit i is set if level i of the query is rolled up in that row.
         left_out: for each table, the number of documents or entries that are in conflict or do not fit its columns.
         periods: for each relative period in the filters, its words and the days `from` and `to`.
+        hints: sentences that keep a reader from misreading the answer, such as that it omits members.
         elapsed_ms: the time that the node needed.
     """
 
@@ -312,6 +318,7 @@ class Answer(Rows):
         self.grouping: tuple[int, ...] = tuple(document.get("grouping") or ())
         self.left_out: Mapping[str, int] = document.get("leftOut") or {}
         self.periods: Sequence[Mapping[str, str]] = tuple(document.get("periods") or ())
+        self.hints: Sequence[str] = tuple(document.get("hints") or ())
         self.elapsed_ms = float(document.get("elapsed_ms") or 0.0)
 
     def to_arrow(self) -> pyarrow.Table:
@@ -387,6 +394,9 @@ class Answer(Rows):
         unmarked = {} if count_left_out(self.missing) else self.left_out  # from nodes before release 0.6
         return " ".join(filter(None, [super().note, left_out_text(unmarked)]))
 
+    def _list_remarks(self) -> list[str]:
+        return [*super()._list_remarks(), *self.hints]
+
     def coordinates(self, index: int) -> dict[str, Any]:
         """Return the members of a row for `Cube.drillthrough`, for each level that is not rolled up in it."""
         bits = self.grouping[index]
@@ -419,7 +429,7 @@ class Answer(Rows):
         return whole
 
     def _to_document(self) -> dict[str, object]:
-        optional = _drop_empty(periods=self.periods, leftOut=self.left_out)
+        optional = _drop_empty(periods=self.periods, hints=self.hints, leftOut=self.left_out)
         return {**super()._to_document(), "grouping": self.grouping, "elapsed_ms": self.elapsed_ms, **optional}
 
     def __getstate__(self) -> dict[str, Any]:

@@ -18,6 +18,7 @@ import httpx
 
 from app_framework._internal.system.authorities import LazyWebContext
 from app_framework._internal.text.json_values import exact_number
+from app_framework.client.access.cubes import ARROW
 from app_framework.client.access.http_cubes import HttpCubeAccess
 from app_framework.client.access.http_tables import HttpTableAccess
 from app_framework.client.address import Address, authorization_of, header_of
@@ -375,8 +376,11 @@ class Client:
         headers = {"Accept": accept} if accept is not None else {}
         # A query changes nothing, so another node may get it again.
         response = self._request("POST", path, _content(query), replaces=True, headers=headers, timeout_s=timeout_s)
-        missing, notices = (json.loads(response.headers.get(name, "[]")) for name in ("x-missing", "x-notices"))
-        return response.content, " ".join([missing_text(missing), *notices] if missing else notices)
+        names = ("x-missing", "x-notices", "x-hints")
+        missing, notices, hints = (json.loads(response.headers.get(name, "[]")) for name in names)
+        if accept == ARROW:  # its metadata has them, and a note would become a warning
+            hints = []
+        return response.content, " ".join([*([missing_text(missing)] if missing else []), *notices, *hints])
 
     def _request(
         self,

@@ -671,6 +671,7 @@ class QueryCube(FrameworkCube):
             aggregations=self._aggregations,
             differences=topology.differences,
             inherited=inherited,
+            replication=self.replication,
             tables=own.define_tables(self._looked_up | list_lookup_tables(inherited)) if own else (),
             # The rules may name levels and measures of the applications that are still missing.
             rules=self._rules.by_cube.get(self.name, ()) if topology.is_complete else (),

@@ -243,6 +243,7 @@ class CubeTools:
             "truncated": f"There are more than these {limit} rows. `total` has all of them." if is_cut else False,
             **({"measures": units} if any(units.values()) else {}),
             **({"notes": notes} if notes else {}),
+            **({"hints": list(cells.hints)} if cells.hints else {}),
             **({"periods": list(cells.periods)} if cells.periods else {}),
             **({"url": link(cube) + _encode_layout(measures, levels, where) + zone} if link is not None else {}),
         }

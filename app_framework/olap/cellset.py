@@ -63,6 +63,7 @@ class CellSet(JsonAnswer):
 
     Attributes:
         periods: for each relative period in the filters, its field, its words, and the days that it stood for.
+        hints: sentences that keep a reader from misreading the result, such as that it omits members.
     """
 
     def __init__(
@@ -87,6 +88,7 @@ class CellSet(JsonAnswer):
         self.elapsed_ms = elapsed_ms
         self._left_out: Mapping[str, int] | None = None  # only cubes of applications set it
         self.periods: Sequence[Mapping[str, str]] = ()
+        self.hints: Sequence[str] = ()
         self._rows = rows
         self._data = data
         self._grouping = grouping
@@ -147,6 +149,8 @@ class CellSet(JsonAnswer):
         }
         if self.periods:
             document["periods"] = list(self.periods)
+        if self.hints:
+            document["hints"] = list(self.hints)
         if self.left_out:
             document["leftOut"] = dict(self.left_out)
         return {**document, "missing": list(self.missing)} if self.partial else document

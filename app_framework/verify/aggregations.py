@@ -39,9 +39,9 @@ COUNTS = ("count", "count_distinct", "approx_count_distinct")
 AS_NUMBER = "coalesce({0}, NULL::INTEGER)"  # true counts as 1, and numbers keep their digits
 
 
-def aggregated(name: object, of_kind: str) -> str:
+def aggregated(name: object, of_kind: str, fraction: object = None) -> str:
     """Return an aggregation of the column `value` of a table, which has the values of a kind of measure."""
     if name not in AGGREGATIONS:
         raise NotVerifiedError(f"the aggregation {name!r} is not built in")
     may_be_boolean = name in OF_NUMBERS and of_kind not in ("sum", *COUNTS, *OF_NUMBERS)
-    return AGGREGATIONS[str(name)].format(AS_NUMBER.format("value") if may_be_boolean else "value")
+    return AGGREGATIONS[str(name)].format(AS_NUMBER.format("value") if may_be_boolean else "value", fraction)

@@ -199,6 +199,11 @@ def _write_window(statement: NaiveStatement, measure: MeasureDefinition, cell: C
     here = way.place_of(cell)
     timeline = _find_timeline(statement, measure, cell, level)
     counted = ""
+    is_time = statement.calendars.is_dated(level) or timeline is not None or level.family in TIMES
+
+    def is_alike(other: Cell) -> str:
+        """Write the condition that both cells have a date, or both have none."""
+        return f"({other.members[level].sql} IS NULL) = ({cell.members[level].sql} IS NULL)" if is_time else "true"
 
     def list_members() -> tuple[str, Cell]:
         if timeline is None:
@@ -207,7 +212,8 @@ def _write_window(statement: NaiveStatement, measure: MeasureDefinition, cell: C
 
     if window.counts_members:
         table, there = list_members()
-        places = f"SELECT {way.place_of(there)} AS place FROM {table} WHERE {statement.has_value(of, there)}"
+        valued = f"{statement.has_value(of, there)} AND {is_alike(there)}"
+        places = f"SELECT {way.place_of(there)} AS place FROM {table} WHERE {valued}"
         counted = (
             f"SELECT place, n - max(n) FILTER (place = {here}) OVER () AS steps\n"
             f"FROM (SELECT place, row_number() OVER (ORDER BY place) AS n FROM ({places}))"
@@ -215,7 +221,7 @@ def _write_window(statement: NaiveStatement, measure: MeasureDefinition, cell: C
 
     table, there = list_members()
     place = way.place_of(there)
-    near = f"{place} <= {here}"
+    near = f"{place} <= {here} AND {is_alike(there)}"
     if counted:
         near = is_among(place, f"SELECT place FROM ({counted}) WHERE {window.holds('steps')}")
     if "aggregate" in measure.options or not statement.is_aggregation(of):

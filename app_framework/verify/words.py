@@ -178,7 +178,8 @@ def finite(statement: NaiveStatement, name: str, cell: Cell) -> str:
 
 
 def _write_aggregate(statement: NaiveStatement, measure: MeasureDefinition) -> str:
-    return aggregated(measure.options["aggregate"], statement.measures[measure.argument].kind)
+    kind = statement.measures[measure.argument].kind
+    return aggregated(measure.options["aggregate"], kind, measure.options.get("q"))
 
 
 def _is_same(cell: Cell, other: Cell, levels: Sequence[NaiveLevel]) -> str:

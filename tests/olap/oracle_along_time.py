@@ -429,6 +429,7 @@ def _seen(oracle: Oracle, of: str, level: str, cell: Cell, line: list[Cell], win
         if mine is None:
             return [cell]
         return [other for other in line if (day := start_of(level, other)) is not None and window(mine, day)]
+    line = [other for other in line if (other.members[level] is None) == (cell.members[level] is None)]
     here = _null_last(cell.members[name] for name in path_of(level) if name in cell.members)
     places = [_null_last(other.members[name] for name in path_of(level) if name in other.members) for other in line]
     if window == (None, 0):

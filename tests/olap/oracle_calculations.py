@@ -340,6 +340,8 @@ def cumulative(
         if level == "day" and partition and not cells.is_asked(partition):  # a date determines its month
             period_of = cells.cube.levels[partition]
             around = [other for other in around if period_of(other) == period_of(cell)]
+        if level in TIMES:  # cells without a date belong to no day
+            around = [other for other in around if (other[level] is None) == (cell[level] is None)]
         if any(window):  # it counts members, of which only those with a value have a place
             around = [other for other in around if has_value(cells, of, other, passing)]
             if dict(cell) not in around:

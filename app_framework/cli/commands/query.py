@@ -285,15 +285,15 @@ def _follow(cube: Cube, query: dict[str, Any]) -> None:
     with contextlib.suppress(KeyboardInterrupt), cube.follow(**query) as follow:
         for answer in follow:
             click.echo(_table(answer))
-            _say_periods(answer)
-            if answer.note:
-                say(answer.note)
+            _say_remarks(answer)
             say(f"Version {', '.join(map(str, follow.versions.values()))}. Press Ctrl+C to stop.")
 
 
-def _say_periods(answer: Answer) -> None:
+def _say_remarks(answer: Answer) -> None:
     for period in answer.periods:
         say("{relative}: {from} to {to}".format_map(period))
+    for remark in answer._list_remarks():
+        say(remark)
 
 
 def _table(answer: Rows) -> str:
@@ -338,8 +338,6 @@ def _write(cube: Cube, query: dict[str, Any], output: str) -> None:
         return
     answer = Answer.of_json(body)
     click.echo(_table(answer))
-    _say_periods(answer)
-    if answer.note:
-        say(answer.note)
+    _say_remarks(answer)
     if not answer.rows:
         say("No rows match the filters.")

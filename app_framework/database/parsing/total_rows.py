@@ -211,8 +211,9 @@ class TotalFinder:
         count = len(self._numbers)
         for record, values in scan.ends[::-1]:
             rest = tuple(map(sub, scan.total, values))
-            # The numbers 1, 2, 3 count the rows.
-            filled = [at for at in range(1, 1 + count) if values[at] and (values[at], rest[at], rest[0]) != (3, 3, 2)]
+            # Among three rows, small ids such as 1, 2, 3 or 1, 1, 2 add up by chance.
+            by_chance = [at for at in range(1, 1 + count) if rest[0] == 2 and values[at] == rest[at] in range(10)]
+            filled = [at for at in range(1, 1 + count) if values[at] and at not in by_chance]
             equal = [at for at in filled if isclose(values[at], rest[at], abs_tol=0.005 * (abs(rest[at]) >= 10))]
             equal = [at for at in equal if rest[at + count] >= 2]
             is_rare = any(abs(values[at]) >= 100 and rest[at + count] >= 3 for at in equal)

@@ -92,7 +92,9 @@ def keep_own_version(read: R, node: str) -> R:
 def write_cells(cells: CellSet) -> list[bytes]:
     """Return the pieces of a response with cells."""
     columns = [*map(astuple, cells.columns)]
-    head = write_line(columns=columns, versions=cells.versions, missing=cells.missing, periods=cells.periods)
+    head = write_line(
+        columns=columns, versions=cells.versions, missing=cells.missing, periods=cells.periods, hints=cells.hints
+    )
     return [head, write_ipc(to_table(cells))]
 
 
@@ -104,6 +106,7 @@ def read_cells(cube: str, head: Mapping[str, Any], body: bytes, elapsed_ms: floa
     cells.missing = tuple(head["missing"])
     cells.partial = bool(head["missing"])
     cells.periods = tuple(head["periods"])
+    cells.hints = tuple(head.get("hints", ()))  # nodes of the last release send none
     return cells
 
 

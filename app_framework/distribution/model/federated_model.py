@@ -44,6 +44,7 @@ from app_framework.olap.model.definition import (
     TreeDefinition,
 )
 from app_framework.olap.model.tree import find_owner
+from app_framework.olap.partial.plan_splitter import ApplicationModel, Replication
 from app_framework.security.cube_rules import CubeRule
 
 
@@ -88,6 +89,7 @@ class FederatedModel:
         inherited: Iterable[MeasureDefinition] = (),
         inherited_dimensions: Iterable[DimensionDefinition] = (),
         tables: Sequence[Table] = (),
+        replication: Replication = "on-slicer",
     ) -> FederatedModel:
         """Return the federated model of a query cube. The caller closes it.
 
@@ -105,6 +107,7 @@ class FederatedModel:
             inherited: the lookups and Python measures of the data cubes on its node, and those built on them.
             inherited_dimensions: the dimensions with levels from measures of a cube over a placed table.
             tables: the tables of its node that lookups read, without rows.
+            replication: for an application that lacks a hierarchy, the members at which its values are repeated.
 
         Raises:
             ModelError: the applications cannot be merged to one cube.
@@ -134,9 +137,12 @@ class FederatedModel:
             database.close()
             raise
         problems += _find_rule_problems(model, rules)
-        return FederatedModel(
-            _complete_model(model, cube.merged, applications), database, applications, tuple(problems)
-        )
+        foreign = {
+            application: ApplicationModel(frozenset(outline.levels), frozenset(), replication).list_foreign(model)
+            for application, outline in applications.items()
+        }
+        model = replace(_complete_model(model, cube.merged, applications), _foreign_levels=foreign)
+        return FederatedModel(model, database, applications, tuple(problems))
 
     def discovery(self) -> dict[str, object]:
         """Describe dimensions, hierarchies, levels and measures, with the applications that have them."""

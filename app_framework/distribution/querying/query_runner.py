@@ -201,6 +201,7 @@ class QueryRunner:
         left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
         cells = await (merger.cells_arrow if arrow else merger.cells)(split_plan, gathered.parts, left)
         cells.cube = self._name
+        cells.hints = split_plan.plan.hints
         cells.periods = self.dates.expand(query).periods
         cells.versions = dict(sorted((versions | gathered.versions).items()))
         cells.partial = bool(missing)

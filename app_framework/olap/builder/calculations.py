@@ -465,13 +465,21 @@ class CalculationBuilder:
     def _per(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         names = cast("Sequence[str]", definition.options["per"])
         levels = [self._level(definition, "per", name, (i,)) for i, name in enumerate(names)]
-        known = [a.name for a in self._aggregations.values() if not a.options and a.factors == a.power == 1]
+        known = [a.name for a in self._aggregations.values() if {*a.options} <= {"q"} and a.factors == a.power == 1]
         aggregated = self._aggregated(definition, of, known)
         found = {level.full_name: level for level in levels if level is not None}
         if aggregated is None or None in levels:
             return None
         aggregation, kind = aggregated
-        return Per(of.name, tuple(found.values()), aggregation), kind
+        if bool(aggregation.fractions) != ("q" in definition.options):
+            if aggregation.fractions:
+                text = f"{aggregation.name} needs `q`, a number from 0 to 1, such as 0.9."
+                self._refuse(definition, "aggregate", "OPTION_REQUIRED", text)
+            else:
+                self._refuse(definition, "q", "UNKNOWN_KEY", f"`q` belongs to a quantile, not to {aggregation.name}.")
+            return None
+        fractions = tuple(float(cast("float", definition.options[key])) for key in aggregation.fractions)
+        return Per(of.name, tuple(found.values()), aggregation, fractions=fractions), kind
 
     def _extreme(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         level = self._level(definition)

@@ -406,6 +406,7 @@ class ContinuousQueries:
             # If the rows are the same, this is the previous result.
             cells.versions = latest.versions
             cells.periods = latest.periods
+            cells.hints = latest.hints
         followed.last_query = query
         return Answered(cells, version, tables)
 

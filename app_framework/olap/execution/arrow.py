@@ -407,6 +407,7 @@ def cell_stream(cells: CellSet) -> CellStream:
         elapsed_ms=cells.elapsed_ms,
     )
     stream.periods = cells.periods
+    stream.hints = cells.hints
     return stream
 
 
@@ -423,6 +424,8 @@ def _build_metadata(cells: CellSet | CellStream) -> dict[str, str]:
         metadata["missing"] = json.dumps(cells.missing, default=value_text)
     if cells.periods:
         metadata["periods"] = json.dumps(cells.periods)
+    if cells.hints:
+        metadata["hints"] = json.dumps(cells.hints)
     if cells.left_out:
         metadata["leftOut"] = json.dumps(cells.left_out)
     return metadata

@@ -95,6 +95,7 @@ _ROW_HEADERS = {
 _CELL_HEADERS = {
     **{name: _ROW_HEADERS[name] for name in ("X-Cube", "X-Versions", "X-Partial", "X-Missing")},
     "X-Left-Out": "`leftOut`, if documents or entries are left out (all but JSON).",
+    "X-Hints": "`hints`, if the result has any (all but JSON).",
     "X-Periods": "`periods`, if a filter is a relative period (all but JSON).",
     **ETAG,
 }
@@ -598,6 +599,8 @@ def _write_cell_headers(cells: CellSet | CellStream) -> dict[str, str]:
     }
     if cells.periods and len(periods := json.dumps(cells.periods)) <= MISSING_CHARS_MAX:
         headers["X-Periods"] = periods
+    if cells.hints and len(hints := json.dumps(cells.hints)) <= MISSING_CHARS_MAX:
+        headers["X-Hints"] = hints
     if cells.left_out:
         headers["X-Left-Out"] = json.dumps(cells.left_out)
     return headers | _write_warning_headers(cells.missing)

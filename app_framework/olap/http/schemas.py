@@ -176,6 +176,9 @@ class CellSet(TypedDict):
             ),
         ]
     ]
+    hints: NotRequired[
+        Annotated[list[str], about("Sentences that keep a reader from misreading it, such as that it omits members.")]
+    ]
     leftOut: NotRequired[
         Annotated[
             dict[str, int],

@@ -66,7 +66,8 @@ def workbook_of(cells: CellSet) -> bytes:
             sheet.write(shown(row, bits), bold=bits != 0)
         missing = map(_describe_missing, cells.missing)
         periods = [(period["field"], "{relative}: {from} to {to}".format_map(period)) for period in cells.periods]
-        book.add_origin(cells.cube, cells.versions, [*periods, *missing])
+        hints = [("hint", _fit_text(hint, "a hint")) for hint in cells.hints]
+        book.add_origin(cells.cube, cells.versions, [*periods, *hints, *missing])
     return book.content
 
 

@@ -176,6 +176,7 @@ class Per:
     aggregation: Aggregation
     applications: frozenset[str] = frozenset()  # the applications of a query cube that have the finer cells
     reach: Reach = ()
+    fractions: tuple[float, ...] = ()  # the numbers that the aggregation takes, such as `q` of a quantile
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,12 +256,15 @@ class FunctionCall:
 
 @dataclass(frozen=True, slots=True)
 class Unfiltered:
-    """A measure from cells that do not depend on some filters of the query, or on its other measures."""
+    """A measure from cells that do not depend on some filters of the query, or on its other measures.
+
+    The planner creates it with one of the named constructors, each of which leads to another view; see `CuboidView.of`.
+    """
 
     of: str  # the same measure with all filters, for cells that roll up what it moves along
     walk: str  # the calculated measure
-    along: Level | Hierarchy | None  # the level or hierarchy that it moves along; None for all cells
-    without: tuple[Condition, ...]  # the ignored filters of the query
+    along: Level | Hierarchy | None = None  # the level or hierarchy that it moves along; None for all cells
+    without: tuple[Condition, ...] = ()  # the ignored filters of the query
     instead: tuple[tuple[Condition, Condition], ...] = ()  # those of which a part still applies, with this part
     # the default members of slicing hierarchies that select its rows, although other measures of the query read others
     holding: tuple[Slice, ...] = ()
@@ -269,6 +273,41 @@ class Unfiltered:
     rivals: Rivals | None = None  # the cells that it needs beside those of the query
     kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
     with_rows: bool = False  # whether it leaves out the cells that were added only to read a window there
+
+    @staticmethod
+    def past_filters(
+        name: str,
+        along: Level | Hierarchy | None,
+        without: tuple[Condition, ...],
+        instead: tuple[tuple[Condition, Condition], ...] = (),
+    ) -> Unfiltered:
+        """Read a measure without the filters that it looks past: March's year to date needs January."""
+        return Unfiltered(f"#filtered {name}", name, along, without, instead)
+
+    @staticmethod
+    def keeping(name: str, kept: frozenset[str]) -> Unfiltered:
+        """Read a measure in cells in which the levels of its `keep` are outside the calendar."""
+        return Unfiltered(f"#filtered {name}", name, kept=kept)
+
+    @staticmethod
+    def among(name: str, read: str, rivals: Rivals, applications: frozenset[str] = frozenset()) -> Unfiltered:
+        """Read `read` instead of a measure, among more cells than the query shows: those with a value but no rows."""
+        return Unfiltered(f"#filtered {name}", read, applications=applications, rivals=rivals)
+
+    @staticmethod
+    def isolated(name: str, holding: tuple[Slice, ...], applications: frozenset[str]) -> Unfiltered:
+        """Compute a measure without the cells that exist only for the other measures of the query."""
+        return Unfiltered(f"#filtered {name}", name, holding=holding, applications=applications)
+
+    @staticmethod
+    def in_applications(name: str, applications: frozenset[str]) -> Unfiltered:
+        """Read a measure only in the cells of some applications. It is null in the others, even if it is a count."""
+        return Unfiltered(name, name, applications=applications)
+
+    @staticmethod
+    def over_cells_with_rows(name: str) -> Unfiltered:
+        """Read a measure without the empty cells that were added to read a window there."""
+        return Unfiltered(name, name, with_rows=True)
 
 
 @dataclass(frozen=True, slots=True)

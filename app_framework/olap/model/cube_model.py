@@ -87,6 +87,8 @@ class CubeModel:
     # the further names of each level and measure that has some
     _aliases: Mapping[str, Sequence[str]] = field(default_factory=dict, repr=False, compare=False)
     _time_zone: str = field(default="", repr=False, compare=False)  # of queries that name none; empty for UTC
+    # In a query cube, the full names of the levels beside which each application has no values; see `ForeignLevels`.
+    _foreign_levels: Mapping[str, frozenset[str]] = field(default_factory=dict, repr=False, compare=False)
     _levels: Mapping[str, tuple[Level, ...]] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

@@ -233,7 +233,7 @@ def _build_forms() -> dict[str, Form]:
     python = (Option("of", MEASURES, True), Option("type", TYPE, True))
     forms[PYTHON] = Form(PYTHON, python, FUNCTION, PYTHON)
     forms[LOOKUP] = Form(LOOKUP, (Option("by", COLUMNS), Option("where", VALUES)), COLUMN, LOOKUP)
-    return forms | {"per": Form("per", (aggregate, Option("of", MEASURE, True)), LEVELS, "of")}
+    return forms | {"per": Form("per", (aggregate, Option("of", MEASURE, True), Option("q", FRACTION)), LEVELS, "of")}
 
 
 LOOKUP = "lookup"

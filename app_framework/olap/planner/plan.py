@@ -32,6 +32,7 @@ from app_framework.olap.model.cube_model import (
     FormulaMeasure,
     Measure,
     NameReader,
+    applications_of,
     unknown_measure,
 )
 from app_framework.olap.model.dimension import (
@@ -64,6 +65,8 @@ from app_framework.olap.planner.cuboids import (
     places_read,
     why_out_of_order,
 )
+from app_framework.olap.planner.foreign_levels import ForeignLevels
+from app_framework.olap.planner.hints import list_hints
 from app_framework.olap.planner.measure_levels import MeasuredRows
 from app_framework.olap.planner.requirements import CalculationPlan, asked_groupings
 from app_framework.olap.planner.rewrites import AppliedRewrite
@@ -135,6 +138,7 @@ class QueryPlan:
         rewritten: the rewrites that were applied.
         scans: the faster ways in which rewrites read the rows of some cuboids.
         array_bits: the size of the arrays that may hold groups, as a power of two; 0 for the default of the engine.
+        hints: sentences that keep a reader from misreading the result.
     """
 
     cube: str
@@ -159,6 +163,7 @@ class QueryPlan:
     rewritten: tuple[AppliedRewrite, ...] = ()
     scans: Mapping[Cuboid, RowSource] | None = None
     array_bits: int = 0
+    hints: tuple[str, ...] = ()
     _roles: CalendarRoles | None = None  # those that it assumes, if they depend on rows
     _totals_plan: QueryPlan | None = None  # the plan of the totals, if rewrites have added filters for the details
 
@@ -400,7 +405,11 @@ def plan_cell(
 
 
 class _Planner:
-    """Plans one query."""
+    """Plans one query.
+
+    For the members of a level from a measure, `given` has the conditions of the outer query, and `beside` the
+    applications whose members need a value although the measure is not built on them.
+    """
 
     def __init__(
         self,
@@ -408,7 +417,10 @@ class _Planner:
         query: CubeQuery,
         known: Sequence[QueryProblem] = (),
         given: Sequence[Condition] | None = None,
+        beside: frozenset[str] = frozenset(),
     ) -> None:
+        self._beside = beside
+        self._foreign = ForeignLevels(model._foreign_levels, model.measures)
         self._model = model
         self._given = given
         self._query = query
@@ -460,6 +472,7 @@ class _Planner:
             top=top,
             having=having if keys else (),
             time_zone=self._zone,
+            hints=list_hints(self._model, [measure.name for measure in computed], key_levels, conditions, complete),
         )
         return self._with_measured(plan, conditions, key_levels)
 
@@ -498,12 +511,26 @@ class _Planner:
         measured: list[tuple[Level, QueryPlan]] = []
         for level in dict.fromkeys(level for cuboid in plan.frames for level in plan.levels_read(cuboid)):
             if level.measured is not None:
-                others = [condition for condition in conditions if level not in levels_of(condition)]
+                of = level.measured.of
+                # A filter on plans says nothing about the events by which accounts are called silent or active.
+                others = [
+                    condition
+                    for condition in conditions
+                    if level not in levels_of(condition) and not self._foreign.excludes(of, (), [condition])
+                ]
                 groups = (*level.measured.per, *self._list_open_slicing_levels(shown_levels, others))
                 names = tuple(dict.fromkeys(group.full_name for group in groups))
-                query = CubeQuery((level.measured.of,), levels=names, time_zone=self._query.time_zone)
-                measured.append((level, _Planner(self._model, query, given=others).plan()))
+                query = CubeQuery((of,), levels=names, time_zone=self._query.time_zone)
+                beside = self._list_other_applications(plan, of, names)
+                measured.append((level, _Planner(self._model, query, given=others, beside=beside).plan()))
         return replace(plan, measured=tuple(measured)) if measured else plan
+
+    def _list_other_applications(self, plan: QueryPlan, of: str, levels: Sequence[str]) -> frozenset[str]:
+        """Return the applications that a plan reads and that have some levels, without those of a measure."""
+        foreign = self._model._foreign_levels
+        read = {name for aggregate in plan.aggregates for name in aggregate.applications} or foreign.keys()
+        having = frozenset(name for name in read if name in foreign and foreign[name].isdisjoint(levels))
+        return having and having - applications_of(of, self._model.measures)
 
     def _list_open_slicing_levels(self, shown_levels: Sequence[Level], conditions: list[Condition]) -> list[Level]:
         """Return the first levels of slicing hierarchies that cells show, and that no condition filters."""
@@ -752,11 +779,13 @@ class _Planner:
         complete: tuple[Level, ...],
     ) -> CalculationPlan | None:
         known = self._model.measures
-        if not complete and not any(is_calculated(measure, known) for measure in measures):
+        names = [measure.name for measure in measures]
+        has_foreign = any(self._foreign.find(name, (key.level for key in keys), filters) for name in names)
+        if not (complete or has_foreign or self._beside or any(is_calculated(measure, known) for measure in measures)):
             return None
         groupings = asked_groupings(len(keys), self._query.totals)
         return CalculationPlan(
-            known, keys, groupings, [measure.name for measure in measures], slices, filters, complete
+            known, keys, groupings, names, slices, filters, complete, foreign=self._foreign, beside=self._beside
         )
 
     def _read_all_members(self, keys: tuple[Key, ...]) -> tuple[Level, ...]:

@@ -90,6 +90,7 @@ from app_framework.olap.planner.cuboids import (
     lifted_hierarchies,
     target,
 )
+from app_framework.olap.planner.foreign_levels import ForeignLevels
 from app_framework.olap.planner.look_back_filters import Walk, left_behind
 from app_framework.olap.planner.reach import (
     find_reach,
@@ -126,6 +127,8 @@ class CalculationPlan:
         slices: the defaults of slicing hierarchies that do not hold for some of the measures.
         filters: the filters of the query.
         complete: the levels of which all members are shown.
+        foreign: in a query cube, the levels that the tables of measures lack.
+        beside: applications of a query cube whose members get cells too, although no measure is built on them.
 
     Attributes:
         cuboids: the cuboids that are aggregated from rows, with their groupings and aggregates.
@@ -146,10 +149,15 @@ class CalculationPlan:
         slices: tuple[Condition, ...] = (),
         filters: tuple[Condition, ...] = (),
         complete: tuple[Level, ...] = (),
+        *,
+        foreign: ForeignLevels | None = None,
+        beside: frozenset[str] = frozenset(),
     ) -> None:
         names = tuple(names)
         applications = [applications_of(name, known) for name in names]
-        self.top = CuboidView(Cuboid(keys, applications=frozenset().union(*applications)), slices)
+        self.top = CuboidView(Cuboid(keys, applications=beside.union(*applications)), slices)
+        self._foreign = foreign or ForeignLevels()
+        self._beside = beside
         self.asked = asked
         self.cuboids: dict[Cuboid, CuboidNeeds] = {}
         self.windows: dict[Cuboid, CuboidNeeds] = {}
@@ -183,8 +191,22 @@ class CalculationPlan:
         self, known: Mapping[str, Measure], names: Iterable[str], slices: tuple[Condition, ...]
     ) -> CalculationPlan:
         keys = self.top.cuboid.keys
-        filters = self.filters
-        return CalculationPlan(known, keys, self.asked, names, slices, filters, self._complete)
+        return CalculationPlan(
+            known, keys, self.asked, names, slices, self.filters, self._complete,
+            foreign=self._foreign, beside=self._beside,
+        )  # fmt: skip
+
+    def list_excluded(self, view: CuboidView, name: str) -> list[int]:
+        """Return the groupings of a view at which foreign levels leave a measure nothing to read."""
+        if not self._foreign:
+            return []
+        cuboid = view.cuboid
+        conditions = (*cuboid.held(self.filters), *view.context)
+        return [
+            grouping
+            for grouping in sorted(self.needs(cuboid).groupings)
+            if self._foreign.excludes(name, (key.level for _, key in cuboid.shown(grouping)), conditions)
+        ]
 
     def completing(self, cuboid: Cuboid) -> tuple[Cuboid, ...]:
         """Return the cuboids with the members that a cuboid shows although no row has them, one per hierarchy."""
@@ -446,7 +468,7 @@ class CalculationPlan:
         kept = measure.calculation.kept if isinstance(measure.calculation, Walk) else None
         if not kept or not any(is_among(level, kept) and not level.is_kept for level in self._list_read(cuboid)):
             return None
-        return Unfiltered(f"#filtered {measure.name}", measure.name, None, (), kept=kept)
+        return Unfiltered.keeping(measure.name, kept)
 
     def _add_reach(self, cuboid: Cuboid, finer: Per | ExtremeMember) -> Per | ExtremeMember:
         """Return a calculation over finer cells that also has the members with rows at other times."""
@@ -474,7 +496,7 @@ class CalculationPlan:
         reads_time = any(is_along(level, way) for way in list_ways(reach) for level in self._list_read(cuboid))
         if not reads_time and not cuboid.windows:
             return False
-        among = Unfiltered(f"#filtered {name}", f"#among {name}", None, (), rivals=Rivals(levels, reach))
+        among = Unfiltered.among(name, f"#among {name}", Rivals(levels, reach))
         present = mask_absent(step.of, self._known)
         self._derive(present)
         self._derive(replace(measure, name=among.walk, calculation=replace(step, of=present.name)))
@@ -508,7 +530,7 @@ class CalculationPlan:
                 return False
             read = name
         periods = Rivals(path, reach, in_window=True)
-        among = Unfiltered(f"#filtered {name}", read, None, (), applications=own, rivals=periods)
+        among = Unfiltered.among(name, read, periods, own)
         self._require(view.of(among), read, self._required[view, name])
         self.views[view][name] = replace(measure, calculation=among)
         return True
@@ -761,7 +783,7 @@ class CalculationPlan:
         own = self._find_own_applications(view.cuboid, measure.name) if counts_members else frozenset[str]()
         if not holding and not own:
             return None
-        return Unfiltered(f"#filtered {measure.name}", measure.name, None, (), holding=holding, applications=own)
+        return Unfiltered.isolated(measure.name, holding, own)
 
     def _over_own_cells(self, cuboid: Cuboid, calculation: OneMeasure) -> OneMeasure:
         """Return a calculation that reads its measure only in cells of the applications on which that is built.
@@ -776,7 +798,7 @@ class CalculationPlan:
         if not own or (isinstance(of, AggregateMeasure) and of.kind not in COUNTS):
             return calculation
         name = f"#own {of.name}"
-        alone = Unfiltered(of.name, of.name, None, (), applications=own)
+        alone = Unfiltered.in_applications(of.name, own)
         measure = CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone)
         self._derive(measure)
         return replace(calculation, of=name)
@@ -789,7 +811,7 @@ class CalculationPlan:
             return walk
         of = self.valued(walk.of)
         name = f"#with rows {of.name}"
-        alone = Unfiltered(of.name, of.name, None, (), with_rows=True)
+        alone = Unfiltered.over_cells_with_rows(of.name)
         self._derive(CalculatedMeasure(name, of.kind, of.text, of.type, of.partial, calculation=alone))
         return replace(walk, of=name)
 
@@ -804,14 +826,13 @@ class CalculationPlan:
         A calculation that moves along a level ignores the filters on its path.
         """
         walk = measure.calculation
-        name = f"#filtered {measure.name}"
         if isinstance(walk, Rank):
             without = self._list_ignored_filters(cuboid, walk.ignored)
-            return Unfiltered(name, measure.name, walk.hierarchy, without) if without else None
+            return Unfiltered.past_filters(measure.name, walk.hierarchy, without) if without else None
         if not isinstance(walk, Shift | Cumulative | DateShift) or not (path := cuboid.path(walk.level)):
             return None
         without, instead = self._find_left_filters(cuboid, walk, path)
-        return Unfiltered(name, measure.name, walk.level, without, instead) if without or instead else None
+        return Unfiltered.past_filters(measure.name, walk.level, without, instead) if without or instead else None
 
     def _find_left_filters(
         self, cuboid: Cuboid, walk: Walk, path: Iterable[Key], moves: Sequence[DateShift] = ()
@@ -840,7 +861,7 @@ class CalculationPlan:
         alone = f"#own total {name}"
         cells = f"#cells {name}"
         self._derive(replace(measure, name=cells))
-        self._derive(replace(measure, name=alone, calculation=Unfiltered(cells, cells, None, (), applications=own)))
+        self._derive(replace(measure, name=alone, calculation=Unfiltered.in_applications(cells, own)))
         self._beside_total.add(cells)
         parts = self._require_parts(view, {alone: {total}, cells: required - {total}})
         self.views[view].pop(name, None)

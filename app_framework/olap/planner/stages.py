@@ -268,7 +268,7 @@ class StageWriter:
         called: dict[str, CalculatedMeasure] = {}
         for name, measure in ready.items():
             if (sql := self._direct_sql(view, measure)) is not None:
-                direct[name] = sql
+                direct[name] = self._blank_zero(view, measure, sql)
             elif isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, FunctionCall):
                 called[name] = measure
             elif isinstance(measure, CalculatedMeasure):
@@ -425,7 +425,28 @@ class StageWriter:
         for order in self._plan.ordered.get(cuboid, ()):
             cells = self._time.write_order(cuboid, order, self._read(self._cells_of[cuboid]))
             self._cells_of[cuboid] = self._add_table("ordered", cells)
+        self._blank_foreign_counts(cuboid)
         return self._cells_of[cuboid]
+
+    def _blank_foreign_counts(self, cuboid: Cuboid) -> None:
+        """Replace 0 by null in the counts of a table that lacks a level of the cell."""
+        needs = self._plan.needs(cuboid)
+        columns = []
+        for (context, name), measure in needs.aggregates.items():
+            if measure.kind in COUNTS and (context, name) in needs.answered:
+                column = quote(self._name_column(context, name))
+                if (blanked := self._blank_zero(CuboidView(cuboid, context), measure, column)) != column:
+                    columns.append(f"{blanked} AS {column}")
+        if columns:
+            sql = f"SELECT * REPLACE ({', '.join(columns)}) FROM {self._read(self._cells_of[cuboid])}"
+            self._cells_of[cuboid] = self._add_table("blanked", sql)
+
+    def _blank_zero(self, view: CuboidView, measure: Measure, sql: str, table: str = "") -> str:
+        """Write a value that is null instead of 0 where foreign levels leave its measure nothing to read."""
+        may_count = measure.type.numeric and not isinstance(measure, FormulaMeasure)
+        if not may_count or not (groupings := self._plan.list_excluded(view, measure.name)):
+            return sql
+        return f"nullif({sql}, CASE WHEN {table}{quote(GROUPING)} IN ({_numbers(groupings)}) THEN 0 END)"
 
     def _add_cells(self, cuboid: Cuboid, other: Cuboid) -> None:
         """Add the cells that only another cuboid with the same keys has."""
@@ -774,7 +795,8 @@ class StageWriter:
             if isinstance(measure.calculation, AtEnd):
                 columns += self._join_end(view, measure.calculation, measure, name, joins)
             else:
-                columns.append(f"{self._join(view, measure, name, joins)} AS {quote(measure.name)}")
+                value = self._blank_zero(view, measure, self._join(view, measure, name, joins), "c.")
+                columns.append(f"{value} AS {quote(measure.name)}")
         source = "\n".join([f"{self._read(name)} AS c", *joins.write()])
         return self._add_table("step", f"SELECT{listed(columns)}\nFROM {source}")
 
@@ -833,7 +855,8 @@ class StageWriter:
         tables = self._last_members(view.cuboid, end.last), table
         alias = joins.add(partial(join_last_cell, end.last, tables, view.cuboid, inner.cuboid, groupings), *tables)
         found = [f"{alias}.{quote(GROUPING)} IS NOT NULL AS {name_found(measure.name)}"] if end.last.whole else []
-        return [f"{self._write_value_at_end(view, end, measure, alias, groupings)} AS {quote(measure.name)}", *found]
+        value = self._blank_zero(view, measure, self._write_value_at_end(view, end, measure, alias, groupings), "c.")
+        return [f"{value} AS {quote(measure.name)}", *found]
 
     def _members_before(self, shift: Shift, members: Cuboid) -> str:
         """Write the members of a level with those that a strict shift reads, unless that table exists."""

@@ -160,7 +160,15 @@ def _write_surrounding_window(calculation: Cumulative, cuboid: Cuboid, grouping:
         )
     first, last = calculation.window
     rows = f"ROWS BETWEEN {_bound(first, 'PRECEDING')} AND {_bound(last, 'FOLLOWING')}"
-    return _write_along_level(calculation, cuboid, grouping, *filter(None, [there])), rows
+    undated = _write_undated(calculation, cuboid, grouping)
+    return _write_along_level(calculation, cuboid, grouping, *filter(None, [there, undated])), rows
+
+
+def _write_undated(calculation: Cumulative, cuboid: Cuboid, grouping: int) -> str:
+    """Write the test for cells without a date, which belong to no day; "" if the measure does not run along time."""
+    path = cuboid.path(calculation.level, grouping)
+    is_time = calculation.level.date or calculation.level.type.family in TIMES
+    return f"{quote(path[-1].name)} IS NULL" if path and is_time else ""
 
 
 def counts_nothing(measure: Measure, of: Measure) -> bool:
@@ -405,7 +413,9 @@ def aggregate_finer(calculation: Per | ExtremeMember, of: Measure, finer: Cuboid
     """Write the aggregate over the finer cells of a cell. `there` is the condition for those that count, if any."""
     if isinstance(calculation, Per):
         # As with a filtered measure, the other cells give null. A WHERE would need a join for each condition.
-        value = calculation.aggregation.render([Argument(only_if(there, quote(of.name)), of.type)], ())
+        value = calculation.aggregation.render(
+            [Argument(only_if(there, quote(of.name)), of.type)], calculation.fractions
+        )
         return only_if(there and f"bool_or({there})", value)
     key = next(key for key in finer.keys if key.level.full_name == calculation.level.full_name)
     best = finite(of)

@@ -115,6 +115,7 @@ def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: Ce
         missing=merge_warnings(warning for cells in parts for warning in cells.missing),
     )
     stacked.periods = _drop_repeats([period for cells in answers.values() for period in cells.periods])
+    stacked.hints = template.hints
     return stacked
 
 

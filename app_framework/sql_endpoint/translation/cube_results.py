@@ -123,6 +123,7 @@ class CubeResults:
         self.asked: list[ExecutedQuery] = []  # the queries of the last result
         self._numbers = count(1)
         self.missing: list[ResultWarning] = []  # its warnings
+        self.hints: dict[str, None] = {}  # those of its queries
         self.null_measures: set[str] = set()  # the measures that its single rows show as null
         self._allows_partial = settings.get("partial_answers") == "on"
 
@@ -286,6 +287,7 @@ class CubeResults:
         except QueryError as error:
             raise _translate_cast_error(str(error)) or error from None
         self._accept_warnings(cells.missing)
+        self.hints |= dict.fromkeys(cells.hints)
         table = to_table(cells)
         audited.note(table.num_rows)
         self.asked.append(ExecutedQuery(name, query, model, dict(cells.versions), table.num_rows))

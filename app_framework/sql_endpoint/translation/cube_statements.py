@@ -215,10 +215,11 @@ class CubeStatement:
     @property
     def notices(self) -> Sequence[str]:
         """Sentences that keep a reader from misreading the last rows."""
+        hints = [*self._results.hints]
         if not self._results.null_measures:
-            return []
+            return hints
         names = shorten(", ".join(sorted(self._results.null_measures)), NAMES_CHARS_MAX, placeholder=" …")
-        return [f"These measures are null in single rows: {names}. Use MEASURE(…) with GROUP BY."]
+        return [f"These measures are null in single rows: {names}. Use MEASURE(…) with GROUP BY.", *hints]
 
     async def describe(self, given: Sequence[pa.DataType | None]) -> None:
         """Find the types of the parameters and columns, from the types that the client gives to parameters."""
@@ -255,6 +256,7 @@ class CubeStatement:
             plan = await self._plan_for(arguments)
             self._results.asked = []
             self._results.null_measures = set()
+            self._results.hints = {}
             try:
                 for read in plan.reads:
                     self._results.register(read.table, await self._results.result(read))

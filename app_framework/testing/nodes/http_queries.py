@@ -35,7 +35,7 @@ def cell_set(document: Mapping[str, Any]) -> CellSet:
         for column in document["columns"]
     ]
     readers = [_reader(column.type) for column in columns]
-    return CellSet(
+    cells = CellSet(
         str(document["cube"]),
         columns,
         rows=[tuple(read(value) for read, value in zip(readers, row, strict=True)) for row in document["rows"]],
@@ -45,6 +45,8 @@ def cell_set(document: Mapping[str, Any]) -> CellSet:
         missing=document.get("missing", ()),
         elapsed_ms=float(document["elapsed_ms"]),
     )
+    cells.hints = tuple(document.get("hints", ()))
+    return cells
 
 
 def _reader(kind: str) -> Callable[[Any], object]:

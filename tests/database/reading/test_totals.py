@@ -97,6 +97,12 @@ def test_a_sum_without_a_second_sign_stays_with_a_warning(reader: FileReader, tm
     assert f"line {count + 2:,}: `Zed, Hof, {sum(amounts)}` has the sum of the other rows" in warning
 
 
+@pytest.mark.parametrize(("ids", "warnings"), [("1 1 2", 0), ("2 1 1", 0), ("1 2 3", 0), ("2 2 4", 0), ("20 30 50", 1)])
+def test_three_small_ids_add_up_by_chance(reader: FileReader, tmp_path: Path, ids: str, warnings: int) -> None:
+    (tmp_path / "a.csv").write_text("account,plan\n" + "".join(f"{one},team\n" for one in ids.split()))
+    assert len(read(reader, tmp_path / "a.csv")[1]) == warnings
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("extra", ["shop,city,amount\n", "\nproduct,kind,sold\n"])
 def test_another_header_is_found_in_the_middle_of_a_large_file(reader: FileReader, tmp_path: Path, extra: str) -> None:

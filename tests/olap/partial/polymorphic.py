@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import product
 from statistics import median
 from typing import Any
@@ -16,6 +16,7 @@ from typing import Any
 import pyarrow as pa
 
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeModel, CubeQuery
+from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Hierarchy
 from app_framework.olap.partial import (
     ApplicationModel,
@@ -91,7 +92,7 @@ class World:
         self.parts, self.replication = parts, replication
         definition = CubeDefinition.of("world", base="facts", dimensions=DIMENSIONS, measures=MEASURES)
         database = stack.enter_context(DATABASES.filled({}))
-        self.model = Cube.of(definition, database).model
+        self.model = _mark_applications(Cube.of(definition, database).model, parts, replication)
         self.merger = CellMerger(self.model, database)
         self.answerers = [[_answerer(part, rows, stack) for rows in part.nodes] for part in parts]
         self.members = {h.full_name: self._paths(h) for h in self.model.hierarchies}
@@ -103,12 +104,8 @@ class World:
         plan = resolve_defaults(plan_query(self.model, query), lambda level: self._default(self._hierarchy(level)))
         asked = split(plan)
         gathered = []
-        for part, answerers in zip(self.parts, self.answerers, strict=True):
-            application_model = ApplicationModel(
-                frozenset(level.full_name for level in self.model.levels if level.name in part.levels),
-                frozenset(part.measures),
-                self.replication,
-            )
+        for place, (part, answerers) in enumerate(zip(self.parts, self.answerers, strict=True)):
+            application_model = _describe(self.model, part, self.replication, str(place))
             cuboids = project(asked, self.model, application_model, self._default)
             tables = [await _asked(answerer, cuboids) for answerer in answerers]
             by_cuboid = tuple(tuple(t for t in cuboid if t is not None) for cuboid in zip(*tables, strict=True))
@@ -145,6 +142,23 @@ class World:
         if not tables:
             return pa.table({name: pa.array([], pa.string()) for name in names})
         return pa.concat_tables(tables).group_by(names).aggregate([])
+
+
+def _describe(model: CubeModel, part: Part, replication: Replication, name: str) -> ApplicationModel:
+    levels = frozenset(level.full_name for level in model.levels if level.name in part.levels)
+    return ApplicationModel(levels, frozenset(part.measures), replication, name)
+
+
+def _mark_applications(model: CubeModel, parts: Sequence[Part], replication: Replication) -> CubeModel:
+    """Return the model that knows which applications have each measure and level, as that of a query cube does."""
+    described = [_describe(model, part, replication, str(place)) for place, part in enumerate(parts)]
+    measures = dict(model.measures)
+    for name, measure in measures.items():
+        if isinstance(measure, AggregateMeasure):
+            having = frozenset(one.application for one in described if name in one.measures)
+            measures[name] = replace(measure, applications=having)
+    foreign = {one.application: one.list_foreign(model) for one in described}
+    return replace(model, measures=measures, _foreign_levels=foreign)
 
 
 def model_of(world: World) -> CubeModel:
@@ -187,6 +201,7 @@ class Oracle:
 
     def cells(self, measures: Sequence[str], levels: Sequence[str], where: Mapping[str, Sequence[Any]]) -> Cells:
         """Return the cells of a query without totals."""
+        named = [*levels, *where]
         where = dict(where)
         if "scenario" not in levels and "scenario" not in where:
             where["scenario"] = [self.default("Scenario")]
@@ -197,10 +212,20 @@ class Oracle:
             for row in part.rows:
                 for coordinates in self._places(part, row, levels, where):
                     cells.setdefault(coordinates, []).append((part, row))
-        return {
+        numbers = {
             at: {name: _number(name, [row for part, row in rows if name in part.measures]) for name in measures}
             for at, rows in cells.items()
         }
+        for name in {*measures} & {"rows", "words"}:
+            having = [part for part in self.parts if name in part.measures]
+            if having and all(self._lacks_any(part, named) for part in having):
+                for cell in numbers.values():
+                    cell[name] = cell[name] or None
+        return numbers
+
+    def _lacks_any(self, part: Part, levels: Sequence[str]) -> bool:
+        fixed = [level for name, told in DIMENSIONS.items() if not self._repeats(name) for level in told["levels"]]
+        return any(level in fixed and level not in part.levels for level in levels)
 
     def default(self, hierarchy: str) -> Any:
         return min((path[0] for path in self.paths[hierarchy] if path[0] is not None), default=None)

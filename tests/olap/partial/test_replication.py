@@ -105,7 +105,7 @@ def test_an_application_without_rows_has_no_cells_where_its_values_would_repeat(
 def test_a_query_that_no_application_is_asked_for_has_its_one_row_of_nothing() -> None:
     """And no cells at all by levels."""
     with world_of([PLANNING], "never") as world:
-        assert world.query(measures=["budget", "rows"], where={"year": 2023}).rows == [(None, 0)]
+        assert world.query(measures=["budget", "rows"], where={"year": 2023}).rows == [(None, None)]
         assert world.query(measures=["budget", "words"], where={"year": 2023}, levels=["product"]).rows == []
         answer = world.query(measures=["budget", "share"], where={"year": 2023}, levels=["product"], totals="all")
         assert answer.rows == [(None, None, None)]

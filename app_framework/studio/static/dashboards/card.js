@@ -13,7 +13,7 @@ import { cubeFor } from "../pivot/model/fields.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { CHARTS, EMPTY, fromHash, withRanking } from "../pivot/model/layout.js";
 import { dateOf } from "../pivot/period/period.js";
-import { answerOf, describeAway, describeMissing, describePeriods } from "../pivot/query/answer.js";
+import { answerOf, describeAway, describeMissing, describePeriods, listHints } from "../pivot/query/answer.js";
 import { printWhole } from "../pivot/table/print.js";
 import { Table } from "../pivot/table/table.js";
 import { fingerprintOf } from "../pivot/views/views.js";
@@ -96,7 +96,7 @@ export class Card {
     const filters = describeFilters(this.display === "figure" ? { ...rest, having: {} } : rest, cubeFor(this.cube, layout).fields);
     const notes = shown.notes ?? shown.grid.marks?.notes ?? [];
     this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), notes.join(" ")].filter(Boolean).join(" \u00b7 ");
-    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
+    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints([answer]), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
     this.element.dispatchEvent(new Event("loaded", { bubbles: true }));

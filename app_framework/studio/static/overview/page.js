@@ -6,7 +6,7 @@ import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, fromHash, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { PeriodError } from "../pivot/period/period.js";
-import { describeAway, describeMissing } from "../pivot/query/answer.js";
+import { describeAway, describeMissing, listHints } from "../pivot/query/answer.js";
 import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
 import { areOfOneVersion, askAll } from "./batch.js";
@@ -94,6 +94,7 @@ const load = async (signal, hasNewData) => {
   lists.forEach((each, at) => each.show(answers[queries.length + at], ranked, withChoice.includes(each) ? answers[queries.length + lists.length + withChoice.indexOf(each)] : null));
   const marked = answers.find(({ partial }) => partial);
   say("problem", marked ? `These numbers are partial. ${describeMissing(marked)}` : "");
+  say("hints", listHints(answers).join(" "));
   root.dataset.ready = "";
   return { layout: withTrend(cube, layout, state.period), versions: { ...answers[0].versions, ...plan?.versions } };
 };

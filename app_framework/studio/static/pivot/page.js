@@ -4,7 +4,7 @@ import { el, one, select } from "./dom.js";
 import { fieldsOf } from "./model/fields.js";
 import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter, withRanking } from "./model/layout.js";
 import { OF_LATEST, PeriodError } from "./period/period.js";
-import { answerOf, describeAway, describeMissing, describePeriods } from "./query/answer.js";
+import { answerOf, describeAway, describeMissing, describePeriods, listHints } from "./query/answer.js";
 import { RefusedError, keyOf } from "./query/queries.js";
 import { Table } from "./table/table.js";
 
@@ -119,6 +119,7 @@ const draw = () => {
   one("incomplete").textContent = shown.grid.marks?.notes.join(" ") ?? "";
   showZone();
   showMissing(answers[0]);
+  showHints(listHints(answers.slice(0, 1)));
   showChart();
   if (controls) root.dataset.ready = "";
 };
@@ -191,6 +192,7 @@ const refuse = (error) => {
   table.clear();
   status.textContent = one("incomplete").textContent = "";
   partial.hidden = true;
+  showHints([]);
   showChart();
   if (controls) root.dataset.ready = "";
   const text = isExpected ? describeAway(error) : `This page cannot show the answer: ${error.message}`;
@@ -207,6 +209,11 @@ const refuse = (error) => {
   if (before && toHash(before) !== toHash(refused)) help.push(action("Back to the last table", () => change(before)));
   if (!help.length || error.status === 0 || error.status >= 500) help.push(action("Try again", () => run()));
   say(error.isPassing ? `${text} Retrying automatically.` : text, help);
+};
+
+const showHints = (hints) => {
+  one("hints").textContent = hints.join(" ");
+  one("hints").hidden = !hints.length;
 };
 
 const showMissing = (answer) => {

@@ -71,5 +71,9 @@ export const describeMissing = ({ missing }) => missing.map((mark) => {
   return mark.reason ? `${mark.table ? `Table ${mark.table} on` : "Node"} ${node} ${mark.moving ? "has an unfinished copy" : WHY[mark.reason]}.` : `They are missing the data on ${node}.`;
 }).join(" ");
 
+// The hints of some answers, each once. A table names its own control instead of the option of a query.
+export const listHints = (answers) => [...new Set(answers.flatMap(({ hints = [] }) => hints))]
+  .map((hint) => hint.replace(/add `all-members: \[(.*)\]`\.$/, "choose \u201cShow items with no data\u201d for $1 in the pivot table."));
+
 // Why a query has no answer now, as a sentence.
 export const describeAway = (error) => (nodesOf(error) && !error.missing[0].reason ? `Node ${nodesOf(error)} is away.` : error.message);

@@ -1,7 +1,7 @@
 // Takes the table out of the page: as a file, as copied cells, and as an address that a spreadsheet reads again. What leaves
 // the page is what it shows: its rows, columns and order, with all digits of its numbers.
 import { addressOfPath, request } from "../../request.js";
-import { describeMissing, describePeriods } from "../query/answer.js";
+import { describeMissing, describePeriods, listHints } from "../query/answer.js";
 import { measuresOf } from "../model/derived.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
 import { NOT_AVAILABLE, isNumeric, writerOf } from "../model/format.js";
@@ -69,6 +69,7 @@ const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ...(layout.zone || cube.time_zone ? [["times in", layout.zone ?? cube.time_zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),
+  ...listHints(answers.slice(0, 1)).map((hint) => ["hint", hint]),
   ...(remarkOf(answers[0], grid) ? [["incomplete", remarkOf(answers[0], grid)]] : []),
   ["link", new URL(toHash(withoutComparison(layout)), location.href).href],
 ];

@@ -1,0 +1,101 @@
+"""Levels of a query cube that the fact table of a measure lacks, such as the plan beside a count of events. It is pure.
+
+Where a table could have rows but has none, a count is 0. Beside a foreign level, and under a filter on one, the table
+says nothing at all, so a count is null like every other measure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from app_framework.olap.model.calculation import Ancestor, AnyCalculation, At, Filtered, Per
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, uses_of
+from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, Level, Predicate, place_of, read_by
+
+
+@dataclass(frozen=True, slots=True)
+class _Place:
+    """What a cell shows and filters."""
+
+    levels: tuple[Level, ...]
+    conditions: tuple[Condition, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ForeignLevels:
+    """Finds the levels because of which a measure has no rows to read."""
+
+    # For each application, the full names of the levels that it lacks, and along which its values do not repeat.
+    by_application: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    known: Mapping[str, Measure] = field(default_factory=dict)
+
+    def __bool__(self) -> bool:
+        return any(self.by_application.values())
+
+    def find(self, name: str, levels: Iterable[Level], conditions: Iterable[Condition]) -> list[Level]:
+        """Return the levels that leave any aggregate of a measure without rows, in cells with these levels."""
+        return [*dict.fromkeys(filter(None, self._check_aggregates(name, levels, conditions)))]
+
+    def excludes(self, name: str, levels: Iterable[Level], conditions: Iterable[Condition]) -> bool:
+        """Return whether all aggregates of a measure are left without rows, in cells with these levels."""
+        obstacles = [*self._check_aggregates(name, levels, conditions)]
+        return bool(obstacles) and all(obstacles)
+
+    def _check_aggregates(
+        self, name: str, levels: Iterable[Level], conditions: Iterable[Condition]
+    ) -> Iterator[Level | None]:
+        """Yield for each aggregate that a measure reads the level that leaves it without rows, None if none does."""
+        if not self or name not in self.known:
+            return
+        left = [(name, _Place(tuple(levels), tuple(conditions)))]
+        seen = set(left)
+        while left:
+            name, place = left.pop()
+            measure = self.known[name]
+            if isinstance(measure, AggregateMeasure):
+                lacked = (self.by_application.get(one, frozenset()) for one in sorted(measure.applications))
+                obstacles = [_find_obstacle(place, names) for names in lacked]
+                yield obstacles[0] if obstacles and all(obstacles) else None
+            if isinstance(measure, CalculatedMeasure):
+                place = _move(place, measure.calculation)
+            more = [(used, place) for used in uses_of(measure) if (used, place) not in seen]
+            left += more
+            seen.update(more)
+
+
+def _move(place: _Place, calculation: AnyCalculation) -> _Place:
+    """Return the place at which a calculation reads its measure."""
+    if isinstance(calculation, Ancestor) and calculation.share:
+        return place  # it also reads its own cell
+    if isinstance(calculation, Ancestor | At):
+        rolled_up = {(hierarchy.dimension, hierarchy.name) for hierarchy in calculation.hierarchies}
+        place = replace(place, levels=tuple(level for level in place.levels if place_of(level) not in rolled_up))
+    if isinstance(calculation, Filtered | At):
+        return replace(place, conditions=(*place.conditions, *calculation.conditions))
+    if isinstance(calculation, Per):
+        return replace(place, levels=(*place.levels, *calculation.levels))
+    ignored: frozenset[str] = getattr(calculation, "ignored", frozenset())
+    held = (one for one in place.conditions if not all(level.full_name in ignored for level in read_by(one)))
+    return replace(place, conditions=tuple(held))
+
+
+def _find_obstacle(place: _Place, lacked: frozenset[str]) -> Level | None:
+    shown = (level for level in place.levels if level.full_name in lacked)
+    return next(shown, None) or _find_filtered(place.conditions, lacked)
+
+
+def _find_filtered(conditions: Iterable[Condition], lacked: frozenset[str]) -> Level | None:
+    """Return a lacked level without which no row can pass some conditions."""
+    for condition in conditions:
+        ways: list[Level | None] = []  # for each way to pass, its obstacle
+        if isinstance(condition, Predicate):
+            ways = [condition.level if condition.level.full_name in lacked else None]
+        elif isinstance(condition, AnyOf):
+            ways = [_find_filtered(alternative, lacked) for alternative in condition.alternatives]
+        elif isinstance(condition, AnyPath):
+            lengths = sorted({len(path) for path in condition.paths})
+            ways = [_find_obstacle(_Place(condition.levels[:length], ()), lacked) for length in lengths]
+        if ways and all(ways):
+            return ways[0]
+    return None
