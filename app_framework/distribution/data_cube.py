@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from app_framework.database import CommitListener, Database
     from app_framework.messaging import Messenger
     from app_framework.olap.cube import Cube
+    from app_framework.olap.model.cube_model import CubeModel
 
 
 _logger = logging.getLogger(__name__)
@@ -113,6 +114,7 @@ class DataCube:
     ) -> None:
         self._rules = rules.digest(cube.name) if rules else ""
         self._guard = WriteGuard(rules or CubeRules())
+        self._publishes_all = True  # False if query cubes need only the members of dates and slicing hierarchies
         concealed = concealed or Concealment()
         self.cube = cube
         self.id = DataCubeId(node, cube.name)
@@ -340,6 +342,7 @@ class DataCube:
             hidden=self._concealed.branches,
             uncompared=self._followed,
             read_outline=self._read_outline,
+            on_request=() if self._publishes_all else _list_rarely_needed(visible),
             limits=self.limits,
         )
         self._publisher.digests.add_lookups(sorted(self._looked_up.difference(self._followed)))
@@ -518,3 +521,12 @@ def _check_local_tables(names: Sequence[str], joined: set[str], path: tuple[str 
 def _written(masks: Masks) -> dict[str, tuple[object, ...]]:
     """Return masks as they are stored, always in the same order."""
     return {name: tuple(sorted(map(member_json, members), key=repr)) for name, members in masks.items()}
+
+
+def _list_rarely_needed(model: CubeModel) -> set[str]:
+    """Return the hierarchies whose members neither decide a default nor fill a calendar."""
+    return {
+        hierarchy.full_name
+        for hierarchy in model.hierarchies
+        if not hierarchy.slicing and not any(level.role == "date" for level in hierarchy.levels)
+    }

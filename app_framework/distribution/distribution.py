@@ -326,6 +326,7 @@ class Distribution(CubeSource):
             for name, cube in self._query_cubes.items():
                 cube._guard, cube._shared = self._guard, self._shared if self._is_private(name) else None
                 cube._answer_rows_max = self._answer_rows_max
+                cube._has_own_parts = self._is_private(name)
                 if database is not None:
                     cube._connect(database, self._data_cubes.values)
                 own = [data_cube for key, data_cube in self._data_cubes.items() if key.startswith(f"{name}/")]
@@ -661,6 +662,8 @@ class Distribution(CubeSource):
             local_tables=declared.local_tables,
         )
         made._guard = self._guard
+        if self._is_private(name):  # counting all members would take a third of the start
+            made._publishes_all = self._query_cubes[name.partition("/")[0]].replication == "always"
         for query_cube in self._query_cubes.values():
             if made.application in query_cube.applications:
                 made._looked_up |= query_cube._looked_up & self._database.tables.keys()

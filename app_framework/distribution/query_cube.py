@@ -155,6 +155,7 @@ class QueryCube(FrameworkCube):
         self._looked_up = list_lookup_tables(own_measures(self.measures, (), []))
         self._own: OwnNode | None = None
         self._is_copied = False  # whether other nodes serve it while its own data cubes are loading
+        self._has_own_parts = False  # whether all its data cubes are on this node, so that their models are known
         self._guard = WriteGuard(self._rules)
         self._shared: SharedTables | None = None  # in an application with placement, unless it has declared data cubes
 
@@ -643,9 +644,15 @@ class QueryCube(FrameworkCube):
             self.name in self._rules.by_cube,
             self._rules.restricts(self.name),
         )
-        return DataCubeRegistry(
-            context, topology, federated, make_model=self._federated_model, required=self.required_nodes
-        )
+
+        def make_model(changed: Topology) -> FederatedModel:
+            # The model of its own parts is complete from the start, and need not be built again as each one joins.
+            current = registry.view.federated
+            digests = [_list_digests(outlines) for outlines in (current.applications, self._list_outlines(changed))]
+            return current if self._has_own_parts and digests[0] == digests[1] else self._federated_model(changed)
+
+        registry = DataCubeRegistry(context, topology, federated, make_model=make_model, required=self.required_nodes)
+        return registry
 
     def _create_topology(self) -> Topology:
         from app_framework.distribution.discovery.view import Topology
@@ -656,11 +663,8 @@ class QueryCube(FrameworkCube):
         from app_framework.distribution.model.federated_model import FederatedModel
 
         own = self._own
-        inherited = own.list_measures(topology) if own else []
-        outlines = dict(topology.outlines)
-        if own and self._is_copied and not topology.is_complete:
-            # Other copies answer while the data cubes of this node are loading, so their models count already.
-            outlines = {cube.application: cube.outline for cube in own.list_cubes()} | outlines
+        outlines = self._list_outlines(topology)
+        inherited = own.list_measures(outlines) if own else []
         return FederatedModel.of(
             self.name,
             outlines,
@@ -674,8 +678,15 @@ class QueryCube(FrameworkCube):
             replication=self.replication,
             tables=own.define_tables(self._looked_up | list_lookup_tables(inherited)) if own else (),
             # The rules may name levels and measures of the applications that are still missing.
-            rules=self._rules.by_cube.get(self.name, ()) if topology.is_complete else (),
+            rules=self._rules.by_cube.get(self.name, ()) if topology.is_complete or self._has_own_parts else (),
         )
+
+    def _list_outlines(self, topology: Topology) -> dict[str, PublishedModel]:
+        """Return the published model of each application that counts."""
+        if self._own and (self._is_copied or self._has_own_parts) and not topology.is_complete:
+            # Its own parts are about to join, and other copies answer while they are loading.
+            return {cube.application: cube.outline for cube in self._own.list_cubes()} | dict(topology.outlines)
+        return dict(topology.outlines)
 
     async def _store_state(self, decide: Callable[[str], str]) -> str:
         """Store whether this query cube takes part on this node, and return the stored state.
@@ -799,6 +810,10 @@ class ReadableQueryCube(QueryCube):
         description.pop("differences", None)
         description.pop("unchecked_tables", None)
         return without_members(description)
+
+
+def _list_digests(outlines: Mapping[str, PublishedModel]) -> dict[str, str]:
+    return {application: outline.digest for application, outline in outlines.items()}
 
 
 def _start_unless_stopped(state: str) -> str:

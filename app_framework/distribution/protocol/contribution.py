@@ -101,7 +101,8 @@ class Contribution:
     # the members that must not be queried here, by the full name of their level
     masks: Mapping[str, frozenset[object]] = field(default_factory=dict)
     priority: int | None = None  # if several data cubes hold a member, the one with the lowest number is queried
-    # the paths of each hierarchy by its full name. They are sent separately, in chunks.
+    # the paths of each hierarchy by its full name. They are sent separately, in chunks. The parts of a cube on one node
+    # leave out the hierarchies whose members are read on request.
     members: Mapping[str, Paths] = field(default_factory=dict, compare=False, repr=False)
     # the document databases and keyed tables that its rows come from, such as ``databases/Shop``. Their access rules
     # also apply to query cubes.

@@ -85,6 +85,8 @@ class _MemberSearch:
         """Return whether the published paths of a data cube list its members for this query."""
         if self.gatherer.registry.is_restricted or cube.edition or not self._is_newest(cube):
             return False
+        if self._hierarchy.full_name not in cube.members:
+            return False
         if self.table.overlap and not all(map(self._is_newest, self._cubes.values())):
             return False
         others = {*self.application.levels} - dict(self._hierarchy.full_names()).keys()

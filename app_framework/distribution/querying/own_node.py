@@ -30,8 +30,9 @@ if TYPE_CHECKING:
     from app_framework.distribution.checks.digest_reader import State
     from app_framework.distribution.data_cube import DataCube
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.discovery.view import Topology, View
+    from app_framework.distribution.discovery.view import View
     from app_framework.distribution.limits import DistributionLimits
+    from app_framework.distribution.model.published_model import PublishedModel
     from app_framework.distribution.protocol.contribution import JoinedTable
     from app_framework.distribution.writing.guard import WriteGuard
     from app_framework.olap.model.definition import MeasureDefinition
@@ -88,12 +89,12 @@ class OwnNode:
                 tasks.start(follow(stack.enter_context(self.database.listen())), "commits")
             yield
 
-    def list_measures(self, topology: Topology) -> list[MeasureDefinition]:
+    def list_measures(self, outlines: Mapping[str, PublishedModel]) -> list[MeasureDefinition]:
         """Return the measures of its data cubes that follow the merge, if all nodes define them in the same way."""
         return [
             measure
             for cube in self.list_cubes()
-            if (shared := topology.outlines.get(cube.application))
+            if (shared := outlines.get(cube.application))
             for measure in cube._merged_measures
             if shared.merged_measures.get(measure.name) == cube.outline.merged_measures[measure.name]
         ]

@@ -382,7 +382,8 @@ class _Gathering:
         came = (self._tables.get((plan.application, number), []) for number in range(len(plan.cuboids)))
         tables = tuple(tuple(table for _, table in sorted(numbered, key=itemgetter(0))) for numbered in came)
         known = (hierarchy for hierarchy in self.view.federated.model.hierarchies if hierarchy.full_name in hierarchies)
-        unknown = [hierarchy.full_name for hierarchy in known if not all(map(application_model.has, hierarchy.levels))]
+        spread = (hierarchy for hierarchy in known if hierarchy.slicing or application_model.repeats(hierarchy))
+        unknown = [hierarchy.full_name for hierarchy in spread if not all(map(application_model.has, hierarchy.levels))]
         return ApplicationPart(
             plan.application,
             application_model.levels,

@@ -85,6 +85,7 @@ class Publisher:
         hidden: the concealed branches.
         uncompared: the joined tables that are not compared with those of other nodes, beside the local ones.
         limits: the bounds.
+        on_request: the full names of the hierarchies whose members are not published, but read when they are needed.
 
     Attributes:
         contribution: the contribution without members.
@@ -102,13 +103,18 @@ class Publisher:
         uncompared: Collection[str] = (),
         limits: DistributionLimits,
         read_outline: Callable[[], Awaitable[PublishedModel]] | None = None,
+        on_request: Collection[str] = (),
     ) -> None:
         self._read_outline = read_outline  # commits to a calendar table may change the published model
         self.contribution = contribution
         self.current: Published | None = None
         self._database = database
         self._model = model
-        self._levels = {hierarchy.full_name: path_levels(hierarchy) for hierarchy in contribution.outline.hierarchies}
+        self._levels = {
+            name: path_levels(hierarchy)
+            for name, hierarchy in contribution.outline.hierarchy.items()
+            if name not in on_request
+        }
         self._counts = MemberCounts(model, database, self._levels, limits.members_max, limits.discovery_timeout_s)
         self._tables = {*contribution.tables, *(join.table.name for join in model.joins.joins.values())}
         self._hidden = hidden
@@ -164,6 +170,11 @@ class Publisher:
         self.current = Published(contribution, turn, state, masks_version)
         return self.current
 
+    def find_members(self, branch: str, version: int) -> Mapping[str, Paths]:
+        """Return the published paths of hierarchies if they are those of a branch and a version, and else none."""
+        known = self.current.contribution if self.current else None
+        return known.members if known and branch == MASTER and known.version == version else {}
+
     def _list_branches(self, version: int, earlier: Mapping[str, Branch]) -> Iterator[Branch]:
         """Yield the branches as they were when a version of master was read. Later changes cause another reading."""
         for name, now in self._database.branches.items():
@@ -209,7 +220,7 @@ class Publisher:
         return min(version, max(before.unchanged_since, *(database.changes(name).last for name in self._tables)))
 
     async def _members(self) -> tuple[int, dict[str, Paths]]:
-        if self.contribution.edition is not None:
+        if self.contribution.edition is not None or not self._levels:
             version = self._database.version
             self._database.require_complete(self._tables)
             return version, {}
@@ -292,10 +303,9 @@ def _members(
     contribution: Contribution, base: Mapping[str, Paths], tables: Iterable[tuple[str, str, Table]]
 ) -> dict[str, Paths]:
     levels = {hierarchy.full_name: path_levels(hierarchy) for hierarchy in contribution.outline.hierarchies}
-    members = {
-        name: base[name] if name in base else Paths.read(hierarchy_levels, ())
-        for name, hierarchy_levels in levels.items()
-    }
+    members = {name: paths for name, paths in base.items() if name in levels}
+    if contribution.edition:  # it publishes none, and no routing depends on them
+        members = {name: Paths.read(own, ()) for name, own in levels.items()} | members
     left: dict[str, Table] = {}
     for name, part, table in tables:
         if name not in levels:
@@ -304,6 +314,6 @@ def _members(
             members[name] = Paths.read(levels[name], [table])
         elif part == LEFT:
             left[name] = table
-        elif name in left:
+        elif name in left and name in members:
             members[name] = members[name].advanced(members[name].read_delta(table, left.pop(name)))
     return members

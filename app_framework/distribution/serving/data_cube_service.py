@@ -97,6 +97,7 @@ class DataCubeService:
             aggregates=aggregates,
             readable=drillable(model, concealed),
             rewrites=rewrites,
+            find_members=publisher.find_members,
         )
         self._services: list[Service] = []
         tables = publisher.contribution.tables

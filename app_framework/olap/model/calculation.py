@@ -363,6 +363,8 @@ class AtEnd:
     last: LastMember
     without: tuple[Condition, ...] = ()  # the filters of the query that do not apply there
     instead: tuple[tuple[Condition, Condition], ...] = ()  # those of which a part still applies, with this part
+    # the applications of a query cube whose rows the finer cells need; none for those of the cells themselves
+    applications: frozenset[str] = frozenset()
 
 
 Calculation = (

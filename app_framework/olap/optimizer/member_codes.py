@@ -182,5 +182,6 @@ def add_columns(tree: JoinTree, kind: str, columns: Mapping[K, tuple[Join, str]]
         known = "*" if path in tree.prepared else names(table.columns)
         source = tree.prepared.get(path) or tree.source(table.name)
         # Without the OFFSET, the engine moves the casts behind the join, where they take longer than all the rest.
-        tree = tree.with_rows(path, f"(SELECT {known}, {', '.join(more)} FROM {source} OFFSET 0)")
+        alias = quote(tree.joins[path].alias)
+        tree = tree.with_rows(path, f"(SELECT {known}, {', '.join(more)} FROM {source} AS {alias} OFFSET 0)")
     return tree, read

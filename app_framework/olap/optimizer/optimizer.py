@@ -19,7 +19,7 @@ from app_framework.olap.optimizer.estimates import ScanEstimates
 from app_framework.olap.optimizer.grouped_rows import FirstGrouping, GroupedRows
 from app_framework.olap.optimizer.integer_lists import write_integer_list
 from app_framework.olap.optimizer.look_back import find_look_back
-from app_framework.olap.optimizer.member_codes import ColumnTexts, TextColumn, write_codes
+from app_framework.olap.optimizer.member_codes import ColumnTexts, TextColumn, add_columns, write_codes
 from app_framework.olap.optimizer.scan import Scan
 from app_framework.olap.optimizer.scanned_rows import ScannedRows
 from app_framework.olap.optimizer.statistics import CubeStatistics, Run
@@ -127,7 +127,8 @@ class ScanRewriter:
         grouping = self._choose_late_joins(scan, estimates) or self._choose_totals(scan, estimates)
         tree, codes = self._choose_codes(scan, estimates, grouping)
         self._choose_arrays(scan, estimates, grouping, codes)
-        rows = ScannedRows(tree, ranges, codes, masks_lists=masks_lists)
+        tree, members = self._choose_early_levels(tree, scan.levels if grouping is None else grouping.levels, estimates)
+        rows = ScannedRows(tree, ranges, codes, members, masks_lists=masks_lists)
         return rows if grouping is None else GroupedRows(rows, scan.tree, grouping)
 
     def _choose_inner_joins(self, scan: Scan) -> frozenset[Path]:
@@ -138,6 +139,27 @@ class ScanRewriter:
                     inner.add(join.path)
                     self.record("inner-joins", f"every row has a match in {'.'.join(join.path)}")
         return frozenset(inner - {()})
+
+    def _choose_early_levels(
+        self, tree: JoinTree, levels: Iterable[Level], estimates: ScanEstimates
+    ) -> tuple[JoinTree, dict[Level, str]]:
+        """Return the tables that have the members of some levels as columns, and the SQL of these columns."""
+        if not self.allows("levels-before-join"):
+            return tree, {}
+        early = {}
+        for level in levels:
+            # After an outer join, an expression such as `coalesce` may have a value without a row.
+            is_of_one_row = len(level.joins) == 1 and level.joins <= tree.inner and not level.derived
+            if not is_of_one_row or level.expression.tree.get("class") == "COLUMN_REF":
+                continue
+            join = tree.joins[min(level.joins)]
+            rows = self.optimizer.statistics.estimate_rows(self.run, join.table.name)
+            pays = self.is_forced("levels-before-join") or rows * ROWS_PER_GROUP_MIN <= estimates.all_rows
+            if pays and not join.flat:
+                early[level] = join, level.sql
+        if early:
+            self.record("levels-before-join", ", ".join(level.full_name for level in early))
+        return add_columns(tree, "level", early)
 
     def _choose_ranges(self, scan: Scan) -> list[DateRanges]:
         ranges = find_date_ranges(scan.conditions, scan.tree) if self.allows("date-ranges") else []

@@ -17,14 +17,22 @@ class ScannedRows(BaseRows):
         tree: the tables, with their inner joins.
         ranges: the days outside of which the cuboid needs no row.
         codes: the SQL of the codes of some levels, see `member_codes.py`.
+        members: the columns of joined tables that have the members of some levels.
         masks_lists: whether lists of integers become ranges and bit masks.
     """
 
     def __init__(
-        self, tree: JoinTree, ranges: Sequence[DateRanges], codes: Mapping[Level, str], *, masks_lists: bool
+        self,
+        tree: JoinTree,
+        ranges: Sequence[DateRanges],
+        codes: Mapping[Level, str],
+        members: Mapping[Level, str],
+        *,
+        masks_lists: bool,
     ) -> None:
         super().__init__(tree)
         self._codes = codes
+        self._members = members
         self._ranges = ranges
         self._masks_lists = masks_lists
 
@@ -38,6 +46,10 @@ class ScannedRows(BaseRows):
             paths, [condition for condition in conditions if condition not in replaced], where
         )
         return source, [*(date_ranges.sql for date_ranges in self._ranges), *others]
+
+    def level(self, level: Level) -> str:
+        """Return the SQL of a level's member over a row."""
+        return self._members.get(level, level.sql)
 
     def code(self, level: Level) -> str:
         """Return the SQL of the codes of a level, "" if it has none."""

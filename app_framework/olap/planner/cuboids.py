@@ -478,6 +478,7 @@ class CuboidView:
             return replace(self, cuboid=self.cuboid.beyond(calculation))
         if isinstance(calculation, AtEnd):
             finer = self.cuboid.unmoved(calculation.last.level).plus(calculation.last.path).beyond(calculation)
+            finer = finer.of(calculation.applications)
             return replace(self, cuboid=replace(finer, ends=(self.cuboid, calculation.last), reached=None))
         if isinstance(calculation, Cumulative) and calculation.merged:
             return replace(self, cuboid=self.cuboid.over(calculation))

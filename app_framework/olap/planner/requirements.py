@@ -886,6 +886,8 @@ class CalculationPlan:
         last = self._fit_last_member(view, self._define_last_member(cuboid, name, walk))
         read = self._over_own_cells(cuboid, walk).of if is_balance else name
         end = AtEnd(f"#each {name}", read, last)
+        if not (is_balance or moves or cuboid.windows):  # each cell gets its last day anyway, whoever has rows on it
+            end = replace(end, applications=self._find_own_applications(cuboid, name))
         if is_balance or moves:  # otherwise the measure leaves them behind itself
             without, instead = self._find_left_filters(cuboid, walk, cuboid.plus(last.path).path(walk.level), moves)
             end = replace(end, without=without, instead=instead)

@@ -14,6 +14,7 @@ Rewrite = Literal[
     "look-back-range",
     "integer-lists",
     "join-after-grouping",
+    "levels-before-join",
     "shared-scan",
     "kept-keys",
     "kept-trees",

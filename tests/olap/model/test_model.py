@@ -209,7 +209,7 @@ MISTAKES = """
           at_list: {at: n, members: {l_flag: [A, B]}}
           at_level: {at: n, members: {flag: A, l_line: nine}}
           per_text: {per: l_flag, aggregate: sum, of: n}
-          per_what: {per: [l_flag], aggregate: quantile, of: n}
+          per_what: {per: [l_flag], aggregate: first, of: n}
           per_of: {per: [l_flag], aggregate: sum, of: g1}
           g1: {formula: per_of + 1}
           rnk: {rnk: n, hierarchy: A}

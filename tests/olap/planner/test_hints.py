@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from app_framework.database import Database, Table
+from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.planner.plan import plan_query
@@ -28,7 +28,7 @@ def cube():
     }
     definition = CubeDefinition.of("revenue", base="changes", dimensions=dimensions, measures=measures)
     with Database.open(tables=[Table("changes", columns=columns)]) as database:
-        database.insert("changes", [dict(zip(columns, row, strict=True)) for row in ROWS])
+        database.commit([Insert("changes", [dict(zip(columns, row, strict=True)) for row in ROWS])])
         yield Cube.of(definition, database)
 
 
