@@ -179,8 +179,19 @@ def _group_fields(cube: Document) -> dict[str, list[tuple[str, str, str]]]:
     for level in levels_of(cube):
         if level.document.get("visible", True):
             part = level.name, str(level.document["type"]), description_of(level.document)
-            groups.setdefault(f"Dimension {level.dimension}", []).append(part)
+            groups.setdefault(f"Dimension {level.dimension}{_name_parts(cube, level)}", []).append(part)
     return groups
+
+
+def _name_parts(cube: Document, level: LevelDescription) -> str:
+    """Return the end of a heading that says which parts have a level; empty for a cube without `parts`."""
+    if "parts" not in cube:
+        return ""
+    hierarchies = (hierarchy for dimension in cube["dimensions"] for hierarchy in dimension["hierarchies"])
+    having = next(hierarchy for hierarchy in hierarchies if level.document in hierarchy["levels"]).get("applications")
+    if not having:  # it comes from a measure
+        return ""
+    return ", in all parts" if len(having) == len(cube["parts"]) else f", in {', '.join(having)}"
 
 
 def _names(dimension: str, hierarchy: str, level: Document) -> Iterator[str]:
@@ -207,6 +218,8 @@ def description_of(part: Document) -> str:
 
 def _describe_rows(part: Document) -> str:
     """Return whose rows a cube of a cluster counts, because two cubes often differ only in that."""
+    if "parts" in part:
+        return f"Parts: {', '.join(part['parts'])}"
     if part.get("kind") == "data cube":
         return "Rows of this node only"
     if part.get("kind") != "query cube":

@@ -130,7 +130,10 @@ class DistributedCubes(Lifecycle):
             self._tasks.start(self._follow_members(), "following the members")
             await self._enter()
         if not await self.distribution.settle(self.join_timeout_s):
-            _logger.warning("required data cubes have not been discovered; the health of `distribution` lists them")
+            if self.distribution._has_only_parts:
+                _logger.warning("some parts of cubes are not ready yet; the health of the node lists them")
+            else:
+                _logger.warning("required data cubes have not been discovered; the health of `distribution` lists them")
         for name, cube in self.distribution.query_cubes.items():
             if not self.distribution._is_private(name) and name not in self.distribution._placement.placed:
                 self._log_required_nodes(cube)
@@ -228,9 +231,11 @@ class UnplacedTableWarnings(Lifecycle):
 
 
 def is_wanted(context: ConditionContext) -> Outcome:
-    """Match if data cubes or query cubes are declared, in a file or in code."""
+    """Match if data cubes, query cubes or cubes with `parts` are declared, in a file or in code."""
     if context.environment.contains("distribution"):
         return Outcome(True, "found a section distribution", context.environment.origin("distribution"))
+    if _has_parts(context.environment):
+        return Outcome(True, "found a cube with parts", context.environment.origin("schemas"))
     found = [
         declaration
         for name in DECLARATIONS
@@ -239,6 +244,46 @@ def is_wanted(context: ConditionContext) -> Outcome:
     if found:
         return Outcome(True, f"found {', '.join(repr(declaration.name) for declaration in found)}", found[0].origin)
     return Outcome(False, "found no section distribution", remedy="add a section distribution")
+
+
+def has_only_parts(context: ConditionContext) -> Outcome:
+    """Match if cubes with `parts` are the only reason for this auto-configuration."""
+    is_declared = any(context.find(f"app_framework.distribution.definition:{name}") for name in DECLARATIONS)
+    if is_declared or context.environment.contains("distribution"):
+        return Outcome(False, "found distributed cubes")
+    return Outcome(True, "found only cubes with parts")
+
+
+def has_more_than_parts(context: ConditionContext) -> Outcome:
+    """Match if the application itself declares distributed cubes."""
+    is_declared = not has_only_parts(context).matched
+    return Outcome(is_declared, "found distributed cubes" if is_declared else "found only cubes with parts")
+
+
+def _has_parts(environment: Environment) -> bool:
+    if not environment.contains("schemas"):
+        return False
+    from app_framework.olap.model.reader import declares_parts
+
+    return declares_parts(environment.get("schemas"))
+
+
+def _list_wholes(environment: Environment) -> list[QueryCubeDefinition]:
+    """Return the query cubes for the cubes with `parts`.
+
+    Raises:
+        ModelError: the section ``schemas`` has errors.
+    """
+    if not _has_parts(environment):
+        return []
+    from app_framework.distribution.definition import define_whole
+    from app_framework.olap.model.reader import read_model
+    from app_framework.olap.properties import OlapProperties
+
+    model = read_model(environment.bind(OlapProperties).schemas, {})
+    if model.problems:
+        raise ModelError(model.problems)
+    return [*map(define_whole, model._wholes)]
 
 
 @auto_configuration(
@@ -315,7 +360,14 @@ class DistributionAutoConfiguration:
             join_timeout_s=properties.join_timeout.total_seconds(),
         )
 
-    @bean
+    @bean(on_condition(has_only_parts))
+    def parts_health(self, distribution: Distribution) -> DistributionHealth:
+        """Health of the cubes with `parts`."""
+        from app_framework.distribution.health import DistributionHealth
+
+        return DistributionHealth(distribution)
+
+    @bean(on_condition(has_more_than_parts))
     def distribution_health(self, distribution: Distribution) -> DistributionHealth:
         """Health of the distributed cubes, with the state of the data cubes of all nodes."""
         from app_framework.distribution.health import DistributionHealth
@@ -332,19 +384,23 @@ class DistributionAutoConfiguration:
     @configuration_check
     def check_distribution(self, environment: Environment, definitions: Definitions) -> None:
         """Report the errors in data cubes and query cubes that can be found without tables."""
-        from app_framework.distribution.definition import problems_of
+        from app_framework.distribution.definition import define_whole, problems_of
+        from app_framework.distribution.part_words import reword_problems
         from app_framework.olap.model.definition import CubeDefinition
         from app_framework.olap.model.reader import read_model
         from app_framework.olap.properties import OlapProperties
 
-        schemas = environment.bind(OlapProperties).schemas
+        model = read_model(environment.bind(OlapProperties).schemas, {})
         # User code may provide cubes that no file names.
-        cubes = [cube.name for cube in read_model(schemas, {}).cubes] or None
+        cubes = [cube.name for cube in model.cubes] or None
         if definitions.providing(CubeDefinition) or definitions.providing(Sequence[CubeDefinition]):
             cubes = None
         properties = environment.bind(DistributionProperties)
         database = environment.bind(DatabaseProperties)
-        problems = problems_of(*properties.definitions(), cubes)
+        data_cubes, query_cubes = properties.definitions()
+        if not model.problems:  # the check of the cubes reports them
+            query_cubes += map(define_whole, model._wholes)
+        problems = reword_problems(problems_of(data_cubes, query_cubes, cubes), query_cubes)
         if properties.placement and not (definitions.providing(Table) or definitions.providing(Sequence[Table])):
             problems += DeclaredPlacement(properties.placement, database, "").find_problems(database.declared())
         if problems:
@@ -397,21 +453,23 @@ async def open_distribution(
     Raises:
         ModelError: their declarations have errors.
     """
-    from app_framework.distribution.definition import messenger_problems, problems_of, unruled_data_cubes
+    from app_framework.distribution.definition import inherit_rules, messenger_problems, problems_of, unruled_data_cubes
     from app_framework.distribution.distribution import Distribution
+    from app_framework.distribution.part_words import reword_problems
     from app_framework.olap.properties import OlapProperties
 
     environment = context.environment
     listed = properties.definitions()
     data_cubes = [*listed[0], *data_cubes]
-    query_cubes = [*listed[1], *query_cubes]
+    query_cubes = [*listed[1], *_list_wholes(environment), *query_cubes]
     problems = [*problems_of(data_cubes, query_cubes), *messenger_problems([*data_cubes, *query_cubes], messengers)]
     if messengers is None:
         reason = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
         problems += [refuse_table(name, reason) for name in properties.placement]
+    problems += inherit_rules(query_cubes, rules or CubeRules())
     problems += unruled_data_cubes(data_cubes, query_cubes, rules or CubeRules())
     if problems:
-        raise ModelError(problems)
+        raise ModelError(reword_problems(problems, query_cubes))
     store = open_store()
     try:
         distribution = Distribution(

@@ -131,7 +131,10 @@ class DataCube:
         self._outlined = cube.model
         self._concealed = concealed.of(cube.model)
         for name, reason in self._concealed.revealing.items():
-            _logger.warning("data cube '%s' also conceals measure %r, because it %s", self.id, name, reason)
+            if cube.model.definition and cube.model.definition._part_of:
+                _logger.info("only part %r has measure %r, because it uses a level from a measure", cube.name, name)
+            else:
+                _logger.warning("data cube '%s' also conceals measure %r, because it %s", self.id, name, reason)
         self._database = database
         followed = sources or {}
         tables = {join.table.name for join in cube.model.joins.joins.values()}

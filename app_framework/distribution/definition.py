@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import TYPE_CHECKING, Literal, cast
 
 from app_framework._internal.installation import MESSAGING, install_command
 from app_framework.database.errors import ModelProblem
 from app_framework.errors import near_matches
 from app_framework.messaging.messengers import Messengers, UnknownMessengerError
 from app_framework.security.cube_rules import CubeRules
+
+if TYPE_CHECKING:
+    from app_framework.olap.model.definition import WholeDefinition
 
 ConfigurationPath = tuple[str | int, ...]
 Replication = Literal["on-slicer", "always", "never"]
@@ -93,6 +96,7 @@ class QueryCubeDefinition:
     caption: str = ""
     on_incomplete: OnIncomplete = "mark"
     cubes: Sequence[str] = ()
+    _whole: WholeDefinition | None = None  # the cube with `parts` that it stands for
 
     def __post_init__(self) -> None:
         if not self.path:
@@ -104,9 +108,46 @@ class QueryCubeDefinition:
 
 def list_private_cubes(query_cube: QueryCubeDefinition) -> list[DataCubeDefinition]:
     """Return the data cubes that `cubes` of a query cube stands for."""
+    if query_cube._whole is not None:
+        return [DataCubeDefinition(name, name, path=(*query_cube.path, "parts", name)) for name in query_cube.cubes]
     return [
         DataCubeDefinition(name, name, path=(*query_cube.path, "cubes", i)) for i, name in enumerate(query_cube.cubes)
     ]
+
+
+def define_whole(whole: WholeDefinition) -> QueryCubeDefinition:
+    """Return the query cube that a cube with `parts` stands for."""
+    return QueryCubeDefinition(
+        whole.name,
+        replication=cast("Replication", whole.replication),
+        measures=whole.measures,
+        dimensions=whole.dimensions,
+        caption=whole.caption or "",
+        cubes=whole.parts,
+        path=whole.path,
+        _whole=whole,
+    )
+
+
+def inherit_rules(query_cubes: Sequence[QueryCubeDefinition], rules: CubeRules) -> list[ModelProblem]:
+    """Give each of the `cubes` of a query cube its rules, unless it has its own. Return what stands in the way."""
+    wholes: dict[str, list[str]] = {}
+    for query_cube in query_cubes:
+        if rules.restricts(query_cube.name):
+            for part in dict.fromkeys(query_cube.cubes):
+                wholes.setdefault(part, []).append(query_cube.name)
+    problems = []
+    for part, (whole, *others) in wholes.items():
+        if part in rules.by_cube:
+            continue
+        rules._inherit(part, whole)
+        if others:
+            text = (
+                f"cube {part!r} is a part of {whole!r} and of {others[0]!r}, which both have rules, so it cannot"
+                f" inherit them. Write rules for {part!r}."
+            )
+            problems.append(ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text))
+    return problems
 
 
 def problems_of(

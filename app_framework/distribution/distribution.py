@@ -34,6 +34,7 @@ from app_framework.distribution.discovery.required_data_cubes import cubes_of, n
 from app_framework.distribution.errors import NotDistributedError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.model_publisher import Concealment
+from app_framework.distribution.part_words import reword_problems, speak_of_parts
 from app_framework.distribution.placement.cube import PlacedCube, check_model
 from app_framework.distribution.placement.state import PlacementState
 from app_framework.distribution.placement.tables import SECTION, refuse_table
@@ -63,6 +64,7 @@ if TYPE_CHECKING:
     from app_framework.messaging.messengers import Messengers
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.definition import WholeDefinition
 
 
 _logger = logging.getLogger(__name__)
@@ -232,6 +234,15 @@ class Distribution(CubeSource):
         return self._query_cubes[cube]._list_used_columns(table) if cube in self._query_cubes else None
 
     @override
+    def _list_wholes(self) -> Sequence[WholeDefinition]:
+        return [declared._whole for declared in self._query_cubes_declared.values() if declared._whole]
+
+    @property
+    def _has_only_parts(self) -> bool:
+        """Whether all its cubes are cubes with `parts`, or their parts."""
+        return bool(self._names) and all(map(self._is_of_whole, self._names))
+
+    @override
     def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
         problems = [problem for model in models for problem in check_model(model, database, self._aggregations)]
         for model in (model for model in models if model.joins.base.parts and model.name in self._needs):
@@ -241,7 +252,8 @@ class Distribution(CubeSource):
             )
             problems.append(ModelProblem(self._needs[model.name], "CONFLICTING_KEYS", text, of_key=True))
         problems += check_local_tables(self._local_tables, models, self._query_cubes_declared.values(), database)
-        return [*problems, *check_copied_tables(models, self._declared, self._query_cubes_declared.values(), database)]
+        problems += check_copied_tables(models, self._declared, self._query_cubes_declared.values(), database)
+        return reword_problems(problems, [*self._query_cubes_declared.values()])
 
     @override
     def _find_forwarder(self, cube: str) -> Forwarder | None:
@@ -332,7 +344,7 @@ class Distribution(CubeSource):
                 own = [data_cube for key, data_cube in self._data_cubes.items() if key.startswith(f"{name}/")]
                 problems += check_query_cube(self._query_cubes_declared[name], cube, own, database)
         if problems:
-            raise ModelError(problems)
+            raise ModelError(reword_problems(problems, [*self._query_cubes_declared.values()]))
         for placed in self._placed.values():
             self._connect_placed(placed)
 
@@ -469,6 +481,11 @@ class Distribution(CubeSource):
         """Return whether a cube is a query cube with `cubes`, or one of these."""
         declared = self._query_cubes_declared.get(name.partition("/")[0])
         return declared is not None and bool(declared.cubes)
+
+    def _is_of_whole(self, name: str) -> bool:
+        """Return whether a cube is a cube with `parts`, or one of these."""
+        declared = self._query_cubes_declared.get(name.partition("/")[0])
+        return declared is not None and declared._whole is not None
 
     def _is_placed(self, name: str) -> bool:
         """Return whether a cube is the query cube or the data cube over a placed table."""
@@ -629,8 +646,12 @@ class Distribution(CubeSource):
         await self.cube(name).close()
 
     def _report_error(self, name: str, reason: str) -> None:
-        self._errors[name] = reason
-        _logger.error("cube %r takes no part in distribution: %s", name, reason)
+        if self._is_of_whole(name):
+            self._errors[name] = speak_of_parts(reason)
+            _logger.error("%s %r is not available: %s", "part" if "/" in name else "cube", name, self._errors[name])
+        else:
+            self._errors[name] = reason
+            _logger.error("cube %r takes no part in distribution: %s", name, reason)
 
     def _data_cube(self, name: str, cube: Queryable) -> DataCube:
         from app_framework.olap.cube import Cube
@@ -670,7 +691,7 @@ class Distribution(CubeSource):
         return made
 
     def _query_cube(self, declared: QueryCubeDefinition) -> QueryCube:
-        return QueryCube(
+        cube = QueryCube(
             declared.name,
             node=self.node,
             cluster=self._find_cluster(declared.name),
@@ -689,6 +710,8 @@ class Distribution(CubeSource):
             clock=self._clock,
             rules=self._rules,
         )
+        cube._declared_whole = declared._whole
+        return cube
 
     def __repr__(self) -> str:
         return f"<Distribution of {', '.join(self) or 'nothing'}>"

@@ -32,6 +32,7 @@ from app_framework.distribution.discovery.required_data_cubes import QueryCubeRe
 from app_framework.distribution.errors import DistributionStoppedError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
+from app_framework.distribution.part_words import speak_of_parts
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.querying.own_node import OwnNode
 from app_framework.distribution.querying.query_batch import QueryBatch
@@ -69,7 +70,7 @@ if TYPE_CHECKING:
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-    from app_framework.olap.model.definition import CubeDefinition
+    from app_framework.olap.model.definition import CubeDefinition, WholeDefinition
     from app_framework.olap.partial.tree_shapes import TreeNode
 
 T = TypeVar("T")
@@ -155,6 +156,7 @@ class QueryCube(FrameworkCube):
         self._looked_up = list_lookup_tables(own_measures(self.measures, (), []))
         self._own: OwnNode | None = None
         self._is_copied = False  # whether other nodes serve it while its own data cubes are loading
+        self._declared_whole: WholeDefinition | None = None  # the cube with `parts` that it stands for
         self._has_own_parts = False  # whether all its data cubes are on this node, so that their models are known
         self._guard = WriteGuard(self._rules)
         self._shared: SharedTables | None = None  # in an application with placement, unless it has declared data cubes
@@ -260,7 +262,8 @@ class QueryCube(FrameworkCube):
         """The errors in the query cube's own measures and cube rules, given the applications as they are now."""
         if self._registry is None:
             return ()
-        return (*map(str, self._registry.view.federated.problems), *self._registry.uneven_rules)
+        problems = (*map(str, self._registry.view.federated.problems), *self._registry.uneven_rules)
+        return tuple(map(speak_of_parts, problems)) if self._declared_whole else problems
 
     @property
     def differences(self) -> tuple[str, ...]:
@@ -360,6 +363,8 @@ class QueryCube(FrameworkCube):
             "applications": [self._describe_application(name, nodes) for name in self.applications],
             "problems": list(self.problems),
         }
+        if whole := self._declared_whole:
+            description |= {"parts": list(whole.parts), "schema": whole.schema, "description": whole.description}
         if self.differences:
             description["differences"] = list(self.differences)
         if self._registry and (unchecked := list_unchecked_tables(self._registry.view.newest)):
@@ -670,6 +675,7 @@ class QueryCube(FrameworkCube):
             outlines,
             measures=self.measures,
             dimensions=self.dimensions,
+            path=self._declared_whole.path if self._declared_whole else (),
             limits=own.database.limits if own else None,
             inline=self._inline,
             aggregations=self._aggregations,

@@ -7,6 +7,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
+from app_framework.distribution.definition import list_private_cubes
 from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
 from app_framework.distribution.placement.tables import refuse_table
@@ -31,10 +32,10 @@ def check_query_cube(
     if problems or not own:
         return problems
     topology = Topology.of(cube.name, cube.applications)
-    for i, data_cube in enumerate(own):
+    for data_cube, part in zip(own, list_private_cubes(declared), strict=True):
         joined = topology.joined(Contribution(data_cube.id, data_cube.application, data_cube.outline, "", 0))
         if isinstance(joined, Refusal):
-            return [ModelProblem((*declared.path, "cubes", i), joined.code, str(joined))]
+            return [ModelProblem(part.path, joined.code, str(joined), of_key=declared._whole is not None)]
         topology = joined
     with closing(cube._federated_model(topology)) as federated:
         return [*federated.problems]

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from app_framework.olap.base_cube import WriteForwarder
     from app_framework.olap.cube import Cube
     from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.definition import WholeDefinition
 
 
 class Catalog:
@@ -58,6 +59,10 @@ class CubeSource(ABC):
     def about(self, cube: str) -> Mapping[str, object]:
         """Return additions to the description of a cube."""
         return {}
+
+    def _list_wholes(self) -> Sequence[WholeDefinition]:
+        """Return the cubes with `parts` that this source serves."""
+        return ()
 
     def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
         """Return the reasons why this source cannot work with new cubes of the database."""

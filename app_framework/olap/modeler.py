@@ -135,9 +135,21 @@ class Modeler:
                 )
             else:
                 catalogs.append(catalog)
-        done = self._exchange([*model.cubes, *own], catalogs, model.problems)
+        done = self._exchange([*model.cubes, *own], catalogs, model.problems or self._check_wholes(model))
         self._added = added
         return done
+
+    def _check_wholes(self, model: ModelDefinition) -> list[ModelProblem]:
+        """Return a problem for each cube with `parts` that differs from the one that a source serves."""
+        served = [whole for source in self._sources for whole in source._list_wholes()]
+        changed = {one.name: one for one in (*served, *model._wholes) if one not in served or one not in model._wholes}
+        text = (
+            "cube {!r} has `parts`, which an application combines when it starts. Only a restart adds or removes"
+            " the cube or a part, or changes its own measures and settings."
+        )
+        return [
+            ModelProblem(one.path, "NEEDS_RESTART", text.format(name), of_key=True) for name, one in changed.items()
+        ]
 
     def replace(self, definitions: Sequence[CubeDefinition]) -> tuple[list[Catalog], ModelChange]:
         """Add cubes, replacing those with the same names.
@@ -212,12 +224,15 @@ class Modeler:
     ) -> list[ModelProblem]:
         """Return problems for names that a source also uses, and for missing cubes that a source needs."""
         names = [cube.name for cube in definitions]
-        taken = _names(others)
+        kinds = dict.fromkeys(_names(others), "query cube")
+        kinds |= {whole.name: "cube with `parts`" for source in self._sources for whole in source._list_wholes()}
         return [
             *(
-                ModelProblem(cube.path, "DUPLICATE_CUBE", f"there is a query cube called {cube.name!r}.", of_key=True)
+                ModelProblem(
+                    cube.path, "DUPLICATE_CUBE", f"there is a {kinds[cube.name]} called {cube.name!r}.", of_key=True
+                )
                 for cube in definitions
-                if cube.name in taken
+                if cube.name in kinds
             ),
             *(
                 ModelProblem(

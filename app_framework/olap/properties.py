@@ -64,11 +64,12 @@ _LEVELS = {
         _build_mapping_schema(_LEVEL),
     ]
 }
+_DATE = {"type": ["string", "object"], "additionalProperties": _TEXT}
 _HIERARCHY = {
     "anyOf": [
         _LEVELS["anyOf"][1],
         _build_object_schema(descriptions.HIERARCHY, {
-            "levels": _LEVELS, "date": _TEXT, "slicing": {"type": "boolean"}, "default": {}, "folder": _TEXT,
+            "levels": _LEVELS, "date": _DATE, "slicing": {"type": "boolean"}, "default": {}, "folder": _TEXT,
             "visible": _VISIBLE, **_ABOUT,
         }),
         _build_object_schema(descriptions.TREE, {
@@ -129,20 +130,25 @@ def measure_schema(*, over_rows: bool = True) -> dict[str, object]:
 _AGGREGATES = {
     "anyOf": [{"enum": ["auto", "none"]}, {"type": "array", "items": {"type": "array", "items": _TEXT, "minItems": 1}}]
 }
+_OF_ROWS = {
+    "auto": {"type": "boolean"}, "dimensions": DIMENSIONS, "measures": measure_schema(), "aggregates": _AGGREGATES,
+    "calendars": {"type": "array", "items": _TEXT},
+    "aliases": _build_mapping_schema({"type": ["string", "array"], "items": _TEXT}), "trends": {"type": "boolean"},
+    **_ABOUT,
+}  # fmt: skip
+_PART = _build_object_schema(
+    {**descriptions.SCHEMA, **descriptions.CUBE}, {"base": _TEXT, **_OF_ROWS}, required=["base"]
+)
 _CUBE = {
     "anyOf": [
         {"const": "auto"},
         _build_object_schema(descriptions.CUBE, {
-            "auto": {"type": "boolean"}, "dimensions": DIMENSIONS, "measures": measure_schema(),
-            "aggregates": _AGGREGATES, "calendars": {"type": "array", "items": _TEXT},
-            "aliases": _build_mapping_schema({"type": ["string", "array"], "items": _TEXT}), "time-zone": _TEXT,
-            "trends": {"type": "boolean"}, "facts": {"enum": ["rows", "flat"]}, **_ABOUT,
+            **_OF_ROWS, "time-zone": _TEXT, "facts": {"enum": ["rows", "flat"]}, "parts": _build_mapping_schema(_PART),
+            "replication": {"enum": ["on-slicer", "always", "never"]},
         }),
     ]
 }  # fmt: skip
-_SCHEMA = _build_object_schema(
-    descriptions.SCHEMA, {"base": _TEXT, "cubes": _build_mapping_schema(_CUBE), **_ABOUT}, required=["base"]
-)
+_SCHEMA = _build_object_schema(descriptions.SCHEMA, {"base": _TEXT, "cubes": _build_mapping_schema(_CUBE), **_ABOUT})
 _CATALOG = _build_object_schema(
     descriptions.CATALOG, {"cubes": {"anyOf": [{"const": "all"}, {"type": "array", "items": _TEXT}]}}
 )

@@ -14,7 +14,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
 from app_framework.security.closed_tables import NO_TABLES, ClosedTables
@@ -53,6 +53,8 @@ class ReadablePart:
     hide: frozenset[str] = frozenset()
     # The tables of which only the columns that the model uses are readable. Access rules decide this.
     closed: ClosedTables = field(default=NO_TABLES, repr=False)
+    # Whether the rules are those of a larger cube, so that this one may lack some of the hidden names.
+    _is_inherited: bool = field(default=False, repr=False)
 
     @property
     def is_restricted(self) -> bool:
@@ -88,12 +90,13 @@ class CubeRule:
     where: Mapping[str, object] = field(default_factory=dict)
     hide: frozenset[str] = frozenset()
     path: tuple[str | int, ...] = field(default=(), compare=False)
+    _whole: str = field(default="", repr=False)  # the cube for which it was written, if one of its parts inherits it
 
     @property
     def widest(self) -> ReadablePart:
         """The part that some user may read, to check the names in the rule."""
         filters = {name: body if attribute_of(body) is None else UserValues(()) for name, body in self.where.items()}
-        return ReadablePart((filters,), self.hide)
+        return ReadablePart((filters,), self.hide, _is_inherited=bool(self._whole))
 
     def is_for(self, principal: Principal | None) -> bool:
         """Return whether the rule applies to a user. Without a login, none does."""
@@ -120,6 +123,12 @@ class CubeRules:
         for rule in rules:
             self.by_cube.setdefault(rule.cube, []).append(rule)
 
+    def _inherit(self, part: str, whole: str) -> None:
+        """Give a cube without rules those of the cube that it is a part of. This happens before any cube is built."""
+        self.by_cube[part] = [replace(rule, cube=part, _whole=whole) for rule in self.by_cube[whole]]
+        self.key.cache_clear()
+        self.restricting.cache_clear()
+
     def part(self, cube: str, principal: Principal | None) -> ReadablePart | None:
         """Return the part of a cube that a user may read, None if the cube does not exist for this user."""
         if cube not in self.by_cube:
@@ -127,7 +136,8 @@ class CubeRules:
         adding = [rule for rule, meaning in self.meanings(cube, principal) if meaning in (DECIDES, ADDS)]
         if principal is None or not adding:
             return None
-        return ReadablePart(tuple(rule.filter_for(principal) for rule in adding), adding[0].hide)
+        rows = tuple(rule.filter_for(principal) for rule in adding)
+        return ReadablePart(rows, adding[0].hide, _is_inherited=bool(adding[0]._whole))
 
     def restricts(self, cube: str) -> bool:
         """Return whether some users with a login may read only a part of a cube, or nothing of it."""

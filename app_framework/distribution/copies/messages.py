@@ -67,7 +67,12 @@ class Request:
 
     def to_bytes(self) -> bytes:
         """Return the request as it is sent."""
-        part = {"rows": self.part.rows, "hide": sorted(self.part.hide), "closed": astuple(self.part.closed)}
+        part: dict[str, object] = {
+            "rows": self.part.rows,
+            "hide": sorted(self.part.hide),
+            "closed": astuple(self.part.closed),
+        }
+        part["inherited"] = self.part._is_inherited
         return write_line(
             cube=self.cube, kind=self.kind, document=self.document, model=self.model, rules=self.rules, **part
         )
@@ -77,7 +82,7 @@ class Request:
         """Return the request in a message."""
         sent = _decode(json.loads(data))
         closed = ClosedTables(sent["closed"][0], tuple(sent["closed"][1]))
-        part = ReadablePart(tuple(sent["rows"]), frozenset(sent["hide"]), closed)
+        part = ReadablePart(tuple(sent["rows"]), frozenset(sent["hide"]), closed, sent.get("inherited", False))
         return Request(sent["cube"], sent["kind"], sent["document"], part, sent["model"], sent["rules"])
 
 

@@ -40,7 +40,7 @@ from app_framework.olap.planner.cells import BaseRows
 from app_framework.olap.protected_tables import Origins, unruled_cubes
 from app_framework.olap.query import FilterShapeError, In, MemberError, parse_member, read_filter
 from app_framework.security.closed_tables import NO_TABLES, ClosedTables
-from app_framework.security.cube_rules import CubeRules, ReadablePart, UserValues
+from app_framework.security.cube_rules import CubeRule, CubeRules, ReadablePart, UserValues
 
 if TYPE_CHECKING:
     from app_framework.database.model.datatype import DataType
@@ -71,7 +71,7 @@ def rule_problems(
                         readable_model(by_name[cube], rule.widest, rule.path)
                     )
                 except ModelError as error:
-                    problems += error.problems
+                    problems += (_name_heir(problem, rule) for problem in error.problems)
             elif cube not in others:
                 text = f"there is no cube {cube!r}."
                 near = near_matches(cube, by_name)
@@ -79,6 +79,17 @@ def rule_problems(
         if cube in by_name and rules.restricts(cube):
             problems += unruled_cubes(by_name[cube], hidden, unruled, origins or {})
     return problems
+
+
+def _name_heir(problem: ModelProblem, rule: CubeRule) -> ModelProblem:
+    """Return the problem of a rule with the part that inherits it, if one does."""
+    if not rule._whole:
+        return problem
+    text = (
+        f"part {rule.cube!r} inherits this rule from cube {rule._whole!r}, but {problem.message}"
+        f" Change the part, or write rules for {rule.cube!r}."
+    )
+    return replace(problem, message=text, near=())
 
 
 def _collect_names(model: CubeModel) -> set[str]:
@@ -103,7 +114,7 @@ def readable_model(
     reader = _PartReader(model, path)
     rule = reader.rule(part.rows)
     in_rows = len(reader.problems)
-    concealed = reader.concealed(sorted(part.hide))
+    concealed = reader.concealed(sorted(part.hide), skips_unknown=part._is_inherited)
     if problems := reader.problems if checks_hidden else reader.problems[:in_rows]:
         raise ModelError(problems)
     visible = concealed.visible(model) if part.hide else model
@@ -221,7 +232,7 @@ class _PartReader:
             self._refuse("NAMED_TREE", f"where.{name}", text, ())
         return condition
 
-    def concealed(self, names: Iterable[str]) -> Concealed:
+    def concealed(self, names: Iterable[str], *, skips_unknown: bool = False) -> Concealed:
         """Return the hidden parts, with the measures that would reveal them."""
         model = self._model
         hierarchies: set[str] = set()
@@ -240,7 +251,7 @@ class _PartReader:
             levels |= alike
             own = {model._resolve_measure(name)} & {*model.measure_names}
             measures |= own
-            if not (found or alike or own):
+            if not (found or alike or own or skips_unknown):
                 self._unknown(name)
         concealed = Concealed(frozenset(hierarchies), levels=frozenset(levels))
         while True:

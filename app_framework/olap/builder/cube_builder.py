@@ -33,6 +33,7 @@ from app_framework.olap.model.definition import (
     LevelDefinition,
     MeasureDefinition,
     OrderDefinition,
+    PartOf,
     TreeDefinition,
 )
 from app_framework.olap.model.dimension import (
@@ -108,15 +109,33 @@ class ModelBuilder:
             names.add(cube.name)
             self._reader.time_zone = cube.time_zone
             if table := self._database.tables.get(cube.base):
-                whole = derive_cube(cube, table._of_source, self._database.references) if cube.auto else cube
-                whole = add_part_level(whole) if table.parts else whole
-                rows, trees = self._with_trees(whole, self._rows_of(table))
-                built.append(_CubeBuilder(whole, self._database, self._aggregations, self._reader, rows, trees).build())
+                built.append(
+                    self._build_part(cube, cube._part_of, table) if cube._part_of else self._build(cube, table)
+                )
             else:
                 near = near_matches(cube.base, self._database.tables)
                 text = f"there is no table {cube.base!r}."
                 self._reader.add(cube.base_path, "UNKNOWN_TABLE", text, near, word=cube.base)
         return built
+
+    def _build(self, cube: CubeDefinition, table: TableSchema) -> CubeModel:
+        if cube.auto:
+            cube = derive_cube(cube, table._of_source, self._database.references)
+        if table.parts:
+            cube = add_part_level(cube)
+        rows, trees = self._with_trees(cube, self._rows_of(table))
+        return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees).build()
+
+    def _build_part(self, cube: CubeDefinition, part_of: PartOf, table: TableSchema) -> CubeModel:
+        from app_framework.olap.builder.shared_dimensions import SharedDimensions, name_part  # few models have parts
+
+        shared = SharedDimensions(self._database, lambda base: self._rows_of(self._database.tables[base]).tree)
+        if cube.name == part_of.bases[0][0]:
+            self.problems += shared.list_unreached(part_of)
+        known = len(self.problems)
+        model = self._build(shared.add_to(cube, part_of), table)
+        self.problems[known:] = [name_part(problem, cube) for problem in self.problems[known:]]
+        return model
 
     def rebuild(self, model: CubeModel, roles: CalendarRoles) -> CubeModel:
         """Return a model with other calendars, without reading rows. Measures that do not fit them are unavailable."""

@@ -34,4 +34,4 @@ class PartialCheck:
 
 
 def _spell_out(cube: CubeDefinition) -> str:
-    return repr((cube.base, cube.calendars, cube.dimensions, cube.measures))
+    return repr((cube.base, cube.calendars, cube.dimensions, cube.measures, cube._part_of))

@@ -132,6 +132,31 @@ class AggregatesDefinition:
 
 
 @dataclass(frozen=True, slots=True)
+class PartOf:
+    """The relation of a cube to the cube among whose `parts` it is."""
+
+    whole: str  # the name of that cube
+    bases: tuple[tuple[str, str], ...]  # the name and the base table of each of its parts
+    shared: tuple[DimensionDefinition, ...] = ()  # its dimensions. A part has those whose columns it reaches.
+    dated: frozenset[ConfigurationPath] = frozenset()  # the hierarchies whose `date` names this part
+
+
+@dataclass(frozen=True, slots=True)
+class WholeDefinition:
+    """What a cube with `parts` has beside them. Measures and dimensions are written as in YAML."""
+
+    name: str
+    parts: tuple[str, ...]
+    path: ConfigurationPath
+    schema: str | None = None
+    measures: Mapping[str, object] = field(default_factory=dict)
+    dimensions: Mapping[str, object] = field(default_factory=dict)  # those whose levels come from measures
+    replication: str = "on-slicer"
+    caption: str | None = None
+    description: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class CubeDefinition:
     """The declaration of a cube, in YAML or as a component of the application.
 
@@ -166,6 +191,7 @@ class CubeDefinition:
     aliases: tuple[tuple[str, tuple[str, ...]], ...] = ()
     time_zone: str = ""
     trends: bool = True
+    _part_of: PartOf | None = None
 
     @property
     def levels(self) -> tuple[LevelDefinition, ...]:
@@ -286,6 +312,7 @@ class ModelDefinition:
     cubes: tuple[CubeDefinition, ...] = ()
     catalogs: tuple[CatalogDefinition, ...] = ()
     problems: tuple[ModelProblem, ...] = field(default=())
+    _wholes: tuple[WholeDefinition, ...] = ()  # the cubes with `parts`. Their parts are among `cubes`.
 
 
 def _shown(value: object) -> str:

@@ -26,10 +26,12 @@ CUBE = {
     "dimensions": "Dimensions by name, by which queries group and filter: `Place: [country, city]`.",
     "facts": "Has no effect.",
     "measures": "Measures by name, which queries compute: `revenue: {sum: amount}`.",
+    "parts": "For several fact tables: cubes by name, each with its `base`. They share the dimensions that they reach.",
+    "replication": "With `parts`: the members at which the values of a part are repeated in a hierarchy that it lacks.",
 }
 DIMENSION = {"hierarchies": "Hierarchies by name, for a dimension that has several."}
 HIERARCHY = {
-    "date": "Column or expression with a date. The levels are its parts, such as `year` and `month`.",
+    "date": "Column or expression with a date, split into levels such as `year`. A cube with `parts` may map them.",
     "default": "Member of a slicing hierarchy that a query reads unless it chooses one.",
     "levels": "Levels from coarse to fine.",
     "slicing": "Whether the members must not be added up, such as the versions of a budget.",

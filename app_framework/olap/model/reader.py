@@ -27,6 +27,7 @@ from app_framework.olap.model.definition import (
     ModelDefinition,
     OrderDefinition,
     TreeDefinition,
+    WholeDefinition,
 )
 from app_framework.olap.model.language import FORMS, SIGNS, Form
 from app_framework.olap.model.tree import DEPTH_MAX
@@ -108,6 +109,18 @@ def lacks(document: object, key: str) -> bool:
     return not any(near_matches(str(other), (key,)) for other in document if other != key)
 
 
+def has_parts(cube: object) -> bool:
+    """Return whether the document of a cube has `parts`."""
+    return isinstance(cube, Mapping) and "parts" in cube
+
+
+def declares_parts(schemas: object) -> bool:
+    """Return whether the section ``schemas`` has a cube with `parts`, without reading all of it."""
+    documents = schemas.values() if isinstance(schemas, Mapping) else ()
+    listed = (document.get("cubes") for document in documents if isinstance(document, Mapping))
+    return any(has_parts(cube) for cubes in listed if isinstance(cubes, Mapping) for cube in cubes.values())
+
+
 CUBE_KEYS = (
     "auto", "dimensions", "measures", "aggregates", "calendars", "facts", "aliases", "time-zone", "trends", *TEXTS,
 )  # fmt: skip
@@ -124,24 +137,33 @@ def read_model(
         for cube in reader.schema(str(name), document, ("schemas", str(name)))
     ]
     named = [reader.catalog(str(name), document, ("catalogs", str(name))) for name, document in catalogs.items()]
-    return ModelDefinition(tuple(cubes), tuple(catalog for catalog in named if catalog), tuple(reader.problems))
+    return ModelDefinition(tuple(cubes), tuple(filter(None, named)), tuple(reader.problems), tuple(reader.wholes))
 
 
 class ModelReader(ShapeReader):
-    """Reads parts of a model. Parts with the wrong shape are left out and reported as problems."""
+    """Reads parts of a model. Parts with the wrong shape are left out and reported as problems.
+
+    Attributes:
+        wholes: the cubes with `parts` so far.
+    """
 
     def __init__(self, aggregations: Aggregations = AGGREGATIONS) -> None:
         super().__init__([])
+        self.wholes: list[WholeDefinition] = []
         self._measures = MeasureReader(self.problems, aggregations)
         self._dimensions = DimensionReader(self.problems)
 
     def schema(self, name: str, document: object, path: ConfigurationPath) -> list[CubeDefinition]:
-        """Return the cubes of a schema."""
+        """Return the cubes of a schema, with the parts in the place of a cube that has some."""
         entries = self.mapping(document, path, "a schema", ("base", "cubes", *TEXTS))
         base = self.text(entries, "base", path)
-        if lacks(document, "base"):
-            self.add(path, "BASE_REQUIRED", f"schema {name!r} needs `base`, the table its cubes count.", of_key=True)
         cubes = entries.get("cubes") or {}
+        has_only_wholes = isinstance(cubes, Mapping) and cubes and all(map(has_parts, cubes.values()))
+        if lacks(document, "base") and not has_only_wholes:
+            self.add(path, "BASE_REQUIRED", f"schema {name!r} needs `base`, the table its cubes count.", of_key=True)
+        elif base and has_only_wholes:
+            text = f"no cube of schema {name!r} counts this table, because each part has its own `base`. Remove it."
+            self.add((*path, "base"), "CONFLICTING_KEYS", text, of_key=True)
         if not isinstance(cubes, Mapping):
             self.add((*path, "cubes"), "INVALID_SHAPE", "`cubes` maps names to cubes.")
             return []
@@ -149,11 +171,18 @@ class ModelReader(ShapeReader):
             if "/" in str(cube):
                 text = f"a cube cannot be called {str(cube)!r}: its name is a part of URLs, without `/`."
                 self.add((*path, "cubes", str(cube)), "INVALID_NAME", text, of_key=True)
-        read = [
-            self.cube(str(cube), body, base or "", (*path, "cubes", str(cube)), (*path, "base"), name)
-            for cube, body in cubes.items()
-        ]
-        return [cube for cube in read if cube is not None and base]
+        read: list[CubeDefinition] = []
+        for cube_name, body in cubes.items():
+            place = (*path, "cubes", str(cube_name))
+            if has_parts(body):
+                from app_framework.olap.model.parts_reader import PartsReader  # few models have any
+
+                whole, parts = PartsReader(self.problems, self.cube).read(str(cube_name), body, place, name)
+                self.wholes.append(whole)
+                read += parts
+            elif (cube := self.cube(str(cube_name), body, base or "", place, (*path, "base"), name)) and base:
+                read.append(cube)
+        return read
 
     def cube(
         self,
@@ -312,7 +341,7 @@ class DimensionReader(ShapeReader):
         slicing = self.flag(entries, "slicing", path)
         if "default" in entries and not slicing:
             self.add((*path, "default"), "NOT_SLICING", "only a slicing hierarchy has a default member.", of_key=True)
-        date = self.text(entries, "date", path)
+        date = self.read_date(entries, path)
         return HierarchyDefinition(
             name,
             self._levels_of(entries, date, path),
@@ -325,6 +354,10 @@ class DimensionReader(ShapeReader):
             self.flag(entries, "visible", path, default=True),
             date,
         )
+
+    def read_date(self, entries: Mapping[str, object], path: ConfigurationPath) -> str | None:
+        """Return the column or expression under `date`, None if there is none."""
+        return self.text(entries, "date", path)
 
     def _tree(self, name: str, document: Mapping[object, object], path: ConfigurationPath) -> HierarchyDefinition:
         """Read a hierarchy whose levels are the depths of a table in which each row names its parent."""
