@@ -72,6 +72,7 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
         read = manager.read(cube, change_query.query_of(period))
         if problems := await run_off_loop(partial(manager._route_query(cube, read).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
+    _refuse_bridged_levels(described, change_query)
     change_query = await _pin_periods(manager, cube, change_query)
     measure = await _describe_measure(manager, cube, change_query, described)
     if not measure["type"].startswith(NUMERIC) or measure["type"].endswith("[]"):
@@ -96,6 +97,15 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
         "versions": explainer.versions,
         **write_warnings(explainer.missing),
     }
+
+
+def _refuse_bridged_levels(described: Mapping[str, Any], change_query: ChangeQuery) -> None:
+    """Refuse levels whose members share facts, so that their effects would not add up to the change."""
+    hierarchies = (hierarchy for dimension in described["dimensions"] for hierarchy in dimension["hierarchies"])
+    for level in (level for hierarchy in hierarchies for level in hierarchy["levels"] if level.get("many")):
+        if {*_list_level_names(level["full_name"]), *level.get("aliases", ())} & {*change_query.levels}:
+            text = f"a fact may have several members of level {level['name']!r}, so their effects do not add up."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "levels", text)])
 
 
 async def _describe_measure(
@@ -282,7 +292,9 @@ def _find_other_levels(described: Mapping[str, Any], change_query: ChangeQuery) 
                 yield from (
                     (level["name"] if names_of_all[level["name"]] == 1 else level["full_name"], is_filtered)
                     for level in hierarchy["levels"]
-                    if level["visible"] and fixed.isdisjoint(_list_level_names(level["full_name"]))
+                    if level["visible"]
+                    and not level.get("many")
+                    and fixed.isdisjoint(_list_level_names(level["full_name"]))
                 )
 
 

@@ -70,7 +70,7 @@ _HIERARCHY = {
         _LEVELS["anyOf"][1],
         _build_object_schema(descriptions.HIERARCHY, {
             "levels": _LEVELS, "date": _DATE, "slicing": {"type": "boolean"}, "default": {}, "folder": _TEXT,
-            "visible": _VISIBLE, **_ABOUT,
+            "through": _TEXT, "visible": _VISIBLE, **_ABOUT,
         }),
         _build_object_schema(descriptions.TREE, {
             "tree": _TEXT, "parent": _TEXT, "levels": {"type": ["integer", "array"], "items": _TEXT}, "name": _TEXT,

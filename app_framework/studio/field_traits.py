@@ -71,7 +71,8 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         found = None if level.measured else dates.find(level.full_name)
         key = level.date or (found.levels[0].date or found.levels[0].full_name if found else "")
         own |= {"measured": True} if level.measured else {}
-        own |= {"joined": True} if keeps_keys and level.joins and not level.measured else {}
+        own |= {"many": True} if level.has_many else {}
+        own |= {"joined": True} if keeps_keys and level.joins and not (level.measured or level.has_many) else {}
         own |= {"part": part} if (part := _find_part(dates, level)) else {}
         own |= {"unit": found.unit} if found else {}
         if found and not model._is_spare(level):

@@ -123,7 +123,7 @@ class NodeDigests:
         if model:
             for path, readers in _list_readers(model).items():
                 join = self._cube.joins.joins[path]
-                if not join.flat and join.table.name not in local:  # trees have their own check
+                if join.has_columns and join.table.name not in local:  # trees have their own check
                     self._tables[".".join(path)] = _ComparedTable(join, JoinedTable(join.table.name, readers))
 
     def add_lookups(self, tables: Iterable[str]) -> None:

@@ -428,7 +428,7 @@ class RowlessCube:
         return HierarchyDefinition(
             hierarchy.name, tuple(self._level(full, level) for full, level in hierarchy.full_names()), self.path,
             hierarchy.slicing, hierarchy.default, hierarchy.caption, hierarchy.description, hierarchy.folder,
-            hierarchy.visible, tree=tree,
+            hierarchy.visible, tree=tree, has_many=hierarchy.has_many,
         )  # fmt: skip
 
     def _level(self, full_name: str, level: PublishedLevel) -> LevelDefinition:

@@ -214,6 +214,7 @@ def _hierarchy(hierarchy: Hierarchy, definition: HierarchyDefinition) -> Publish
         tuple(_publish_level(level, levels[level.name]) for level in hierarchy.levels),
         hierarchy.slicing, _json(hierarchy.default), hierarchy.caption, hierarchy.description, hierarchy.folder,
         hierarchy.visible, PublishedTree(hierarchy.tree.is_named, hierarchy.tree.nodes) if hierarchy.tree else None,
+        definition.has_many,
     )  # fmt: skip
 
 

@@ -91,6 +91,7 @@ class PublishedHierarchy:
     folder: str | None = field(default=None, compare=False)
     visible: bool = field(default=True, compare=False)
     tree: PublishedTree | None = None
+    has_many: bool = False  # whether a row may have several members
 
     @property
     def full_name(self) -> str:
@@ -207,7 +208,20 @@ class PublishedModel:
         default=(), compare=False
     )
 
+    # The hierarchies in which a row may have several members, each with its position. They are sent apart and listed as
+    # concealed, because query cubes of the last release would count such a row several times in their totals.
+    bridged: tuple[tuple[int, PublishedHierarchy], ...] = field(default=(), compare=False)
+
     def __post_init__(self) -> None:
+        if self.bridged:
+            hierarchies = [*self.hierarchies]
+            for position, hierarchy in self.bridged:
+                hierarchies.insert(position, hierarchy)
+            names = {hierarchy.full_name for _, hierarchy in self.bridged}
+            hidden = {name: levels for name, levels in self.concealed_hierarchies.items() if name not in names}
+            object.__setattr__(self, "hierarchies", tuple(hierarchies))
+            object.__setattr__(self, "concealed_hierarchies", hidden)
+            object.__setattr__(self, "bridged", ())
         if apart := sorted([*self.of_trees, *self.with_keep], key=lambda entry: entry[0]):
             measures = [*self.measures]
             for position, measure in apart:
@@ -287,14 +301,14 @@ class PublishedModel:
 
     def to_json(self) -> dict[str, object]:
         """Return the published model as a JSON document."""
-        hierarchies = map(asdict, self.hierarchies)
+        bridged = [(position, hierarchy) for position, hierarchy in enumerate(self.hierarchies) if hierarchy.has_many]
+        concealed = {**self.concealed_hierarchies, **dict(hierarchy.concealed for _, hierarchy in bridged)}
         return {
             "dimensions": [asdict(dimension) for dimension in self.dimensions],
-            "hierarchies": [
-                {key: one for key, one in hierarchy.items() if key != "tree" or one} for hierarchy in hierarchies
-            ],
+            "hierarchies": [_write_hierarchy(hierarchy) for hierarchy in self.hierarchies if not hierarchy.has_many],
+            **({"bridged": [[at, _write_hierarchy(hierarchy)] for at, hierarchy in bridged]} if bridged else {}),
             "measures": [asdict(measure) for measure in self.measures],
-            "concealed-hierarchies": {name: list(levels) for name, levels in self.concealed_hierarchies.items()},
+            "concealed-hierarchies": {name: list(levels) for name, levels in concealed.items()},
             "concealed-measures": sorted(self.concealed_measures),
             "columns": None if self.columns is None else dict(self.columns),
             **({"alike": {name: list(others) for name, others in self.alike.items()}} if self.alike else {}),
@@ -317,6 +331,11 @@ class PublishedModel:
 
     def __repr__(self) -> str:
         return f"<PublishedModel {len(self.hierarchies)} hierarchies, {len(self.measures)} measures>"
+
+
+def _write_hierarchy(hierarchy: PublishedHierarchy) -> dict[str, object]:
+    """Return a hierarchy as JSON. Traits that it lacks are left out, so that its digest is the same in all releases."""
+    return {key: value for key, value in asdict(hierarchy).items() if value or key not in ("tree", "has_many")}
 
 
 def _name_result_type(kind: str) -> str:

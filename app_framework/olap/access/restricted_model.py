@@ -32,6 +32,8 @@ from app_framework.olap.model.dimension import (
     Path,
     Predicate,
     Subtrees,
+    explain_bridged,
+    find_bridged,
     levels_of,
 )
 from app_framework.olap.model.hidden_columns import ColumnKey, list_unused_columns
@@ -223,6 +225,8 @@ class _PartReader:
         if condition is not None and any(level.measured for level in levels_of(condition)):
             text = f"level {name!r} has the values of a measure, which depend on the rows that somebody may read."
             self._refuse("MEASURED_LEVEL", f"where.{name}", text, ())
+        if condition is not None and (bridged := find_bridged([condition])):
+            self._refuse("BRIDGED_LEVEL", f"where.{name}", explain_bridged(bridged, "no rule can filter it"), ())
         trees = [self._model.hierarchy_of(level).tree for level in levels_of(condition)] if condition else []
         if any(known_tree and known_tree.is_named for known_tree in trees):
             text = (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
@@ -57,11 +57,22 @@ def admit_models(
         if problems := [*known, *builder.problems] or [*check(models)]:
             raise ModelError(problems)
         admitted = [(model, outside.rows_of(model) if outside is not None else None) for model in models]
+        if problems := [problem for model, rows in admitted if rows is not None for problem in _refuse_bridges(model)]:
+            raise ModelError(problems)
         constraints = frozenset(constraint for model in models for constraint in model.promises)
         if outside is not None:
             constraints |= outside.promises
         if database.exchange_promises(old_constraints, constraints, checked_version):
             return admitted
+
+
+def _refuse_bridges(model: CubeModel) -> Iterator[ModelProblem]:
+    """Yield a problem for each hierarchy with `through` in a cube whose rows are in an engine."""
+    assert model.definition is not None, "every model that was built has its definition"
+    for dimension in model.definition.dimensions:
+        for hierarchy in (one for one in dimension.hierarchies if one.through is not None):
+            text = f"cube {model.name!r} has its rows in an engine, which cannot read a bridge table."
+            yield ModelProblem((*hierarchy.path, "through"), "INVALID_BRIDGE", text, of_key=True)
 
 
 def _describe_missing_database(definition: CubeDefinition) -> ModelProblem:

@@ -38,7 +38,7 @@ from app_framework.olap.model.cube_model import (
     built_on,
 )
 from app_framework.olap.model.definition import ConfigurationPath, CubeDefinition, MeasureDefinition
-from app_framework.olap.model.dimension import AnyOf, Condition, Hierarchy, Level
+from app_framework.olap.model.dimension import AnyOf, Condition, Hierarchy, Level, explain_bridged, find_bridged
 from app_framework.olap.model.expressions import ExpressionReader
 from app_framework.olap.model.tree import find_owner
 from app_framework.olap.query import FilterShapeError, In, read_filter
@@ -199,6 +199,9 @@ class CalculationBuilder:
             return None
         aggregation, kind = aggregated
         level, kept = walk
+        why = "a window would count it several times. To add up the cells anyway, write `aggregate: sum`"
+        if "aggregate" not in definition.options and self._refuses_bridged(definition, level, why):
+            return None
         if merged and level in self._list_signed_levels(of):
             text = (
                 f"a window along {level.name!r} has nodes with different signs. Add `aggregate: sum` to add up cells."
@@ -417,6 +420,13 @@ class CalculationBuilder:
             self._refuse(definition, "level" if "level" in definition.options else "hierarchy", "MEASURED_LEVEL", text)
         return level.measured is not None
 
+    def _refuses_bridged(self, definition: MeasureDefinition, level: Level | None, consequence: str) -> bool:
+        """Report a problem and return True if a row may have several members of a level."""
+        if level is None or not level.has_many:
+            return False
+        self._refuse(definition, definition.kind, "BRIDGED_LEVEL", explain_bridged(level, consequence))
+        return True
+
     def _filter(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         options = definition.options
         path = definition.path[:-1]
@@ -426,7 +436,10 @@ class CalculationBuilder:
         known = tuple(alternative for alternative in alternatives if alternative is not None)
         if where is None or len(known) < len(alternatives):
             return None
-        return Filtered(of.name, (*where, AnyOf(known)) if known else where), of.type
+        conditions = (*where, AnyOf(known)) if known else where
+        if self._refuses_bridged(definition, find_bridged(conditions), "only `where` of a query can filter it"):
+            return None
+        return Filtered(of.name, conditions), of.type
 
     def _conditions(self, path: ConfigurationPath, where: Mapping[object, object]) -> tuple[Condition, ...] | None:
         """Return the conditions of some filters, None if one has a problem."""
@@ -450,7 +463,10 @@ class CalculationBuilder:
         if len(known) < len(places):
             return None
         hierarchies = {hierarchy.full_name: hierarchy for hierarchy, _ in known}
-        return At(of.name, tuple(hierarchies.values()), tuple(condition for _, condition in known)), of.type
+        conditions = tuple(condition for _, condition in known)
+        if self._refuses_bridged(definition, find_bridged(conditions), "only `where` of a query can filter it"):
+            return None
+        return At(of.name, tuple(hierarchies.values()), conditions), of.type
 
     def _place(self, definition: MeasureDefinition, name: str, member: object) -> tuple[Hierarchy, Condition] | None:
         """Return the hierarchy of a level, and the condition that selects one member."""

@@ -21,6 +21,7 @@ from app_framework.database.model.model_constraint import FunctionalDependency, 
 from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
+from app_framework.olap.builder.bridges import join_bridge, name_bridge, read_bridged_level
 from app_framework.olap.calendars.membership import CalendarFinder, CalendarRoles
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, Argument
 from app_framework.olap.model.calendar import PARTS, STANDARD
@@ -42,11 +43,13 @@ from app_framework.olap.model.dimension import (
     TABLES_MAX,
     Dimension,
     Hierarchy,
+    Join,
     JoinTree,
     Level,
     LevelOrder,
     Measured,
     Path,
+    explain_bridged,
     listed_first,
     table_of,
 )
@@ -159,7 +162,7 @@ class ModelBuilder:
         return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, {}).extended(model)
 
     def _with_trees(self, cube: CubeDefinition, rows: RowReader) -> tuple[RowReader, Trees]:
-        """Return the rows joined with the flattened trees of a cube, and the trees that could be built."""
+        """Return the rows joined with the bridges and flattened trees of a cube, and the trees that could be built."""
         joins = rows.tree
         trees = {}
         for dimension in cube.dimensions:
@@ -170,7 +173,14 @@ class ModelBuilder:
                     if built := TreeBuilder(dimension.name, hierarchy, hierarchy.tree, joins, self._reader).build():
                         joins = joins.plus(built.join)
                         trees[dimension.name, hierarchy.name] = built
-        return RowReader(self._reader, joins) if trees else rows, trees
+        for dimension in cube.dimensions:
+            for hierarchy in (one for one in dimension.hierarchies if one.through is not None):
+                bridge = join_bridge(dimension.name, hierarchy, joins, self._database)
+                if isinstance(bridge, Join):
+                    joins = joins.plus(bridge)
+                elif bridge not in self.problems:
+                    self.problems.append(bridge)
+        return rows if joins is rows.tree else RowReader(self._reader, joins), trees
 
     def _rows_of(self, base: TableSchema) -> RowReader:
         if base.name not in self._rows:
@@ -215,7 +225,7 @@ class _CubeBuilder:
 
     def _check_calendars(self) -> None:
         joins = self._joins.joins.values()
-        known = {join.table.name for join in joins if join.reference and not (join.reference.latest or join.flat)}
+        known = {join.table.name for join in joins if join.reference and join.has_columns and not join.reference.latest}
         for position, name in enumerate(self.cube.calendars or ()):
             if name not in known:
                 text = f"no reference without `latest` leads from table {self.cube.base!r} to a table {name!r}."
@@ -278,7 +288,10 @@ class _CubeBuilder:
         def refuse(code: str, _: str, text: str, near: tuple[str, ...]) -> None:
             self.reader.add(path, code, text, near, word=name)
 
-        return NameReader(outline, refuse).level("", name)
+        level = NameReader(outline, refuse).level("", name)
+        if level is not None and level.has_many:
+            refuse("BRIDGED_LEVEL", "", explain_bridged(level, "no aggregate can have it"), ())
+        return level
 
     def _measures(self, outline: CubeModel, known: Mapping[str, Measure]) -> dict[str, Measure]:
         """Build the aggregates, then the formulas and calculations over them, in the order of the model.
@@ -479,12 +492,17 @@ class DimensionBuilder:
                 return None
             measured, kind = self.measured[definition.path]
             value = _build_row_value(f"{dimension.name}.{hierarchy.name}.{definition.name}", definition, measured, kind)
+            if bridged := next((level for level in measured.per if level.has_many), None):
+                self._reader.add(
+                    definition.path, "BRIDGED_LEVEL", explain_bridged(bridged, "no level can follow from it")
+                )
+                return None
             if hierarchy.slicing or (definition.order and definition.order.by):
                 why = "a slicing hierarchy" if hierarchy.slicing else "an `order` with `by`"
                 text = f"level {definition.name!r} comes from measure {definition.of!r} and cannot have {why}."
                 self._reader.add(definition.path, "MEASURED_LEVEL", text)
                 return None
-        elif (read := self._rows.read(definition.text, definition.path)) is not None:
+        elif (read := self._read_members(definition, hierarchy, dimension)) is not None:
             value = read
         else:
             return None
@@ -517,7 +535,17 @@ class DimensionBuilder:
             self._order(definition, value) if definition.order else NATURAL,
             measured=measured,
             slicing=hierarchy.slicing and not ordinal,
+            has_many=hierarchy.has_many,
         )
+
+    def _read_members(
+        self, level: LevelDefinition, hierarchy: HierarchyDefinition, dimension: DimensionDefinition
+    ) -> RowValue | None:
+        if hierarchy.through is None:
+            return self._rows.read(level.text, level.path)
+        alias = name_bridge(dimension.name, hierarchy.name)
+        bridge = next((join for join in self._tree.joins.values() if join.is_bridge and join.alias == alias), None)
+        return bridge and read_bridged_level(level, bridge, self._reader)  # without one, its problem is reported
 
     def _order(self, level: LevelDefinition, members: RowValue) -> LevelOrder:
         order = level.order

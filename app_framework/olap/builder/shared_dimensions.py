@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
+from app_framework.olap.builder.bridges import NO_COMMON_KEY, join_bridge
 from app_framework.olap.model.definition import CubeDefinition, HierarchyDefinition, PartOf
 from app_framework.olap.model.dimension import JoinTree
 from app_framework.olap.model.expressions import ExpressionReader
@@ -59,6 +60,9 @@ class SharedDimensions:
     def _find_obstacle(self, hierarchy: HierarchyDefinition, base: str) -> ModelProblem | None:
         """Return what a table lacks of a hierarchy. The build reports other errors, such as an ambiguous column."""
         tree = self._find_tree(base)
+        if hierarchy.through is not None:
+            bridge = join_bridge("", hierarchy, tree, self._database)
+            return bridge if isinstance(bridge, ModelProblem) and bridge.code == NO_COMMON_KEY else None
         if hierarchy.tree is not None:
             steps = tuple(step.strip('"') for step in hierarchy.tree.reference.split("."))
             steps = steps[1:] if len(steps) > 1 and steps[0] == base else steps

@@ -127,7 +127,7 @@ class TreeBuilder:
         written = self.tree.reference
         base = self.joins.base.name
         steps = tuple(step.strip('"') for step in written.split("."))
-        referenced = {path: join for path, join in self.joins.joins.items() if path and not join.flat}
+        referenced = {path: join for path, join in self.joins.joins.items() if path and join.has_columns}
         exact = referenced.get((written,)) or referenced.get(steps[1:] if steps[0] == base else steps)
         found = [exact] if exact else [join for path, join in referenced.items() if path[-len(steps) :] == steps]
         near = tuple(

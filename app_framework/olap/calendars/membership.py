@@ -149,7 +149,7 @@ class CalendarFinder:
         return [
             join
             for join in self.tree.joins.values()
-            if join.reference and not (join.reference.latest or join.flat)
+            if join.reference and join.has_columns and not join.reference.latest
             if self.declared is None or join.table.name in self.declared or _is_joined_by_date(join)
         ]
 

@@ -97,7 +97,8 @@ class CalendarReader:
     def prepare(self, plan: QueryPlan) -> Iterator[QueryPlan]:
         """Yield a plan like `choose`, with its spans if it can use them, and else with its calendars."""
         assert plan.calculations is not None
-        steps = None if plan.has_derived else plan_spans(plan.calculations, [measure.name for measure in plan.computed])
+        names = [measure.name for measure in plan.computed]
+        steps = None if plan.has_derived or plan.has_bridge else plan_spans(plan.calculations, names)
         if steps is None or (spans := self._find_spans(plan, steps)) is None:
             sources = plan.calculations.calendars.items()
             found = {source: self._find_days(plan, source, tuple(valued.values())) for source, valued in sources}

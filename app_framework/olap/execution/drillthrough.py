@@ -35,7 +35,7 @@ from app_framework.olap.errors import (
 )
 from app_framework.olap.model.aggregation import summand
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
-from app_framework.olap.model.dimension import NATURAL, Join, JoinTree, LevelOrder, Path
+from app_framework.olap.model.dimension import NATURAL, Join, JoinTree, LevelOrder, Path, explain_bridged
 from app_framework.olap.planner.cells import ConditionWriter
 from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.plan import QueryPlan, plan_cell
@@ -241,8 +241,8 @@ def _write(plan: RowPlan, select: str, joins: Sequence[Join]) -> Statement:
     tables = measured_tables(plan.cell, where.parameters)
     lines = [f"WITH {', '.join(map(str, tables))}"] if tables else []
     lines.append(f"SELECT {select}" if not select.startswith("\n") else f"SELECT{select}")
-    lines.append(f"FROM {facts.source(join.path for join in joins)}")
-    conditions = [where.write(condition) for condition in plan.cell.conditions]
+    source, conditions = facts.select_rows([join.path for join in joins], plan.cell.conditions, where)
+    lines.append(f"FROM {source}")
     if conditions:
         lines.append("WHERE " + "\n  AND ".join(conditions))
     return Statement("\n".join(lines), tuple(where.parameters), grouped=False)
@@ -266,6 +266,11 @@ def _find_column(model: CubeModel, name: str, field: str, problems: list[QueryPr
     except UnresolvedNameError as error:
         levels = [level for level in model.find_levels(name) if not level.derived]
         for level in levels:
+            if level.full_name == name and level.has_many:
+                problems.append(
+                    QueryProblem(INVALID_QUERY, field, explain_bridged(level, "single rows cannot show it"))
+                )
+                return None
             if level.full_name == name:
                 return RowColumn(name, level.joins, level.sql, level.type, level.order)
         share = _find_share(model, name)

@@ -178,6 +178,8 @@ def list_key_columns(plan: QueryPlan) -> list[Column]:
     """Return the columns of the base table that refer to the tables of a plan, none if it needs more of the rows."""
     if plan.aggregates or plan.calculations is not None or plan.measured or not plan.keys or not plan.of_rows:
         return []
+    if plan.has_bridge:
+        return []
     # The engine could test an expression of the user on joined rows that no readable row refers to.
     if plan.has_derived and plan.tree.rule is not None:
         return []

@@ -590,6 +590,7 @@ def _describe_level(level: Level) -> dict[str, object]:
         "order": level.order.describe("").strip() or None,
         "expression": level.expression.text,
         **({"calendar": level.role} if level.role else {}),
+        **({"many": True} if level.has_many else {}),
     }
 
 

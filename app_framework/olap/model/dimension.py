@@ -21,6 +21,7 @@ from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calendar import ABOVE, WEEKS, TimeGrain
 from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.tree import FlatTree, Tree
@@ -156,6 +157,7 @@ class Level:
         day: the level with the dates of its calendar, if the cube has one.
         period: what the days of its calendar have shown about it.
         is_kept: whether a measure with `keep` treats it like a level outside the calendar.
+        has_many: whether a row may have several members, because they are in a bridge table.
     """
 
     name: str
@@ -183,6 +185,7 @@ class Level:
     period: PeriodTraits = field(default=PeriodTraits(), compare=False)
     is_kept: bool = field(default=False, compare=False)
     _grain: TimeGrain = field(default=TimeGrain(), compare=False)
+    has_many: bool = field(default=False, compare=False)
 
     @property
     def of_rows(self) -> tuple[Level, ...]:
@@ -294,6 +297,12 @@ class Join:
     alias: str
     reference: Reference | None = None
     flat: FlatTree | None = None  # the tree whose levels the join has instead of the columns of the table
+    is_bridge: bool = False  # whether a row may find several rows in it. Only `BridgedRows` joins such a table.
+
+    @property
+    def has_columns(self) -> bool:
+        """Whether expressions can name the columns of its table."""
+        return not self.flat and not self.is_bridge
 
 
 class JoinTree:
@@ -375,6 +384,12 @@ class JoinTree:
 
     def _joined(self, join: Join) -> str:
         assert join.reference is not None
+        if join.is_bridge:  # code that does not know bridges fails, and never multiplies rows
+            text = (
+                f"a fact may have several rows in table {join.table.name!r}, so its level can only be grouped by, or"
+                " filtered in `where`."
+            )
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "levels", text)])
         parent = self.joins[join.path[:-1]]
         same = join.reference.matches(parent.table, parent.alias, join.table, join.alias)
         if join.path in self.inner:
@@ -428,12 +443,14 @@ class JoinTree:
         exact = self.joins.get(tuple(path))
         if exact is None and path and path[0] == self.base.name:
             exact = self.joins.get(tuple(path[1:]))
-        if exact is not None and not exact.flat and name in exact.table.columns:
+        if exact is not None and exact.has_columns and name in exact.table.columns:
             return exact, exact.table.columns[name]
         candidates = [
             join
             for join in self.joins.values()
-            if not join.flat and name in join.table.columns and join.path[len(join.path) - len(path) :] == tuple(path)
+            if join.has_columns
+            and name in join.table.columns
+            and join.path[len(join.path) - len(path) :] == tuple(path)
         ]
         if len(candidates) == 1:
             return candidates[0], candidates[0].table.columns[name]
@@ -445,6 +462,10 @@ class JoinTree:
         for join in searched_joins:
             if name in join.table._unsupported:
                 raise UnresolvedNameError(join.table._explain_absence(name), ())
+        for join in self.joins.values():
+            if join.is_bridge and name in join.table.columns and path in ([], [join.table.name]):
+                text = f"a fact may have several rows in {join.table.name!r}, so only `through` reads {written!r}"
+                raise UnresolvedNameError(f"table {self.base.name!r} reaches no column {written!r}: {text}", ())
         near = near_matches(written, self._spellings(parts))
         raise UnresolvedNameError(f"table {self.base.name!r} reaches no column {written!r}", near, written)
 
@@ -453,7 +474,7 @@ class JoinTree:
         return [
             ".".join((*join.path[max(0, len(join.path) + 1 - len(parts)) :], column))
             for join in self.joins.values()
-            if not join.flat
+            if join.has_columns
             for column in join.table.columns
         ]
 
@@ -557,6 +578,16 @@ def levels_of(condition: Condition) -> tuple[Level, ...]:
     if isinstance(condition, AnyOf):
         return tuple(dict.fromkeys(level for part in condition.parts for level in levels_of(part)))
     return condition.levels if isinstance(condition, AnyPath) else (condition.level,)
+
+
+def find_bridged(conditions: Iterable[Condition]) -> Level | None:
+    """Return a level of some conditions of which a row may have several members, None if there is none."""
+    return next((level for condition in conditions for level in levels_of(condition) if level.has_many), None)
+
+
+def explain_bridged(level: Level, consequence: str) -> str:
+    """Return the message that refuses a use of a level of which a row may have several members."""
+    return f"a fact may have several members of level {level.name!r}, so {consequence}."
 
 
 def replace_levels(condition: Condition, change: Callable[[Level], Level]) -> Condition:

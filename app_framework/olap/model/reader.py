@@ -316,7 +316,9 @@ class DimensionReader(ShapeReader):
             texts = self.text(entries, "caption", path), self.text(entries, "description", path)
             return DimensionDefinition(name, hierarchies, path, *texts)
         if isinstance(document, Mapping) and document.keys().isdisjoint(("levels", "date", "tree", "parent")):
-            self.refuse_keys(document, ("hierarchies", "levels", "date", "tree", *TEXTS), path, "a dimension")
+            self.refuse_keys(
+                document, ("hierarchies", "levels", "date", "tree", "through", *TEXTS), path, "a dimension"
+            )
             if all(lacks(document, key) for key in ("levels", "hierarchies", "date", "tree")):
                 text = f"dimension {name!r} needs `levels`, `date` or `hierarchies`."
                 self.add(path, "LEVELS_REQUIRED", text, of_key=True)
@@ -333,7 +335,7 @@ class DimensionReader(ShapeReader):
             return HierarchyDefinition(name, self._levels(document, path), path)
         if "tree" in document or "parent" in document:
             return self._tree(name, document, path)
-        known = ("levels", "date", "slicing", "default", "folder", "visible", *TEXTS)
+        known = ("levels", "date", "through", "slicing", "default", "folder", "visible", *TEXTS)
         entries = self.mapping(document, path, "a hierarchy", known)
         if lacks(document, "levels") and lacks(document, "date"):
             text = f"hierarchy {dimension}.{name} needs `levels` or `date`."
@@ -342,9 +344,13 @@ class DimensionReader(ShapeReader):
         if "default" in entries and not slicing:
             self.add((*path, "default"), "NOT_SLICING", "only a slicing hierarchy has a default member.", of_key=True)
         date = self.read_date(entries, path)
+        levels = self._levels_of(entries, date, path)
+        through = self.text(entries, "through", path)
+        if through is not None and not self._check_bridge(entries, levels, path):
+            levels = ()
         return HierarchyDefinition(
             name,
-            self._levels_of(entries, date, path),
+            levels,
             path,
             slicing,
             entries.get("default"),
@@ -353,7 +359,26 @@ class DimensionReader(ShapeReader):
             self.text(entries, "folder", path),
             self.flag(entries, "visible", path, default=True),
             date,
+            through=through,
+            has_many=through is not None,
         )
+
+    def _check_bridge(
+        self, entries: Mapping[str, object], levels: Sequence[LevelDefinition], path: ConfigurationPath
+    ) -> bool:
+        """Return whether a hierarchy with `through` has one level that is a column, and report it otherwise."""
+        if conflicting := [key for key in ("date", "slicing") if entries.get(key)]:
+            text = f"a row has several members of a hierarchy with `through`, so it cannot have `{conflicting[0]}`."
+            self.add((*path, conflicting[0]), "INVALID_BRIDGE", text, of_key=True)
+            return False
+        if len(levels) > 1 or any(level.of or level.part or not _COLUMN.fullmatch(level.text) for level in levels):
+            text = "a hierarchy with `through` has one level, which is a column of that table: `levels: [tag]`."
+            self.add((*path, "levels"), "INVALID_BRIDGE", text)
+            return False
+        for order in (level.order for level in levels if level.order and level.order.by):
+            self.add(order.path, "INVALID_BRIDGE", "a level with `through` has no sort key. List its first members.")
+            return False
+        return True
 
     def read_date(self, entries: Mapping[str, object], path: ConfigurationPath) -> str | None:
         """Return the column or expression under `date`, None if there is none."""

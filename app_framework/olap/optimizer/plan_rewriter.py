@@ -39,7 +39,7 @@ class PlanRewriter:
 
     def keep_top_cells(self, plan: QueryPlan) -> QueryPlan:
         """Return the plan with filters that its requested detail rows pass, or the same plan. They falsify totals."""
-        if not plan.of_rows:
+        if not plan.of_rows or plan.has_bridge:
             return plan
         rewriter = ScanRewriter(self.optimizer, self.cursor.rows, self.view)
         if filters := TopCells(rewriter, self._read).find_filters(plan):

@@ -7,7 +7,17 @@ from dataclasses import dataclass, replace
 
 from app_framework.olap.model.aggregation import StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
-from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, JoinTree, Level, Path, Predicate, levels_of
+from app_framework.olap.model.dimension import (
+    AnyOf,
+    AnyPath,
+    Condition,
+    JoinTree,
+    Level,
+    Path,
+    Predicate,
+    find_bridged,
+    levels_of,
+)
 from app_framework.olap.optimizer.date_ranges import DateRanges
 from app_framework.olap.optimizer.grouped_rows import FirstGrouping
 from app_framework.olap.planner.merged_rows import count_bitmap_bytes
@@ -27,6 +37,14 @@ class Scan:
     needs_rows: bool = False  # whether the statement does more with the rows than to aggregate them
     within: DateRanges | None = None  # the days outside of which nothing reads the cells
     parts: tuple[StatePart, ...] = ()  # the parts that are read beside those from which the measures are merged
+
+    def __post_init__(self) -> None:
+        # `BridgedRows` joins bridge tables with the rewritten rows, which therefore have to stay single rows.
+        keys = tuple(level for level in self.keys if not level.has_many)
+        conditions = tuple(condition for condition in self.conditions if not find_bridged([condition]))
+        if len(keys) < len(self.keys) or len(conditions) < len(self.conditions):
+            for name, value in (("keys", keys), ("conditions", conditions), ("needs_rows", True)):
+                object.__setattr__(self, name, value)
 
     @property
     def levels(self) -> tuple[Level, ...]:

@@ -71,7 +71,7 @@ class ScanNeed:
         calculations = plan.calculations
         if plan.measured or plan.has_functions or (calculations is not None and calculations.calendars):
             return None
-        if any(frame != Cuboid(frame.keys) for frame in plan.frames):
+        if plan.has_bridge or any(frame != Cuboid(frame.keys) for frame in plan.frames):
             return None
         if any(isinstance(condition, Slice) for condition in plan.conditions):
             return None

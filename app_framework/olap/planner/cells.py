@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from decimal import Decimal
 from itertools import groupby
@@ -150,6 +151,8 @@ class ReferencedRows(RowSource):
         root = min(roots, key=len, default=())
         if not root or not all(level.joins for level in levels) or any(path[: len(root)] != root for path in paths):
             return None
+        if tree.rule is not None and any(level.has_many for level in levels):
+            return None  # a rule leaves only the members that readable rows have
         is_whole = tree.rule is not None and is_left_whole(levels, tree.rule)
         return ReferencedRows(tree.without_rule() if is_whole else tree, root, paths, dates)
 
@@ -374,6 +377,25 @@ EMPTY = "#empty"
 """The column that marks cells without rows at which a window ends. Their values do not count in windows."""
 ROW = "#row"
 """The column with the number of a cell in the order of its levels, among the columns for Python functions."""
+
+
+FIRST_MARK = " #first"
+"""The end of the name of the level that `first_mark_of` returns."""
+
+
+def first_mark_of(level: Level) -> Level:
+    """Return the level that is true for one of the several members that a row has of a level in a bridge table."""
+    return replace(level, name=level.name + FIRST_MARK, type=DataType.parse("BOOLEAN"), order=NATURAL)
+
+
+def is_first_mark(level: Level) -> bool:
+    """Return whether a level is one that `first_mark_of` has returned."""
+    return level.has_many and level.name.endswith(FIRST_MARK)
+
+
+def list_first_marks(cuboid: Cuboid, grouping: int) -> list[Level]:
+    """Return the marks that a row must have to count in the cells of a grouping: those of the rolled-up bridges."""
+    return [first_mark_of(key.level) for i, key in enumerate(cuboid.keys) if key.level.has_many and grouping >> i & 1]
 
 
 def key_expressions(keys: Iterable[Key], facts: RowSource) -> list[str]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from itertools import chain
@@ -45,7 +45,9 @@ from app_framework.olap.model.dimension import (
     Predicate,
     Slice,
     default_of,
+    explain_bridged,
     filters_of,
+    find_bridged,
     leave_one,
     levels_of,
     place_of,
@@ -54,7 +56,8 @@ from app_framework.olap.model.dimension import (
 )
 from app_framework.olap.model.tree import find_owner
 from app_framework.olap.planner.along_time import CalendarSource
-from app_framework.olap.planner.cells import BaseRows, RowSource
+from app_framework.olap.planner.bridged_rows import BridgedRows
+from app_framework.olap.planner.cells import BaseRows, RowSource, list_first_marks
 from app_framework.olap.planner.cuboids import (
     Cuboid,
     Key,
@@ -186,13 +189,24 @@ class QueryPlan:
     def facts_of(self, frame: Cuboid) -> RowSource:
         """Return the row source from which a cuboid is aggregated."""
         facts = (self.facts or {}).get(frame) or (self.scans or {}).get(frame) or BaseRows(self.tree)
-        if not self.measured and isinstance(facts, BaseRows):
-            return facts
-        read = self.levels_read(frame)
-        if not any(level.derived for level in read):
-            return facts
-        tables = {level: plan.keys for level, plan in self.measured if level in read}
-        return MeasuredRows(facts, {level: [key.level for key in keys] for level, keys in tables.items()})
+        joins_bridge = isinstance(facts, BaseRows) and self.has_bridge
+        if self.measured or not isinstance(facts, BaseRows):
+            read = self.levels_read(frame)
+            if any(level.derived for level in read):
+                tables = {level: plan.keys for level, plan in self.measured if level in read}
+                facts = MeasuredRows(facts, {level: [key.level for key in keys] for level, keys in tables.items()})
+        return BridgedRows(facts, self.tree, (key.level for key in frame.keys)) if joins_bridge else facts
+
+    @property
+    def has_bridge(self) -> bool:
+        """Whether the plan joins a bridge table. Aggregates and most rewrites assume that a row has one member."""
+        return any(join.is_bridge for join in self.joins)
+
+    def groupings_of(self, cuboid: Cuboid) -> Collection[int]:
+        """Return the groupings at which the cells of a cuboid are needed."""
+        if self.calculations is None:
+            return asked_groupings(len(cuboid.keys), self.totals)
+        return needs.groupings if (needs := self.calculations.cuboids.get(cuboid)) else {0}
 
     def levels_read(self, cuboid: Cuboid) -> frozenset[Level]:
         """Return the levels by which a cuboid is grouped and filtered."""
@@ -213,6 +227,8 @@ class QueryPlan:
         inputs += [source for level in computed for source in level.of_rows]
         late = [*cuboid.held(self.late_conditions), *chain.from_iterable(self.list_late_contexts(cuboid))]
         inputs += [level for level in _list_levels(late) if not level.derived]
+        for grouping in sorted(self.groupings_of(cuboid)):
+            inputs += list_first_marks(cuboid, grouping)
         plain_keys = tuple(key for key in cuboid.keys if not key.level.derived)
         return replace(cuboid, keys=plain_keys).plus(dict.fromkeys(inputs))
 
@@ -446,6 +462,7 @@ class _Planner:
         self._check_walks(keys)
         top = self._read_top(keys)
         complete = self._read_all_members(keys)
+        self._check_bridges(conditions)
         if self._problems:
             raise QueryError.of(self._problems)
         lifted = self._list_lifted(slices, computed)
@@ -459,7 +476,7 @@ class _Planner:
         plan = QueryPlan(
             cube=self._model.name,
             tree=self._model.joins,
-            joins=self._list_joins(keys, [*slices, *conditions], aggregates),
+            joins=self._list_joins((*keys, *_list_bridged_keys(calculations)), [*slices, *conditions], aggregates),
             conditions=(*defaults, *conditions),
             keys=keys,
             totals=query.totals,
@@ -544,6 +561,7 @@ class _Planner:
         members = [condition for condition in read if condition is not None]
         filters = self._read_conditions()
         slices = self._choose_slices([], [*members, *filters])
+        self._check_bridges(filters)
         if self._problems:
             raise QueryError.of(self._problems)
         conditions = (*slices, *members, *filters)
@@ -695,6 +713,12 @@ class _Planner:
         if self._problems:
             raise QueryError.of(self._problems)
 
+    def _check_bridges(self, conditions: Sequence[Condition]) -> None:
+        """Refuse alternatives with a level in a bridge table, which is joined for one filter on its members."""
+        for condition in conditions:
+            if isinstance(condition, AnyOf) and (bridged := find_bridged([condition])):
+                self._add_problem(INVALID_QUERY, "any", explain_bridged(bridged, "only `where` can filter it"))
+
     def _read_top(self, keys: tuple[Key, ...]) -> TopPerGroup | None:
         """Return the limit per combination of members, and refuse levels that the query does not have."""
         best = self._query.best
@@ -781,7 +805,9 @@ class _Planner:
         known = self._model.measures
         names = [measure.name for measure in measures]
         has_foreign = any(self._foreign.find(name, (key.level for key in keys), filters) for name in names)
-        if not (complete or has_foreign or self._beside or any(is_calculated(measure, known) for measure in measures)):
+        has_bridged_totals = self._query.totals != "none" and any(key.level.has_many for key in keys)
+        needs_stages = complete or has_foreign or has_bridged_totals or self._beside
+        if not needs_stages and not any(is_calculated(measure, known) for measure in measures):
             return None
         groupings = asked_groupings(len(keys), self._query.totals)
         return CalculationPlan(
@@ -851,6 +877,12 @@ def _create_keys(levels: Mapping[str, Level], aliases: Mapping[str, str]) -> tup
         else:
             keys.append(Key(f"#level {position} {name}", level, alias or name))
     return tuple(keys)
+
+
+def _list_bridged_keys(calculations: CalculationPlan | None) -> list[Key]:
+    """Return the keys in bridge tables by which any cuboid is grouped, such as those of `per`."""
+    cuboids = calculations.cuboids if calculations else ()
+    return [key for cuboid in cuboids for key in cuboid.keys if key.level.has_many]
 
 
 def _list_levels(conditions: Iterable[Condition]) -> list[Level]:

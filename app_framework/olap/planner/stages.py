@@ -66,10 +66,12 @@ from app_framework.olap.planner.cells import (
     RowSource,
     columns_of,
     element_cells,
+    first_mark_of,
     in_level_order,
     indented,
     join_arrays,
     key_expressions,
+    list_first_marks,
     listed,
     select_cells,
     sort_key,
@@ -318,17 +320,29 @@ class StageWriter:
         arrays = {key: measure for key, measure in needs.aggregates.items() if measure.by_element}
         if written or not arrays or cuboid.windows:
             return cells
-        facts = self._facts(cuboid)
-        keys = key_expressions(cuboid.keys, facts)
         tables = {}
         for (context, name), measure in arrays.items():
-            # The aggregation "as it is" writes the array of a single row, and a filter turns it into null.
-            value = self._write_aggregate(replace(measure, aggregation=AS_IT_IS), context, facts)
-            sql = element_cells(cuboid, keys, sorted(needs.groupings), measure, value, self._source(cuboid), facts)
+            sql = self._aggregate_arrays(cuboid, measure, context)
             needed = f"c.{quote(GROUPING)} IN ({_numbers(self._plan.groupings_of(cuboid, context, name)) or 'NULL'})"
             tables[self._name_column(context, name)] = measure, self._read(self._add_table("elements", sql)), needed
         self._cells_of[cuboid] = self._add_table("cells", join_arrays(cuboid, self._read(cells), tables))
         return self._cells_of[cuboid]
+
+    def _aggregate_arrays(self, cuboid: Cuboid, measure: AggregateMeasure, context: Sequence[Condition]) -> str:
+        """Write the cells of a cuboid with one array each. Totals over bridges read other rows than the details."""
+        facts = self._facts(cuboid)
+        keys = key_expressions(cuboid.keys, facts)
+        by_marks: dict[tuple[str, ...], list[int]] = {}
+        for grouping in sorted(self._plan.needs(cuboid).groupings):
+            marks = () if facts.grouping else tuple(map(facts.level, list_first_marks(cuboid, grouping)))
+            by_marks.setdefault(marks, []).append(grouping)
+        parts = []
+        for marks, groupings in by_marks.items():
+            # The aggregation "as it is" writes the array of a single row, and a filter turns it into null.
+            value = self._write_aggregate(replace(measure, aggregation=AS_IT_IS), context, facts)
+            source, conditions = self._source(cuboid)
+            parts.append(element_cells(cuboid, keys, groupings, measure, value, (source, [*conditions, *marks]), facts))
+        return parts[0] if len(parts) == 1 else "\nUNION ALL\n".join(f"(\n{indented(part)}\n)" for part in parts)
 
     def _cells(self, cuboid: Cuboid) -> str:
         """Write the cells of a cuboid, unless they exist, with every aggregate that any of its views needs."""
@@ -381,9 +395,9 @@ class StageWriter:
             columns.append(f"count(*) AS {quote('#rows')}")
         bits = facts.grouping or ("0" if details else f"GROUPING({', '.join(reversed(keys))})")
         columns.append(f"{bits} AS {quote(GROUPING)}")
-        group_by = (
-            _write_grouping_sets(keys, sets) if rolled_up else ", ".join([*keys, *filter(None, [facts.grouping])])
-        )
+        group_by = ", ".join([*keys, *filter(None, [facts.grouping])])
+        if rolled_up:
+            group_by = _write_grouping_sets(cuboid, keys, sets, facts)
         source, conditions = self._source(cuboid)
         if ends:
             conditions = [*conditions, ends]
@@ -925,9 +939,21 @@ def _part(place: int, column: str) -> str:
     return f"#part {place} {column}"
 
 
-def _write_grouping_sets(keys: Sequence[str], groupings: Iterable[int]) -> str:
-    sets = [", ".join(key for i, key in enumerate(keys) if not grouping >> i & 1) for grouping in groupings]
-    return f"GROUPING SETS ({', '.join(f'({grouping_set})' for grouping_set in sets)})"
+def _write_grouping_sets(cuboid: Cuboid, keys: Sequence[str], groupings: Sequence[int], facts: RowSource) -> str:
+    """Write the text after GROUP BY. A total over a level in a bridge table keeps only the group of first members."""
+    sets = []
+    for grouping in groupings:
+        marks = map(facts.level, list_first_marks(cuboid, grouping))
+        sets.append([*(key for i, key in enumerate(keys) if not grouping >> i & 1), *marks])
+    tests = []
+    for i, key in enumerate(cuboid.keys):
+        if key.level.has_many and any(grouping >> i & 1 for grouping in groupings):
+            mark = facts.level(first_mark_of(key.level))
+            tests.append(f"CASE WHEN GROUPING({mark}) = 0 THEN {mark} ELSE GROUPING({keys[i]}) = 0 OR count(*) = 0 END")
+    if tests and (1 << len(keys)) - 1 in groupings:
+        sets.append([])  # without rows, there is no group of first members, but there is a grand total
+    written = ", ".join(f"({', '.join(grouping_set)})" for grouping_set in sets)
+    return f"GROUPING SETS ({written})" + (f"\nHAVING {' AND '.join(tests)}" if tests else "")
 
 
 def _numbers(groupings: Iterable[int]) -> str:

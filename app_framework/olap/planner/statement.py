@@ -362,5 +362,6 @@ def _is_decided_by_rows(plan: QueryPlan) -> bool:
     return (
         plan.calculations is None
         and not plan.measured
+        and not plan.has_bridge
         and all(isinstance(condition, Predicate | AnyPath | AnyOf) for condition in plan.conditions)
     )

@@ -57,8 +57,8 @@ const collect = ({ grid }, rows, columns, places, others) => {
   return [[...points.values()], [...groups.values()].filter(({ cells }) => cells.size)];
 };
 
-// The members of a slicing level are never added up, nor are the closing balances of several months.
-const addsUp = ({ additive, derived, like }, levels) => Boolean(additive) && !derived && !levels.some(({ slicing, date }) => slicing || (like && date));
+// The members of a slicing level are never added up, nor are members that share facts, or the closing balances of several months.
+const addsUp = ({ additive, derived, like }, levels) => Boolean(additive) && !derived && !levels.some(({ slicing, many, date }) => slicing || many || (like && date));
 
 const describeTop = ({ rows, layout, fields, grid }, measure) => {
   const cut = rows.filter(({ isMore }) => isMore);

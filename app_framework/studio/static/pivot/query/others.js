@@ -9,6 +9,7 @@ const GROUPS_MAX = 100; // alternatives that one query may have
 export const addOthers = async (cube, grid, answer, signal) => {
   const { layout } = grid;
   if ([...layout.rows, ...layout.columns].some((level) => cube.fields.get(level)?.slicing)) return;
+  if (layout.rows.some((level) => cube.fields.get(level)?.many)) return; // a fact may belong to a shown member and to another one
   const shown = grid.shownRows(layout);
   const members = new Map(shown.filter(({ isMore }) => isMore).map(({ row }) => [row, []]));
   for (const { row, isMore } of shown) if (!isMore) members.get(row.parent)?.push(row.member);

@@ -1,0 +1,80 @@
+"""Bridge tables: the join by the key that the bridge and the facts both refer to, and the level in it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from app_framework.database.errors import ModelProblem
+from app_framework.database.expressions.parser import Name
+from app_framework.database.model.schema import Reference
+from app_framework.errors import near_matches
+from app_framework.olap.model.definition import HierarchyDefinition, LevelDefinition
+from app_framework.olap.model.dimension import Join, JoinTree
+from app_framework.olap.model.expressions import ExpressionReader, RowValue
+
+if TYPE_CHECKING:
+    from app_framework.database import Database
+
+NO_COMMON_KEY = "NO_COMMON_KEY"
+
+
+def join_bridge(
+    dimension: str, hierarchy: HierarchyDefinition, tree: JoinTree, database: Database
+) -> Join | ModelProblem:
+    """Return the join with the bridge table of a hierarchy, or the reason why there is none."""
+    name = hierarchy.through or ""
+    place = (*hierarchy.path, "through")
+    table = database.tables.get(name)
+    if table is None:
+        near = near_matches(name, database.tables)
+        return ModelProblem(place, "UNKNOWN_TABLE", f"there is no table {name!r}.", near, word=name)
+    ways = _list_ways(name, tree, database)
+    if not ways:
+        text = f"{name!r} refers to no table that {tree.base.name!r} reaches. Add that key to `database.references`."
+        return ModelProblem(place, NO_COMMON_KEY, text)
+    if len(ways) > 1:
+        keys = " and ".join(f"{way} (as {'.'.join(join.path) or tree.base.name})" for way, join in ways)
+        text = f"the key between {tree.base.name!r} and {name!r} is ambiguous: it may be {keys}. A bridge needs one."
+        return ModelProblem(place, "INVALID_BRIDGE", text)
+    [(reference, shared)] = ways
+    parent = shared
+    columns = reference.target_columns
+    if (last := shared.reference) and not last.latest and last.target_columns == columns:
+        parent = tree.joins[shared.path[:-1]]  # it has the key itself, so the table between them is not read
+        columns = last.source_columns
+    step = name_bridge(dimension, hierarchy.name)
+    link = Reference(parent.table.name, columns, name, reference.source_columns, step)
+    return Join((*parent.path, step), table, step, link, is_bridge=True)
+
+
+def name_bridge(dimension: str, hierarchy: str) -> str:
+    """Return the alias of a hierarchy's bridge table. Two hierarchies of one table choose their rows independently."""
+    return f"#bridge {dimension}.{hierarchy}"
+
+
+def _list_ways(bridge: str, tree: JoinTree, database: Database) -> list[tuple[Reference, Join]]:
+    """Return the references of a bridge table that lead to a table of the facts, each with its nearest joins."""
+    ways = []
+    for reference in database.references:
+        if reference.source == bridge and not reference.latest:
+            joins = [join for join in tree.joins.values() if join.table.name == reference.target and join.has_columns]
+            ways += [(reference, join) for join in joins if len(join.path) == min(len(one.path) for one in joins)]
+    return ways
+
+
+def read_bridged_level(level: LevelDefinition, bridge: Join, reader: ExpressionReader) -> RowValue | None:
+    """Return the members of the level in a bridge table, None if that has no such column."""
+    own = JoinTree(bridge.table, {}, ())
+
+    def resolve(parts: tuple[str, ...]) -> Name:
+        _, column = own.column(parts)
+        return Name((bridge.path, column.name), (bridge.alias, column.name), column.type)
+
+    expression = reader.read(level.text, resolve, level.path)
+    if expression is None:
+        return None
+    columns = [name[1] for name in expression.names if isinstance(name, tuple)]
+    if not columns:
+        reader.add(level.path, "COLUMN_REQUIRED", f"level {level.name!r} reads no column.")
+        return None
+    return RowValue(expression, expression.sql, bridge.table.columns[columns[0]].type, frozenset([bridge.path]))
