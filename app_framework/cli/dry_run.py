@@ -48,7 +48,7 @@ from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.messengers import Messengers
 from app_framework.olap.access.restricted_model import rule_problems
 from app_framework.olap.autoconfigure import check_access_rules
-from app_framework.olap.builder.admission import admit_models
+from app_framework.olap.builder.admission import admit_models, log_warnings
 from app_framework.olap.builder.partial_check import PartialCheck
 from app_framework.olap.catalog import CubeSource
 from app_framework.olap.execution.external_engine import OutsideTables
@@ -216,7 +216,8 @@ class DryRun:
         check = partial(
             rule_problems, rules, others=rules.by_cube if sources else (), origins=self._list_origins(rules)
         )
-        admit_models(cubes, database, outside=outside, known=problems, check=check)
+        for built, _ in admit_models(cubes, database, outside=outside, known=problems, check=check):
+            log_warnings(built)
         return None if sources else names
 
     def _find_cube_rules(self) -> CubeRules:

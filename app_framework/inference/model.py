@@ -63,7 +63,7 @@ class InferredCube:
     @property
     def definition(self) -> CubeDefinition:
         """The declaration of the cube."""
-        return read_cube(self.name, self._base or self.name, self.document)
+        return replace(read_cube(self.name, self._base or self.name, self.document), _is_inferred=True)
 
     @property
     def document(self) -> dict[str, Any]:

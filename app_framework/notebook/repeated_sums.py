@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from app_framework.inference.definitions import Definitions
-from app_framework.inference.opened.model_warnings import find_repeated_path
+from app_framework.olap.builder.advice import find_repeated_path, is_repeated
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
-from app_framework.olap.model.dimension import Path
 
 
 def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterator[str]:
@@ -19,7 +18,7 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
             continue
         path = find_repeated_path(measure)
         reference = model.joins.joins[path].reference
-        if reference is not None and _is_repeated(model, path):
+        if reference is not None and is_repeated(model, path):
             inner_name = f"{part.owner}_each"
             keys = [".".join((*path, key)) for key in reference.target_columns]
             hint = {
@@ -31,13 +30,3 @@ def describe_repeated_sums(model: CubeModel, definitions: Definitions) -> Iterat
                 f" {model.joins.base.name} that refers to it. To count it once, use `per`"
                 + (f": define(**{hint})" if measure.aggregation.in_row_formulas else ".")
             )
-
-
-def _is_repeated(model: CubeModel, path: Path) -> bool:
-    """Return whether several facts may lead to the same row. Keys rule this out, also for rows that are added later."""
-    for length in range(len(path)):
-        source = model.joins.joins[path[:length]].table
-        reference = model.joins.joins[path[: length + 1]].reference
-        if reference is None or reference.latest or not source.key or not {*source.key} <= {*reference.source_columns}:
-            return True
-    return False

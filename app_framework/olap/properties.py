@@ -16,7 +16,7 @@ from app_framework.olap.manager import BATCH_MAX
 from app_framework.olap.model import descriptions
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA
 from app_framework.olap.model.calendar import PARTS
-from app_framework.olap.model.language import FORMS, SIGNS
+from app_framework.olap.model.language import EACH, FORMS, SIGNS
 from app_framework.olap.planner.rewrites import Rewrite, RewriteMode
 
 _AGGREGATE_LIMITS = AggregateLimits()
@@ -114,7 +114,9 @@ def _options() -> dict[str, object]:
 
 
 _OPTIONS = _options()
-_MEASURE = _build_object_schema(descriptions.MEASURE, {**_KINDS, **_OPTIONS, SIGNS: _TEXT, **_SHOWN}, minProperties=1)
+_MEASURE = _build_object_schema(
+    descriptions.MEASURE, {**_KINDS, **_OPTIONS, SIGNS: _TEXT, EACH: _TEXT, **_SHOWN}, minProperties=1
+)
 
 
 def measure_schema(*, over_rows: bool = True) -> dict[str, object]:

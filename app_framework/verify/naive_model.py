@@ -92,10 +92,8 @@ class NaiveModel:
         for dimension in definition.dimensions:
             for hierarchy in dimension.hierarchies:
                 place = f"{dimension.name}.{hierarchy.name}"
-                found = [
-                    self._level(level, place, unique=names.count(level.name) == 1, has_many=hierarchy.has_many)
-                    for level in hierarchy.levels
-                ]
+                read = self._read_bridged_level if hierarchy.has_many else self._level
+                found = [read(level, place, unique=names.count(level.name) == 1) for level in hierarchy.levels]
                 self.hierarchies[place] = tuple(found)
                 self.levels |= {level.full_name: level for level in found}
                 if hierarchy.date is not None:
@@ -218,12 +216,15 @@ class NaiveModel:
             f"SELECT *{computed}\nFROM (\n  SELECT\n    {looked_up or '1 AS one'}\n  FROM {named(self._known.base)}\n)"  # noqa: S608
         )
 
-    def _level(self, level: LevelDefinition, hierarchy: str, *, unique: bool, has_many: bool) -> NaiveLevel:
+    def _read_bridged_level(self, level: LevelDefinition, hierarchy: str, *, unique: bool) -> NaiveLevel:
+        full = f"{hierarchy}.{level.name}"
+        reason = "a fact may have several of its members"
+        return NaiveLevel(level.name if unique else full, full, hierarchy, "", reason=reason)
+
+    def _level(self, level: LevelDefinition, hierarchy: str, *, unique: bool) -> NaiveLevel:
         full = f"{hierarchy}.{level.name}"
         name = level.name if unique else full
         unordered = "it has an order of its own" if level.order is not None else ""
-        if has_many:
-            return NaiveLevel(name, full, hierarchy, "", reason="a fact may have several of its members")
         if level.of:
             return NaiveLevel(name, full, hierarchy, "", reason="its members are values of a measure")
         try:

@@ -19,6 +19,7 @@ from app_framework.inference.opened.opened_files import ModelWarning, OpenedFile
 from app_framework.inference.profile import Reader, profile_table
 from app_framework.inference.roles import Use
 from app_framework.inference.total_rows import describe_totals
+from app_framework.olap.builder.advice import find_repeated_path
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, built_on
 from app_framework.olap.model.dimension import Join, JoinTree, Path
 
@@ -258,16 +259,6 @@ def _describe_repeated_sums(model: CubeModel, counts: Mapping[Path, _JoinCounts]
                 " To count it once, use `per` with the level of its key"
             )
             yield ModelWarning("joins", text, _list_tables(model, path))
-
-
-def find_repeated_path(measure: AggregateMeasure) -> Path:
-    """Return the join behind which all columns of a measure lie, if repeated rows change it; otherwise nothing."""
-    if not measure.aggregation.changed_by_repetition or not measure.joins:
-        return ()
-    path = min(measure.joins, key=len)
-    while any(join[: len(path)] != path for join in measure.joins):
-        path = path[:-1]
-    return path
 
 
 def _list_aggregates(model: CubeModel) -> Iterator[tuple[str, AggregateMeasure]]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from app_framework.olap.model.calculation import Ancestor, Closing, Cumulative, DateShift, Filtered
-from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, FormulaMeasure, uses_of
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, FormulaMeasure, uses_of
 from app_framework.olap.model.definition import MeasureDefinition
-from app_framework.olap.model.dimension import Level, why_cut
+from app_framework.olap.model.dimension import Level, Path, why_cut
 
 
 def list_warnings(model: CubeModel) -> Iterator[str]:
@@ -16,6 +16,7 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
         if why := why_cut(hierarchy.levels):
             yield f"hierarchy {hierarchy.full_name}: {why}"
     yield from _list_doubtful_calendars(model)
+    yield from _list_repeated_sums(model)
     written = {definition.name: definition for definition in model.definition.measures} if model.definition else {}
     for name, running in written.items():
         measure = model.measures.get(name)
@@ -31,6 +32,44 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
                 f"{_spell('cumulative', share.argument, running)}` and `{name}: {_spell(kind, inner, share)}`. "
                 "If the sum is meant, add `aggregate: sum`."
             )
+
+
+def _list_repeated_sums(model: CubeModel) -> Iterator[str]:
+    """Yield a warning for each aggregation that a join repeats, unless `each` says that this is meant."""
+    if model.definition is None or model.definition._is_inferred:
+        return  # whoever has inferred the cube warns in its own words, and from the rows
+    base = model.definition.base
+    for written in model.definition.measures:
+        measure = model.measures.get(written.name)
+        if written._each or not isinstance(measure, AggregateMeasure):
+            continue
+        if is_repeated(model, path := find_repeated_path(measure)):
+            table = model.joins.joins[path].table.name
+            yield (
+                f"measure {written.name!r}: {measure.kind} of {written.argument} counts a row of {table!r} once for "
+                f"each row of {base!r} that refers to it. To count it once, add `each: {table}`. If the repetition "
+                f"is meant, add `each: {base}`."
+            )
+
+
+def find_repeated_path(measure: AggregateMeasure) -> Path:
+    """Return the join behind which all columns of a measure lie, if repeated rows change it; otherwise nothing."""
+    if not measure.aggregation.changed_by_repetition or not measure.joins:
+        return ()
+    path = min(measure.joins, key=len)
+    while any(join[: len(path)] != path for join in measure.joins):
+        path = path[:-1]
+    return path
+
+
+def is_repeated(model: CubeModel, path: Path) -> bool:
+    """Return whether several facts may lead to the same row. Keys rule this out, also for rows that are added later."""
+    for length in range(len(path)):
+        source = model.joins.joins[path[:length]].table
+        reference = model.joins.joins[path[: length + 1]].reference
+        if reference is None or reference.latest or not source.key or not {*source.key} <= {*reference.source_columns}:
+            return True
+    return False
 
 
 def list_ways(model: CubeModel) -> dict[str, Level]:

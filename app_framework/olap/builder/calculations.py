@@ -263,6 +263,8 @@ class CalculationBuilder:
         kind = of.type
         if len(per) < len(levels):
             return None
+        if any(self._refuses_bridged(definition, one, "their balances do not add up") for one in (level, *per)):
+            return None
         # The balances of accounts with signs cannot simply be added up.
         merged = bool(per) and self._is_merged(of, is_additive=not self._list_signed_levels(of))
         if per:

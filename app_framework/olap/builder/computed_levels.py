@@ -38,6 +38,7 @@ from app_framework.olap.model.dimension import (
     Dimension,
     Hierarchy,
     Level,
+    explain_bridged,
     levels_of,
     place_of,
 )
@@ -130,6 +131,8 @@ class LevelComputer:
         (level,) = found
         if level.derived:
             raise UnresolvedNameError(f"level {name!r} has no members of its own to compute with")
+        if level.has_many:
+            raise UnresolvedNameError(explain_bridged(level, "no level can be computed from it"))
         read[level.full_name] = level
         return Name(level.full_name, (MEMBERS, level.full_name), level.type)
 

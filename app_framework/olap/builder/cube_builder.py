@@ -127,6 +127,13 @@ class ModelBuilder:
         if table.parts:
             cube = add_part_level(cube)
         rows, trees = self._with_trees(cube, self._rows_of(table))
+        if any(measure._each for measure in cube.measures):
+            from app_framework.olap.builder.each import EachExpander  # few measures have it
+
+            silent = ExpressionReader(self._database, checks_rows=False)
+            expander = EachExpander(cube, rows, silent, self._aggregations)
+            cube = expander.expand()
+            self.problems += expander.problems
         return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees).build()
 
     def _build_part(self, cube: CubeDefinition, part_of: PartOf, table: TableSchema) -> CubeModel:

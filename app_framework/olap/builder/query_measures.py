@@ -172,6 +172,9 @@ class DefinedMeasures:
 
     def _refused(self, measure: MeasureDefinition) -> ModelProblem | None:
         """Return the reason why a query cannot define a measure, None if it can."""
+        if measure._each:
+            text = "only the model of the cube can have a measure with `each`. In a query, use `per` with `max`."
+            return ModelProblem(measure.path, "NOT_IN_QUERIES", text)
         if measure.kind not in ONLY_IN_MODELS:
             return None
         text = f"`{measure.kind}` {ONLY_IN_MODELS[measure.kind]}; only the model of the cube can have such a measure."

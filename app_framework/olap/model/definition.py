@@ -117,6 +117,7 @@ class MeasureDefinition:
     options: Mapping[str, object] = field(default_factory=dict)
     # The Python function, if it was given itself instead of its import path.
     function: Callable[..., object] | None = field(default=None, repr=False)
+    _each: str = field(default="", repr=False)  # the table of which an aggregation counts each row once
 
     @property
     def text(self) -> str:
@@ -194,6 +195,7 @@ class CubeDefinition:
     time_zone: str = ""
     trends: bool = True
     _part_of: PartOf | None = None
+    _is_inferred: bool = field(default=False, compare=False, repr=False)  # from opened files or data frames
 
     @property
     def levels(self) -> tuple[LevelDefinition, ...]:

@@ -108,6 +108,7 @@ MEASURE = {
     "partition": "Level above `level` at which the measure starts again, such as `year`.",
     "position": "Position of an element: 1 is the first, -1 the last.",
     "q": "Quantile from 0 to 1, such as 0.95.",
+    "each": "Joined table of which the aggregation counts each row once, however many facts refer to it.",
     "signs": "Tree whose signs decide which values `sum` subtracts.",
     "strict": "Whether `shift` counts every member of the level, even one without a value.",
     "type": "Type of the Python function's result, such as `double`.",

@@ -241,6 +241,8 @@ LOOKUP = "lookup"
 
 SIGNS = "signs"
 """The option of `sum` that names the tree whose signs it follows."""
+EACH = "each"
+"""The option of an aggregation that names the table of which it counts each row once."""
 
 PYTHON = "python"
 """The key of the calculation by a Python function."""

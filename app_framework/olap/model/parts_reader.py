@@ -99,7 +99,7 @@ class _SharedDimensionReader(DimensionReader):
 
     def __init__(self, part: str, parts: Collection[str]) -> None:
         super().__init__([])
-        self._part = part
+        self._part_name = part
         self._parts = parts
         self.dated: set[ConfigurationPath] = set()
         self._undated: set[ConfigurationPath] = set()
@@ -114,13 +114,13 @@ class _SharedDimensionReader(DimensionReader):
                 near = near_matches(part, self._parts)
                 self.add((*path, "date", part), "UNKNOWN_PART", f"there is no part {part!r}.", near, of_key=True)
         by_part = {str(part): date for part, date in dates.items()}
-        if self._part not in by_part:
+        if self._part_name not in by_part:
             self._undated.add(path)
             return None
         self.dated.add(path)
-        if by_part[self._part] is None:
-            self.add((*path, "date", self._part), "INVALID_SHAPE", "write the column with the date of this part.")
-        return self.text(by_part, self._part, (*path, "date"))
+        if by_part[self._part_name] is None:
+            self.add((*path, "date", self._part_name), "INVALID_SHAPE", "write the column with the date of this part.")
+        return self.text(by_part, self._part_name, (*path, "date"))
 
     def drop_undated(self, dimension: DimensionDefinition) -> DimensionDefinition:
         """Return a dimension without the hierarchies whose `date` does not name this part."""

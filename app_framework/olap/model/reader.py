@@ -29,7 +29,7 @@ from app_framework.olap.model.definition import (
     TreeDefinition,
     WholeDefinition,
 )
-from app_framework.olap.model.language import FORMS, SIGNS, Form
+from app_framework.olap.model.language import EACH, FORMS, SIGNS, Form
 from app_framework.olap.model.tree import DEPTH_MAX
 
 TEXTS = ("caption", "description")
@@ -602,6 +602,7 @@ class MeasureReader(ShapeReader):
         if read is None:
             return None
         argument, options = read
+        each = str(options.pop(EACH, ""))
         return MeasureDefinition(
             name,
             kind,
@@ -614,6 +615,7 @@ class MeasureReader(ShapeReader):
             self.flag(document, "visible", path, default=True),
             options,
             document[kind] if callable(document[kind]) else None,
+            each,
         )
 
     def _kind(self, name: str, document: Mapping[object, object], path: ConfigurationPath) -> str | None:
@@ -630,7 +632,7 @@ class MeasureReader(ShapeReader):
             self.add(path, "INVALID_SHAPE", text, of_key=True)
             return None
         options = {option for aggregation in self._aggregations.values() for option in aggregation.options}
-        options |= {SIGNS, *(option.name for form in FORMS.values() for option in form.options)}
+        options |= {SIGNS, EACH, *(option.name for form in FORMS.values() for option in form.options)}
         extra = [str(key) for key in document if key not in (*SHOWN, *options)]
         if not extra:
             text = f"measure {name!r} does not say what it computes: {', '.join(kinds)}."
@@ -671,13 +673,15 @@ class MeasureReader(ShapeReader):
         """Return the aggregated or computed expression, and its options."""
         aggregation = self._aggregations.get(kind)
         options = aggregation.options if aggregation else ()
-        entries = self.mapping(document, path, "a measure", (kind, *options, *([SIGNS] * (kind == "sum")), *SHOWN))
+        further = (*([SIGNS] * (kind == "sum")), *([EACH] if aggregation else []))
+        entries = self.mapping(document, path, "a measure", (kind, *options, *further, *SHOWN))
         argument = self._argument(entries.get(kind), kind, aggregation, path)
         given = self._options(name, entries, aggregation, path) if aggregation else {}
         if argument is None or given is None:
             return None
         signs = self.text(entries, SIGNS, path)
-        return argument, given if signs is None else {SIGNS: signs}
+        each = self.text(entries, EACH, path)
+        return argument, (given if signs is None else {SIGNS: signs}) | ({EACH: each} if each else {})
 
     def _argument(
         self, written: object, kind: str, aggregation: Aggregation | None, path: ConfigurationPath

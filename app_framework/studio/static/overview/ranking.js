@@ -55,7 +55,7 @@ export class Ranking {
     const values = shown.map(([, value]) => Number(value));
     const [least, most] = [Math.min(0, ...values), Math.max(0, ...values)];
     // With losses among the members, shares would not add up to the whole.
-    const hasShares = measure.additive && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
+    const hasShares = measure.additive && !this.field.many && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
     const [name, write] = [writerOf(this.field), writerOfColumn(measure, () => values)];
     const split = makeSplitter(shown.map(([member]) => name(member)));
     this.list.replaceChildren(...shown.map(([member, value], at) => {
