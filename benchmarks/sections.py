@@ -23,6 +23,7 @@ from benchmarks.distribution import two_nodes
 from benchmarks.distribution_trials import late_nodes
 from benchmarks.documents import documents, replication_lag
 from benchmarks.engines import engine_memory, engine_queries
+from benchmarks.fact_tables import compare_fact_tables
 from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
 from benchmarks.live.commits import compare_commits
@@ -283,6 +284,16 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
             "replication-lag": _without_facts(replication_lag),
             "table-recovery": _without_facts(table_recovery, 1),
         },
+    ),
+    Section(
+        "fact-tables",
+        "Several fact tables",
+        """\
+A subscription business has 2,000 accounts, 20,000 users and up to a million events. This checkout serves it as one cube
+with `parts`, and the earlier release as a query cube over the same cubes. All times are the processor time of the node,
+without aggregates and the response cache. A start lasts until the node is idle. The answers of both nodes are compared,
+and that for the tags with SQL in DuckDB alone.""",
+        {"parts": Comparison(compare_fact_tables, 40)},
     ),
     Section(
         "distribution",
