@@ -214,7 +214,7 @@ class _Chart:
         has_losses = any(value is not None and value < 0 for series in panel for value in series.values)
         if not self._others or self._kind not in ("stacked", "area") or (self._kind == "area" and has_losses):
             return False
-        if shared := [level for level in self._others if self._model.fields.get(level, {}).get("many")]:
+        if shared := [level for level in self._others if self._model.fields.get(level.name, {}).get("many")]:
             if self._kind == "stacked":
                 self._notes.append(f"The members of {self._caption(shared[0])} share rows, so they are not stacked.")
             return False

@@ -234,3 +234,36 @@ def test_it_judges_rules_as_the_start_does(stored, configure, check, installed, 
     else:
         with runner.run():
             assert expected in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("where", "code", "expected"),
+    [({"zip": "1"}, 0, "add `each: plan`"), ({"amount": 1}, 1, "part 'goals' inherits this rule")],
+)
+def test_it_judges_parts_as_the_start_does(stored, configure, check, installed, runner, caplog, where, code, expected):
+    installed("server")
+    parts = {
+        "sold": {"base": "sales", "dimensions": {"A": ["plan.amount"]}, "measures": {"n": {"sum": "plan.id"}}},
+        "goals": {"base": "plan", "measures": {"goal": {"count": "*"}}},
+    }
+    dimensions = {"Zip": ["plan.zip"]}
+    security = {
+        "tokens": {"ci": {"token": "0123456789abcdef0123", "roles": ["admin"]}},
+        "cube-rules": [{"cube": "shop", "groups": ["*"], "where": where}],
+    }
+    schemas = {"Shop": {"cubes": {"shop": {"dimensions": dimensions, "parts": parts}}}}
+    more = {"schemas": schemas, "security": security, "server": {"port": 0}}
+    configure(plan=PLAN, sales=SALES, more=more, database={"references": ["sales.id -> plan.id"]})
+    found, output = check()
+    assert (found, expected in output) == (code, True), output
+    if code:
+        assert expected in " ".join(runner.fails().description.split())
+    else:
+        with runner.run():
+            assert expected in caplog.text
+
+
+def test_it_warns_about_a_sum_that_a_join_repeats(stored, configure, check):
+    configure("plan.amount", database={"references": ["sales.id -> plan.id"]}, sales=SALES, plan=PLAN)
+    code, output = check()
+    assert (code, "add `each: plan`" in output) == (0, True), output

@@ -552,7 +552,8 @@ class DimensionBuilder:
             return self._rows.read(level.text, level.path)
         alias = name_bridge(dimension.name, hierarchy.name)
         bridge = next((join for join in self._tree.joins.values() if join.is_bridge and join.alias == alias), None)
-        return bridge and read_bridged_level(level, bridge, self._reader)  # without one, its problem is reported
+        # Without a bridge, its problem is already reported.
+        return None if bridge is None else read_bridged_level(level, bridge, self._reader)
 
     def _order(self, level: LevelDefinition, members: RowValue) -> LevelOrder:
         order = level.order

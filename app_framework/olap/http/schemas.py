@@ -225,6 +225,7 @@ class Level(Shown):
     expression: Annotated[str, about("The column or expression that it is made of.")]
     aliases: NotRequired[Annotated[list[str], about("Further names that queries may use.")]]
     calendar: NotRequired[Annotated[str, about("Of a level of time: where its members in the calendar come from.")]]
+    many: NotRequired[Annotated[bool, about("Whether a fact may have several members, so that cells do not add up.")]]
 
 
 class Hierarchy(Shown):

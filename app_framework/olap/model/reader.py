@@ -680,8 +680,11 @@ class MeasureReader(ShapeReader):
         if argument is None or given is None:
             return None
         signs = self.text(entries, SIGNS, path)
-        each = self.text(entries, EACH, path)
-        return argument, (given if signs is None else {SIGNS: signs}) | ({EACH: each} if each else {})
+        if signs is not None:
+            given = {SIGNS: signs}
+        if each := self.text(entries, EACH, path):
+            given[EACH] = each
+        return argument, given
 
     def _argument(
         self, written: object, kind: str, aggregation: Aggregation | None, path: ConfigurationPath

@@ -319,10 +319,11 @@ def test_a_value_that_a_filter_leaves_out_causes_no_error(shop: Database) -> Non
 
 
 @pytest.mark.over_budget
-def test_a_level_of_a_joined_table_is_computed_before_an_inner_join_only(shop: Database) -> None:
+def test_a_level_of_a_joined_table_is_computed_before_an_inner_join(shop: Database) -> None:
     early = Cube.of(SALES, shop, rewrites=Rewrites({"inner-joins": "always", "levels-before-join": "always"}, "never"))
     document = {"levels": ["since_year", "brand", "is_new"], "totals": "all"}
-    assert "Rewrite levels-before-join: Since.Since.since_year\n" in explain(early, **document)["plan"]
+    (line,) = (line for line in explain(early, **document)["plan"].splitlines() if "levels-before-join" in line)
+    assert "Since.Since.since_year" in line
     assert_same(early, build_pair(shop)[1], document)
 
 

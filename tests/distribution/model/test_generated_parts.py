@@ -1,0 +1,80 @@
+"""A cube with parts and a bridge equals naive SQL: for two users, in a scenario and after commits."""
+
+import itertools
+import json
+from datetime import date
+
+import pytest
+
+from app_framework import Application
+from tests.distribution.model.subscriptions import COLUMNS, Business, log_in, read_values, write_rules
+from tests.examples import sample
+
+pytestmark = pytest.mark.slow
+QUERIES = 12
+NEW_ROWS = {"tags": (4, "vip"), "invoices": (100, 4, date(2025, 2, 3), 50, "team")}
+
+
+def compare(business, node, cube, part="", **more):
+    for _, user in zip(range(QUERIES), itertools.cycle(["staff", "staff", "north"]), strict=False):
+        query = business.draw_query(part)
+        answer = node.client.post(f"/cubes/{cube}/query", json=query | more, headers=log_in(user)).json()
+        assert read_values(query, answer) == business.compute(query, "north" * (user == "north")), (user, query)
+
+
+def insert(node, table, branch):
+    row = json.dumps(dict(zip(COLUMNS[table], NEW_ROWS[table], strict=True)), default=str)
+    path = f"/database/tables/{table}/rows?branch={branch}"
+    node.client.post(path, json=json.loads(row), headers=log_in("staff")).raise_for_status()
+
+
+@pytest.mark.parametrize("seed", sample(1, range(1, 13)))
+def test_on_one_node(distribution, tmp_path, seed):
+    business = Business(seed)
+    (node,) = distribution.cluster(Application("saas"), nodes={"a": business.configure(tmp_path)})
+    compare(business, node, "saas")
+    compare(business, node, "billing", "billing")
+    compare(business, node, "usage", "usage")
+
+    node.client.post("/database/branches", json={"name": "plan"}, headers=log_in("staff")).raise_for_status()
+    for table, row in NEW_ROWS.items():
+        insert(node, table, "plan")
+        business.rows[table].append(row)
+    compare(business, node, "saas", branch="plan")
+
+    for table in NEW_ROWS:
+        insert(node, table, "master")
+    compare(business, node, "saas")
+
+
+@pytest.mark.parametrize("seed", sample(1, range(2, 14)))
+def test_on_two_nodes_with_a_tenant_each(distribution, tmp_path, seed):
+    business = Business(seed)
+    settings = {tenant: business.configure(tmp_path / tenant, tenant) for tenant in ("north", "south")}
+    applications = {part: {"distributing-levels": ["tenant"], "required-nodes": [*settings]} for part in business.parts}
+    for own in settings.values():
+        own["security"]["cube-rules"] += write_rules("world")
+        own["distribution"] = {
+            "data-cubes": {part: {"application": part} for part in business.parts},
+            "query-cubes": {"world": {"applications": applications}},
+        }
+    north, south = distribution.cluster(Application("saas"), nodes=settings)
+
+    def ask(**more):
+        query = {"measures": ["billed"], "levels": ["tag"], "where": {}, "totals": "grand"}
+        answer = south.client.post("/cubes/world/query", json=query | more, headers=log_in("staff")).json()
+        return answer.get("partial") is False and read_values(query, answer) == business.compute(query)
+
+    distribution.until(ask)
+    compare(business, south, "world")
+    compare(business, north, "world")
+
+    north.client.post("/cubes/world/branches", json={"name": "plan"}, headers=log_in("staff")).raise_for_status()
+    for table, row in NEW_ROWS.items():
+        business.rows[table].append(row)
+    for branch in ("plan", "master"):
+        insert(south, "tags", branch)
+        for table in NEW_ROWS:
+            insert(north, table, branch)
+        distribution.until(lambda branch=branch: ask(branch=branch))
+        compare(business, south, "world", branch=branch)
