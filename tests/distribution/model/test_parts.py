@@ -46,8 +46,8 @@ def node(tmp_path_factory):
 def ask(node):
     with httpx.Client(base_url=node.addresses["http"], trust_env=False) as http:
 
-        def ask(user, path, body=None):
-            return http.request("GET" if body is None else "POST", path, json=body, headers=log_in(user))
+        def ask(user, path, body):
+            return http.post(path, json=body, headers=log_in(user))
 
         yield ask
 
@@ -63,8 +63,6 @@ def test_every_part_inherits_the_rules(ask, cube, measure):
 @pytest.mark.parametrize(
     ("path", "body"),
     [
-        ("/database/tables/invoices/rows", None),
-        ("/database/tables/tags/rows", None),
         ("/database/tables/invoices/rows", INVOICE),
         ("/database/tables/tags/rows", {"account": 1, "tag": "new"}),
         ("/database/tables/tags/delete", {"where": {"account": 1}}),
@@ -73,11 +71,27 @@ def test_every_part_inherits_the_rules(ask, cube, measure):
     ],
 )
 def test_a_restricted_writer_reaches_neither_the_facts_nor_the_bridge(ask, path, body):
-    assert ask("north", path, body).status_code in (403, 404, 405)
+    assert ask("north", path, body).status_code == 403
     assert ask("staff", "/cubes/saas/query", {"measures": ["invoices"], "where": {"tag": "new"}}).json()["rows"] == [
         [0]
     ]
     assert ask("staff", "/cubes/saas/query", {"measures": ["invoices"]}).json()["rows"] == [[25]]
+
+
+def test_an_unrestricted_writer_changes_a_part_through_the_whole(ask):
+    for action, body, count in (("rows", INVOICE, 26), ("delete", {"where": {"id": INVOICE["id"]}}, 25)):
+        done = ask("staff", f"/cubes/saas/tables/invoices/{action}", body).raise_for_status().json()
+        query = {"measures": ["invoices"], "min-version": done["versions"]}
+        assert ask("staff", "/cubes/saas/query", query).json()["rows"] == [[count]]
+
+
+def test_only_a_query_without_the_bridge_reads_the_aggregate(ask):
+    def reads_aggregate(**query):
+        plan = ask("staff", "/cubes/billing/explain", {"measures": ["billed"], **query}).json()["plan"]
+        return "Scan aggregate" in plan
+
+    assert reads_aggregate(levels=["country"])
+    assert not reads_aggregate(levels=["country"], where={"tag": "vip"})
 
 
 def test_a_count_is_null_beside_a_level_of_another_part(node):
@@ -126,7 +140,14 @@ def add_second_whole(settings):
     settings["security"]["cube-rules"].append({"cube": "other", "groups": ["*"], "where": {"country": "DE"}})
 
 
+def add_open_cube(table):
+    cubes = {"open": {"dimensions": {"Account": ["account"]}, "measures": {"rows": {"count": "*"}}}}
+    return lambda settings: settings["schemas"].update(Open={"base": table, "cubes": cubes})
+
+
 MISTAKES = [
+    (add_open_cube("invoices"), "cube 'open'"),
+    (add_open_cube("tags"), "cube 'open'"),
     (hide_tenants, "level 'tenant'"),
     (add_second_whole, "'other'"),
     (lambda settings: whole(settings)["dimensions"].update(Size=["sizes.size"]), "no part"),
