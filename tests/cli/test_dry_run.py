@@ -9,6 +9,7 @@ import pytest
 
 from app_framework import Application
 from app_framework.database import Database, Insert
+from app_framework.olap import CubeQuery, Manager
 from app_framework.testing import ContextRunner
 
 pytestmark = pytest.mark.slow
@@ -267,3 +268,13 @@ def test_it_warns_about_a_sum_that_a_join_repeats(stored, configure, check):
     configure("plan.amount", database={"references": ["sales.id -> plan.id"]}, sales=SALES, plan=PLAN)
     code, output = check()
     assert (code, "add `each: plan`" in output) == (0, True), output
+
+
+def test_parts_need_no_further_starter(stored, configure, check, runner):
+    parts = {name: {"base": name, "measures": {f"in_{name}": {"count": "*"}}} for name in ("plan", "sales")}
+    cube = {"dimensions": {"Key": ["id"]}, "parts": parts}
+    configure(plan=PLAN, sales=SALES, more={"schemas": {"Shop": {"cubes": {"shop": cube}}}})
+    assert check()[0] == 0
+    with runner.run() as context:
+        cells = context.call(context[Manager].query("shop", CubeQuery(["in_plan", "in_sales"], ["id"])))
+    assert cells.rows == [(1, 1, 1), (2, 0, 1)]

@@ -370,6 +370,9 @@ class ContributionValidator:
         outline = newcomer.outline
         application = newcomer.application
         found = outline.find_levels(name)
+        if len(found) == 1 and outline.hierarchy_of(found[0]).has_many:
+            reason = f"a fact may have several members of level {name!r}, so that level cannot distribute the rows."
+            return self._refuse(newcomer, "UNKNOWN_LEVEL", reason, "Choose another one for `distributing-levels`.")
         if len(found) == 1:
             return None
         if found:

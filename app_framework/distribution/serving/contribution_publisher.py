@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import json
 import struct
+from base64 import b64decode, b64encode
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import TYPE_CHECKING
@@ -56,6 +57,14 @@ class Published:
 
 
 @dataclass(frozen=True, slots=True)
+class _BridgedMembers:
+    """The tables of the hierarchies with `through`. Nodes of 0.8 ignore this field, but would refuse such a table."""
+
+    tables: tuple[tuple[str, str], ...]
+    data: str  # in Base64
+
+
+@dataclass(frozen=True, slots=True)
 class _Header:
     """The part of an encoded contribution before its tables."""
 
@@ -65,6 +74,7 @@ class _Header:
     masks_version: Whole
     since: Whole | None  # the version to which the tables are changes; None if they have all members
     tables: tuple[tuple[str, str], ...]  # for each table, its hierarchy and whether its members were added or removed
+    bridged: _BridgedMembers | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +212,10 @@ class Publisher:
                 for name, delta in change.deltas.items()
                 for part, table in ((LEFT, delta.left), (CAME, delta.came))
             ]
-        header = {
+        with_many = {hierarchy.full_name for hierarchy in contribution.outline.hierarchies if hierarchy.has_many}
+        bridged = [table for table in tables if table[0] in with_many]
+        tables = [table for table in tables if table[0] not in with_many]
+        header: dict[str, object] = {
             "contribution": contribution.to_json(),
             "turn": self.current.turn,
             "state": self.current.state,
@@ -210,6 +223,9 @@ class Publisher:
             "since": since.version if since is not None and changes is not None else None,
             "tables": [(name, part) for name, part, _ in tables],
         }
+        if bridged:
+            data = b"".join(PartialAnswer(contribution.version, tuple(table for _, _, table in bridged)).chunks())
+            header["bridged"] = {"tables": [table[:2] for table in bridged], "data": b64encode(data).decode()}
         text = write_json(header)
         yield _LENGTH.pack(len(text)) + text
         yield from PartialAnswer(contribution.version, tuple(table for _, _, table in tables)).chunks()
@@ -279,16 +295,19 @@ def read_published(
     (length,) = _LENGTH.unpack_from(data)
     start = _LENGTH.size + length
     header = read_json(_Header, data[_LENGTH.size : start], "a contribution")
-    response = PartialAnswer.read([data[start:]])
-    if len(header.tables) != len(response.tables):
-        raise InvalidContributionError("its tables are not those that it names")
+    tables = _read_tables(header.tables, data[start:])
+    if header.bridged is not None:
+        try:
+            bridged = b64decode(header.bridged.data)
+        except ValueError as error:
+            raise InvalidContributionError(f"its members of bridge tables are not Base64: {error}") from error
+        tables += _read_tables(header.bridged.tables, bridged)
     contribution = header.contribution.contribution(aggregations)
     since = header.since
     if since is not None and (known is None or known.version != since):
         raise StaleDeltaError(known.version if known else 0, since)
     try:
         base = known.members if known is not None and since is not None else {}
-        tables = [(*names, table) for names, table in zip(header.tables, response.tables, strict=True)]
         members = _members(contribution, base, tables)
     except WrongPathsError as error:
         raise InvalidContributionError(str(error)) from error
@@ -297,6 +316,13 @@ def read_published(
             raise TooManyMembersError(name, str(contribution.id), members_max)
     whole = contribution.having(members, contribution.version)
     return Published(whole, header.turn, header.state, header.masks_version)
+
+
+def _read_tables(names: Sequence[tuple[str, str]], data: bytes) -> list[tuple[str, str, Table]]:
+    tables = PartialAnswer.read([data]).tables
+    if len(names) != len(tables):
+        raise InvalidContributionError("its tables are not those that it names")
+    return [(*own, table) for own, table in zip(names, tables, strict=True)]
 
 
 def _members(

@@ -7,7 +7,7 @@ from datetime import date
 import pytest
 
 from app_framework import Application
-from tests.distribution.model.subscriptions import COLUMNS, Business, log_in, read_values, write_rules
+from tests.distribution.model.subscriptions import COLUMNS, PARTS, Business, log_in, read_values, write_rules
 from tests.examples import sample
 
 pytestmark = pytest.mark.slow
@@ -78,3 +78,25 @@ def test_on_two_nodes_with_a_tenant_each(distribution, tmp_path, seed):
             insert(north, table, branch)
         distribution.until(lambda branch=branch: ask(branch=branch))
         compare(business, south, "world", branch=branch)
+
+
+@pytest.mark.parametrize("seed", sample(1, range(4, 8)))
+def test_on_a_node_that_asks_the_one_with_whole_copies(distribution, tmp_path, seed):
+    business = Business(seed)
+    placement = {PARTS[part]: {"nodes": ["a"], "copies": "all"} for part in business.parts}
+    settings = business.configure(tmp_path) | {"distribution": {"placement": placement}}
+    _, without_copy = distribution.cluster(Application("saas"), nodes={"a": settings, "b": settings})
+    compare(business, without_copy, "saas")
+    compare(business, without_copy, "billing", "billing")
+
+
+def test_a_bridge_cannot_divide_the_rows_among_nodes(distribution, tmp_path):
+    settings = Business(2).configure(tmp_path)
+    settings["security"]["cube-rules"] += write_rules("world")
+    settings["distribution"] = {
+        "data-cubes": {"billing": {"application": "billing"}},
+        "query-cubes": {"world": {"applications": {"billing": {"distributing-levels": ["tag"]}}}},
+    }
+    (node,) = distribution.cluster(Application("saas"), nodes={"a": settings})
+    distribution.advance(5)
+    assert "several members of level 'tag'" in node.client.get("/cubes/world", headers=log_in("staff")).text

@@ -94,6 +94,18 @@ def test_only_a_query_without_the_bridge_reads_the_aggregate(ask):
     assert not reads_aggregate(levels=["country"], where={"tag": "vip"})
 
 
+@pytest.mark.parametrize(("cube", "tag"), [("saas", "trial"), ("billing", "pilot")])
+def test_a_continuous_query_follows_the_bridge(node, ask, cube, tag):
+    rows = [{"account": account, "tag": tag} for account in range(1, 9)]
+    with (
+        Client(node.addresses["http"], token=TOKENS["staff"]) as client,
+        client.cubes[cube].follow("invoices", where={"tag": tag}) as answers,
+    ):
+        assert next(answers).value == 0
+        ask("staff", "/database/tables/tags/rows", rows).raise_for_status()
+        assert next(answers).value == 25
+
+
 def test_a_count_is_null_beside_a_level_of_another_part(node):
     with Client(node.addresses["http"], token=TOKENS["staff"]) as client:
         answer = client.cubes["saas"].query(["invoices", "users"], ["kind"], totals="grand")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Callable, Iterator
 from random import Random
 
@@ -166,3 +167,19 @@ def test_too_many_members_name_their_hierarchy() -> None:
     for publisher in (held.publisher, held.make()):
         with pytest.raises(TooManyMembersError, match=r"City\.City"):
             asyncio.run(publisher.read(1, {}, 0))
+
+
+def test_the_members_of_a_bridge_are_sent_where_nodes_of_0_8_do_not_look() -> None:
+    tags = Table("tags", columns={"item": "varchar", "tag": "varchar"})
+    references = ["sales.item -> items.item", "tags.item -> items.item"]
+    dimensions = {"Tag": {"through": "tags", "levels": ["tag"]}}
+    definition = CubeDefinition.of("sales", base="sales", dimensions=dimensions, measures={"n": {"sum": "n"}})
+    with Database.open(tables=[*TABLES, tags], references=references) as database:
+        database.commit([sale("i1", "Oslo"), Insert("tags", [{"item": "i1", "tag": "new"}])])
+        model = Cube.of(definition, database).model
+        contribution = Contribution(DataCubeId("a", "sales"), "app", outline_of(model), "run", 0)
+        publisher = Publisher(contribution, model, database, limits=DistributionLimits())
+        asyncio.run(publisher.read(1, {}, 0))
+        pieces = list(publisher.pieces(None))
+    assert json.loads(pieces[0][pieces[0].index(b'{"') :])["tables"] == []
+    assert len(read_published(pieces, None, 1_000).contribution.members["Tag.Tag"]) == 1
