@@ -7,6 +7,7 @@ import socket
 import stat
 import threading
 from collections.abc import Iterator
+from hashlib import sha256
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from click.testing import CliRunner
 from app_framework.boot import ApplicationContext
 from app_framework.cli.program import program
 from app_framework.client import ProblemError, connect
+from app_framework.login.session import encoded
 from app_framework.testing import ContextRunner
 from tests.login.own_users import AUTO, BROWSER, runner
 
@@ -121,3 +123,24 @@ def test_a_form_with_a_wrong_port_is_refused(node: ApplicationContext, port: str
     with httpx.Client(base_url=node.addresses["http"], headers=BROWSER) as browser:
         browser.post("/login", data={"name": "ana", "password": "ana-pass-1234"})
         assert browser.post("/login/cli", data={"port": port, "challenge": "x"}).status_code == 401
+
+
+@pytest.mark.promise
+def test_a_code_needs_its_secret_and_its_session_and_counts_once(node: ApplicationContext) -> None:
+    def allow_code(port: str = "1") -> httpx.Response:
+        return browser.post("/login/cli", data={"port": port, "challenge": encoded(sha256(b"secret").digest())})
+
+    def exchange(code: str, secret: str = "secret") -> httpx.Response:
+        return httpx.post(f"{url}/login/token", data={"code": code, "secret": secret})
+
+    url = node.addresses["http"]
+    with httpx.Client(base_url=url, headers=BROWSER) as browser:
+        assert browser.post("/login/cli", data={"port": "1"}, auth=("ana", "ana-pass-1234")).status_code == 401
+        browser.post("/login", data={"name": "ana", "password": "ana-pass-1234"})
+        assert allow_code("65536").status_code == 401
+        code, late = (httpx.URL(allow_code().headers["location"]).params["code"] for _ in range(2))
+        assert "the code is wrong" in exchange(code, "guess").text
+        assert exchange(code).json()["name"] == "ana"
+        assert "already used" in exchange(code).text
+        browser.post("/logout")
+        assert "has ended" in exchange(late).text

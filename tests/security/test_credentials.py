@@ -92,6 +92,7 @@ def ask(known: Credentials, *headers: bytes) -> list[Principal | str]:
         known.close()
 
 
+@pytest.mark.promise
 def test_what_was_right_once_is_not_checked_again(monkeypatch: pytest.MonkeyPatch) -> None:
     """What was wrong is: nothing of it is cached."""
     with counted(monkeypatch) as checks:
@@ -111,6 +112,7 @@ def test_the_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(checks) == 4
 
 
+@pytest.mark.promise
 def test_an_unknown_name_costs_what_a_known_one_does(monkeypatch: pytest.MonkeyPatch) -> None:
     """And always the same, whatever the others' hashes cost."""
     dear = Cost(4, 1, 1)
@@ -133,6 +135,7 @@ def test_without_users_a_password_costs_something_too(monkeypatch: pytest.Monkey
     assert len(checks) == 1
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("header", "reason"),
     [
@@ -156,6 +159,7 @@ def test_what_is_no_credential_of_ours_is_refused(header: bytes, reason: str) ->
     assert ask(Credentials([user("ana", "x")], [Token("ci", TOKEN, ("reader",))]), header) == [reason]
 
 
+@pytest.mark.promise
 def test_the_scheme_is_written_in_any_case() -> None:
     """As HTTP has it; the rest is exact."""
     known = Credentials([user("ana", "x")], [Token("ci", TOKEN, ("writer",))])
@@ -170,6 +174,7 @@ def test_names_and_passwords_may_have_accents_and_colons(encoding: str) -> None:
     assert ask(known, basic("zoë", "pä:ss:word", encoding)) == [Principal.of("zoë", ["reader"])]
 
 
+@pytest.mark.promise
 def test_the_error_names_a_user_only_when_there_is_one() -> None:
     """Somebody may have typed the password where the name belongs; the audit must not keep it."""
 
@@ -184,6 +189,7 @@ def test_the_error_names_a_user_only_when_there_is_one() -> None:
     known.close()
 
 
+@pytest.mark.promise
 def test_more_guesses_than_may_wait_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     """The same one twice waits once; when they are done, there is room again."""
 

@@ -78,6 +78,7 @@ TABLE = [
 ]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(("door", "needs"), TABLE)
 def test_the_table(door: str, needs: object) -> None:
     """What reads needs a reader, what writes a writer, what changes the node an admin."""
@@ -103,6 +104,7 @@ def test_only_what_is_named_is_open(rest: str) -> None:
     assert AccessRules().needs("POST", f"/api/cluster/peers{rest}") is ADMIN
 
 
+@pytest.mark.promise
 def test_the_actuator_may_be_elsewhere() -> None:
     """At another path, or at the root, where each endpoint has its own rule."""
     for base in ("/manage", "/a/b", ""):
@@ -111,6 +113,7 @@ def test_the_actuator_may_be_elsewhere() -> None:
         assert found == [ANYONE, ADMIN, ANYONE, READER]
 
 
+@pytest.mark.promise
 def test_the_applications_own_access_rules_win() -> None:
     """The first that fits counts; the rest of the table holds, wherever the actuator is."""
     own = [AccessRule("/*/public/**", ANYONE), AccessRule("/tables/**", ADMIN, frozenset({"DELETE"}))]
@@ -122,6 +125,7 @@ def test_the_applications_own_access_rules_win() -> None:
     assert doors.needs("GET", "/manage/env") is ADMIN
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("path", ["", "x", "x/y", "/a*", "/a//b", "/**/a", "/a/***", "/a/", "//", " /a"])
 def test_what_is_no_path_is_refused(path: str) -> None:
     """With the form that paths have."""
@@ -129,6 +133,7 @@ def test_what_is_no_path_is_refused(path: str) -> None:
         AccessRule(path, READER)
 
 
+@pytest.mark.promise
 def test_a_star_is_one_step_and_two_are_any_number() -> None:
     assert [AccessRule("/a/*", READER).leads("GET", path) for path in ("/a", "/a/b", "/a/b/c")] == [False, True, False]
     assert [AccessRule("/a/**", READER).leads("GET", path) for path in ("/a", "/a/b/c", "/ab")] == [True, True, False]
@@ -136,6 +141,7 @@ def test_a_star_is_one_step_and_two_are_any_number() -> None:
     assert AccessRule("/**", READER).leads("GET", "/x")
 
 
+@pytest.mark.promise
 def test_roles_include_those_below_them() -> None:
     """And a role that does not exist is an error."""
     assert [Principal.of("x", [role]).roles for role in Role] == [
@@ -148,6 +154,7 @@ def test_roles_include_those_below_them() -> None:
         Principal.of("x", ["operator"])
 
 
+@pytest.mark.promise
 def test_the_gate_says_what_is_missing() -> None:
     """Also to somebody without any role."""
 
@@ -161,6 +168,7 @@ def test_the_gate_says_what_is_missing() -> None:
     assert str(caught.value) == refusal
 
 
+@pytest.mark.promise
 def test_an_access_rule_for_a_cube_protects_it_on_every_route_that_reads_it() -> None:
     """Numbers and rows need what the query needs, the Studio's pages what the description needs."""
     numbers = AccessRules([AccessRule("/cubes/pay/query", ADMIN)])
@@ -173,6 +181,7 @@ def test_an_access_rule_for_a_cube_protects_it_on_every_route_that_reads_it() ->
     assert described.needs("GET", "/studio/cubes/sales") is READER
 
 
+@pytest.mark.promise
 def test_a_query_cube_needs_what_its_data_cubes_need() -> None:
     """Unless an access rule names the query cube itself: then that one counts."""
     pay, world = AccessRule("/cubes/pay/**", ADMIN), AccessRule("/cubes/world/**", READER)
@@ -187,6 +196,7 @@ def test_a_query_cube_needs_what_its_data_cubes_need() -> None:
         assert AccessRules([pay]).needs(*route.split()) is READER
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("rules", "below"),
     [
@@ -238,6 +248,7 @@ SPADE = [
 ]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(("door", "needs"), SPADE)
 def test_a_rule_for_documents_holds_wherever_they_are_read(door: str, needs: object) -> None:
     """In queries, conflicts, revisions, changes and batches, in the Studio, and in cubes over the documents."""
@@ -251,6 +262,7 @@ def test_a_rule_for_documents_holds_wherever_they_are_read(door: str, needs: obj
     assert rules.needs(method, path) is needs
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("door", "needs"),
     [
@@ -270,6 +282,7 @@ def test_a_rule_for_reading_holds_for_routes_that_read_by_post(door: str, needs:
     assert rules.needs(method, path) is needs
 
 
+@pytest.mark.promise
 def test_rules_can_require_a_group_besides_or_instead_of_a_role() -> None:
     """On every route that reads the database, like the role of a rule."""
     rules = AccessRules([

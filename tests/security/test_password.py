@@ -31,6 +31,7 @@ def test_a_hash_knows_its_password_and_no_other(password: str, other: str) -> No
     assert kept.matches(other) == (normalize("NFC", other) == normalize("NFC", password))
 
 
+@pytest.mark.promise
 def test_the_digest_is_scrypt_as_everybody_has_it() -> None:
     """What another program made is taken, and the other way round (RFC 7914)."""
     salt = b"0123456789abcdef"
@@ -43,6 +44,7 @@ def test_two_spellings_that_look_the_same_are_the_same() -> None:
     assert PasswordHash.of("caf\u00e9", CHEAP).matches("cafe\u0301")
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("password", ["", "x" * 1025, "x\0"])
 def test_what_cannot_be_a_password_gets_no_hash(password: str) -> None:
     """Nothing, more than anybody types, what scrypt does not see; as a guess it is just wrong."""
@@ -51,6 +53,7 @@ def test_what_cannot_be_a_password_gets_no_hash(password: str) -> None:
     assert not PasswordHash.of("x", CHEAP).matches(password)
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
@@ -88,6 +91,7 @@ def test_the_costs_are_those_that_are_promised() -> None:
     assert QUICK.memory_bytes < STRONG.memory_bytes < MEMORY_BYTES_MAX
 
 
+@pytest.mark.promise
 def test_a_decoy_has_no_password() -> None:
     """It is for names that do not exist."""
     assert not PasswordHash.decoy(CHEAP).matches("x")

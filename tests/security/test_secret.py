@@ -55,6 +55,7 @@ def test_a_proof_holds_for_its_payload_and_purpose_only(payload: bytes, purpose:
     assert not any(ours.verify(purpose, payload, wrong) for wrong in ("", proof[:-1], proof + "=", "ü", "\udc80"))
 
 
+@pytest.mark.promise
 def test_a_key_that_was_given_out_makes_no_proofs() -> None:
     """`derive` is for other programs; proofs have a key that is never handed out."""
     ours = ClusterSecret(SECRET)
@@ -62,6 +63,7 @@ def test_a_key_that_was_given_out_makes_no_proofs() -> None:
     assert hmac.digest(ours.derive("peer"), b"x", hashlib.sha256).hex() not in ours.proof("peer", b"x")
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("secret", ["", "short", "x" * 15, f"   {'x' * 15}   "])
 def test_a_secret_that_could_be_guessed_is_refused_with_advice(secret: str) -> None:
     """The error says what to do, and never the secret."""
@@ -73,6 +75,7 @@ def test_a_secret_that_could_be_guessed_is_refused_with_advice(secret: str) -> N
     assert not secret.strip() or secret.strip() not in str(caught.value)
 
 
+@pytest.mark.promise
 def test_what_cannot_be_derived_is_a_programming_error() -> None:
     """No purpose, no bytes, more than HKDF gives."""
     for purpose, length in (("", 32), ("x", 0), ("x", 255 * 32 + 1)):

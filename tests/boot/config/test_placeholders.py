@@ -169,3 +169,17 @@ def test_a_long_text_is_read_in_one_pass() -> None:
     """Copying it for each of its characters took minutes."""
     text = "{'a': 1} $ " * 80_000
     assert parse(f"{text}${{b}}") == (text, Placeholder(("b",)))
+
+
+@pytest.mark.promise
+def test_a_value_that_refers_to_a_secret_is_one_whatever_its_name(folder: ConfigFolder) -> None:
+    """Also through further references, whose names say nothing."""
+    environment = folder.load(
+        inline="""
+        nats: {token: sesame, servers: ["nats://${nats.token}@h"]}
+        server: {host: "${nats.servers[0]}", port: 81}
+        database: {path: "file-${server.port}"}
+        """
+    )
+    assert environment.get("server.host") == "nats://sesame@h"
+    assert [environment.is_secret(key) for key in ("server.host", "database.path")] == [True, False]

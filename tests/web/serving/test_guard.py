@@ -26,6 +26,7 @@ UNKNOWN = [
 ]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("host", OWN)
 def test_loopback_names_and_the_own_address_are_known_hosts(host: str) -> None:
     """A program on this machine, or one that reached the address we listen on, is served."""
@@ -56,6 +57,7 @@ def test_allowed_hosts_are_names_and_addresses_with_or_without_a_port(allowed: s
     RequestGuard([allowed]).check(host, None, "127.0.0.1")
 
 
+@pytest.mark.promise
 def test_an_allowed_port_is_that_port_only() -> None:
     """Another server of the same machine is not this one."""
     for allowed in ("[fd00::7]:8080", "shop.example:8080"):
@@ -63,6 +65,7 @@ def test_an_allowed_port_is_that_port_only() -> None:
             RequestGuard([allowed]).check(allowed.replace("8080", "8081"), None, "127.0.0.1")
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("host", UNKNOWN)
 def test_any_other_host_is_unknown(host: str | None) -> None:
     """A name that its owner points at 127.0.0.1 (DNS rebinding) gives itself away in Host."""
@@ -71,6 +74,7 @@ def test_any_other_host_is_unknown(host: str | None) -> None:
     assert caught.value.header == "Host"
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     ("origin", "host"),
     [
@@ -86,6 +90,7 @@ def test_pages_of_this_node_and_of_allowed_hosts_are_no_foreigners(origin: str, 
     RequestGuard(["studio.example"]).check(host, origin, "127.0.0.1")
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "origin",
     ["https://evil.example", "null", "", "http://localhost:3000", "http://127.0.0.1", "file://", "localhost:8080"],
@@ -97,6 +102,7 @@ def test_pages_of_other_origins_are_foreign(origin: str) -> None:
     assert caught.value.header == "Origin"
 
 
+@pytest.mark.promise
 def test_a_foreign_page_gets_403_before_anything_is_done(web: ContextRunner) -> None:
     """Unsafe methods are refused, on routes that exist and on those that do not."""
     with web.run() as context, Client(context) as client:

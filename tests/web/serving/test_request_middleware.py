@@ -153,6 +153,7 @@ def _chunks(size: int) -> Iterator[bytes]:
         yield b"x"
 
 
+@pytest.mark.promise
 def test_a_body_over_the_bound_is_refused(web: ContextRunner) -> None:
     """Whether its size is said before or found out on the way."""
     with web.sources(router).properties({"server.max-body-size": "10B"}).run() as context, Client(context) as client:
@@ -164,6 +165,7 @@ def test_a_body_over_the_bound_is_refused(web: ContextRunner) -> None:
             assert "server.max-body-size" in answer.json()["detail"]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("place", ["router behind middleware", "FastAPI with middleware", "FastAPI with a handler"])
 def test_a_body_over_the_bound_is_not_an_internal_error_of_the_application(web: ContextRunner, place: str) -> None:
     passing = Middleware(BaseHTTPMiddleware, dispatch=lambda request, call_next: call_next(request))
@@ -192,6 +194,7 @@ def test_a_handler_that_does_not_respond_is_ended(web: ContextRunner) -> None:
     assert "server.request-timeout" in answer.json()["detail"]
 
 
+@pytest.mark.promise
 def test_more_requests_than_the_bound_are_refused(web: ContextRunner) -> None:
     """429 for the one too many; the node serves again when one has ended."""
     entered, release = asyncio.Event(), asyncio.Event()

@@ -113,6 +113,7 @@ def test_a_taken_port_is_explained_with_its_owner(listening: ContextRunner) -> N
     assert "--server.port=0" in failure.action
 
 
+@pytest.mark.promise
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux names the owner of a port")
 def test_a_port_of_our_own_process_is_in_use_too() -> None:
     """The owner is then this process."""
