@@ -1,0 +1,97 @@
+"""Under a steady load on tables of a steady size, a real node needs no more disk, memory or time than before."""
+
+import shutil
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from random import Random
+from statistics import mean
+
+import httpx
+import pytest
+
+from tests.acceptance.cluster import cluster
+from tests.distribution.written import committing
+from tests.distribution.written.planning import configure, read_total, save, write
+
+COMMITS = 10_000
+SCENARIOS = 400
+KEYS = 2_000
+PERIODS = 5
+"""Each has several checkpoints and compactions. The first two fill the caches and the outcomes of recent requests."""
+GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
+"""From the mean of the third period to that of the last. Processor time varies with the load of the machine."""
+
+
+@dataclass(frozen=True)
+class Sample:
+    disk_bytes: int
+    memory_bytes: float
+    processor_s: float
+
+
+def take_sample(node, http):
+    def read_metric(name):
+        return http.get(f"/actuator/metrics/{name}").json()["measurements"][0]["value"]
+
+    disk_bytes = 0
+    for file in node.folder.rglob("*"):
+        with suppress(FileNotFoundError):
+            disk_bytes += file.stat().st_size
+    return Sample(disk_bytes, read_metric("process.memory.rss"), read_metric("process.cpu.time"))
+
+
+def draw_commit(draw, branch):
+    """Return a commit that leaves the number of rows as it is."""
+    row = {"id": draw.randrange(KEYS), "tag": f"tag {draw.randrange(50)}", "amount": 1}
+    changes = [{"table": "plans", "rows": [row]}]
+    if draw.random() < 0.2:
+        changes += [{"table": "events", "where": {"id": row["id"]}}, {"table": "events", "rows": [row]}]
+    return {"changes": changes, "branch": branch}
+
+
+def run_scenario(http, draw, number):
+    """Make the commits of one scenario and those of master around it. Every other one follows master."""
+    name = f"scenario-{number}"
+    follows = number % 2 == 0
+    http.post("/database/branches", json={"name": name, "follow": follows}).raise_for_status()
+    for at in range(COMMITS // SCENARIOS):
+        http.post("/commit", json=draw_commit(draw, name if at < 5 else "master")).raise_for_status()
+        if at == 4 and not follows:
+            http.post(f"/database/branches/{name}/fast-forward", json={}).raise_for_status()
+    assert read_total(http, branch=name) == read_total(http, "events") == KEYS
+    http.delete(f"/database/branches/{name}").raise_for_status()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("names", ["a", "abc"])
+def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
+    settings = configure(names) | {"cluster": {"id": "plans"}}
+    settings["management"]["endpoints"] = {"web": {"exposure": {"include": "*"}}}
+    with cluster(tmp_path) as nodes, ExitStack() as stack:
+        clients = {}
+        for name in names:
+            (tmp_path / name).mkdir()
+            save(tmp_path / name, settings)
+            shutil.copy(committing.__file__, tmp_path / name / "main.py")
+            peers = ("--peer", nodes["a"].url) if clients else ()
+            node = nodes.start(name, "main:app", *peers).ready()
+            clients[node] = stack.enter_context(httpx.Client(base_url=node.url, timeout=90, trust_env=False))
+        http = clients[node]
+        for table in ("plans", "events"):
+            write(http, [{"id": id_, "amount": 1} for id_ in range(KEYS)], table)
+        draw = Random(1)
+        samples = {node: [] for node in clients}
+        for number in range(SCENARIOS):
+            run_scenario(http, draw, number)
+            for node, client in clients.items():
+                samples[node].append(take_sample(node, client))
+    for node, own in samples.items():
+        length = SCENARIOS // PERIODS
+        periods = [own[start : start + length] for start in range(0, SCENARIOS, length)]
+        disk_mb = [mean(sample.disk_bytes for sample in period) / 1e6 for period in periods]
+        memory_mb = [mean(sample.memory_bytes for sample in period) / 1e6 for period in periods]
+        commit_ms = [1e3 * PERIODS / COMMITS * (period[-1].processor_s - period[0].processor_s) for period in periods]
+        figures = {"disk": disk_mb, "memory": memory_mb, "time": commit_ms}
+        print(node.name, {what: [round(value, 1) for value in means] for what, means in figures.items()})
+        for what, means in figures.items():
+            assert means[-1] <= GROWTH_MAX[what] * means[2], (node.name, what, means)
