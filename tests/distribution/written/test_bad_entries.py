@@ -115,6 +115,27 @@ def test_master_cannot_be_deleted_through_any_route_while_a_node_is_down(distrib
 
 
 @pytest.mark.slow
+def test_a_node_that_cannot_load_its_rows_is_not_ready_until_it_can(tmp_path, monkeypatch):
+    settings = configure("a", ["events"])
+    settings["distribution"]["join-timeout"] = "100ms"
+    with run_node(tmp_path, settings) as (_, http):
+        write(http, [{"id": 1, "amount": 1}, {"id": 2, "amount": 20}], "events")
+        write(http, {"where": {"id": 1}}, "events")
+    (tmp_path / "plans.duckdb").unlink()
+    limit_deletes(monkeypatch, 0)
+    with run_node(tmp_path, settings) as (_, http):
+        wait_until(lambda: http.get("/actuator/health/readiness").status_code == 503)
+        assert "cannot load its rows as of entry 3 of the log: that needs more" in http.get("/actuator/health").text
+        monkeypatch.undo()
+        wait_until(lambda: http.get("/actuator/health/readiness").status_code == 200)
+        wait_until(lambda: query_total(http).get("rows") == [[20]])
+
+
+def query_total(http):
+    return http.post("/cubes/events/query", json={"measures": ["total"]}).json()
+
+
+@pytest.mark.acceptance
 def test_a_node_with_too_little_memory_names_the_entry_and_goes_on_with_more(tmp_path):
     """These are the steps of the manual. The delete has a row in each block of the engine, and needs 32 MB."""
 
@@ -126,9 +147,6 @@ def test_a_node_with_too_little_memory_names_the_entry_and_goes_on_with_more(tmp
 
     def read_health(http, group=""):
         return http.get(f"/actuator/health{group}")
-
-    def read_sum(http):
-        return http.post("/cubes/events/query", json={"measures": ["total"]}).json().get("rows")
 
     def await_stall(http, text):
         wait_until(lambda: text in read_health(http).text)
@@ -144,7 +162,10 @@ def test_a_node_with_too_little_memory_names_the_entry_and_goes_on_with_more(tmp
     shutil.copy(before, file)  # as on a node that has not applied the delete
     with run_node(tmp_path, configure_memory("24MB")) as (_, http):
         await_stall(http, "cannot apply entry 3 of the log")
-        assert read_total(http, "events") == (4_000_000, "behind")
+        # Each attempt opens the database again, which interrupts queries.
+        result = {}
+        wait_until(lambda: result.update(query_total(http)) or "rows" in result)
+        assert (result["rows"], result["missing"][0]["reason"]) == ([[4_000_000]], "behind")
         assert read_health(http, "/readiness").status_code == 200
     file.unlink()
     with run_node(tmp_path, configure_memory("24MB")) as (_, http):
@@ -154,6 +175,6 @@ def test_a_node_with_too_little_memory_names_the_entry_and_goes_on_with_more(tmp
         if has_file:
             shutil.copy(before, file)
         with run_node(tmp_path, configure_memory("1GB")) as (_, http):
-            wait_until(lambda: read_sum(http) == [[4_000_000 - 2_000]])
+            wait_until(lambda: query_total(http).get("rows") == [[4_000_000 - 2_000]])
             assert read_health(http, "/readiness").status_code == 200
             assert write(http, {"where": {"id": 1}}, "events") == 0

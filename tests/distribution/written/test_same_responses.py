@@ -42,13 +42,14 @@ def read_state(database):
     def read(cursor, view, branch):
         for table in database.tables:
             rows = view.sources.get(table) or f'"{table}"'
-            state[branch, table] = cursor.rows(f"SELECT count(*), sum(hash(CAST(t AS VARCHAR))) FROM {rows} AS t")
+            row = "t" if table == "large" else "CAST(t AS VARCHAR)"  # only the texts of 0.0 and -0.0 differ
+            state[branch, table] = cursor.rows(f"SELECT count(*), sum(hash({row})) FROM {rows} AS t")
 
     def read_all(cursor):
         for branch in ("master", *database.branches):
             database.read(cursor, lambda view: read(cursor, view, branch), branch=branch)  # noqa: B023
 
-    database.submit_job(read_all).result()
+    database.submit_job(read_all, 300).result()
     return state
 
 
