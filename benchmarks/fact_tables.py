@@ -159,12 +159,17 @@ def _define_parts() -> Document:
 
 
 def _define_cubes() -> Document:
+    """Return the same business for the baseline, in which tags need a fact table of their own."""
+    tags = {"base": "tags", "dimensions": {"Tag": ["tag"]}, "measures": {"tagged": {"count": "*"}}}
     schemas = {}
-    for name, part in PARTS.items():
+    for name, part in {**PARTS, "tags": tags}.items():
         dates = {"Time": {"date": DATES[name], "levels": PERIODS}} if name in DATES else {}
         cube = {"dimensions": SHARED | dates | part.get("dimensions", {}), "measures": part["measures"]}
         schemas[name] = {"base": part["base"], "cubes": {name: cube}}
-    return {"schemas": schemas, "distribution": {"query-cubes": {"saas": {"cubes": list(PARTS), "measures": MEASURES}}}}
+    return {
+        "schemas": schemas,
+        "distribution": {"query-cubes": {"saas": {"cubes": list(schemas), "measures": MEASURES}}},
+    }
 
 
 @contextmanager

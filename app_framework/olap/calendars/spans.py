@@ -192,7 +192,7 @@ class _DayReader:
         low = 0
         high = last + 1
         window = running.window
-        if isinstance(window, TimeWindow) and last == len(self.dates):
+        if last == len(self.dates):  # the rows without a date
             low = last
         elif isinstance(window, TimeWindow):
             time = self.dates[last]

@@ -100,3 +100,40 @@ def test_a_bridge_cannot_divide_the_rows_among_nodes(distribution, tmp_path):
     (node,) = distribution.cluster(Application("saas"), nodes={"a": settings})
     distribution.advance(5)
     assert "several members of level 'tag'" in node.client.get("/cubes/world", headers=log_in("staff")).text
+
+
+CALCULATED = {
+    "to_date": {"cumulative": "billed", "level": "month", "partition": "year"},
+    "balance": {"cumulative": "billed", "level": "date"},
+    "recent": {"cumulative": "amounts", "level": "date", "window": "P30D"},
+    "before": {"date_shift": "billed", "level": "month", "by": "P1M"},
+    "last": {"closing": "billed", "level": "date", "per": ["account"]},
+    "largest": {"per": ["account"], "aggregate": "max", "of": "billed"},
+    "part": {"share": "billed", "hierarchy": "Time"},
+    "team": {"filter": "billed", "where": {"plan": "team"}},
+}
+
+
+@pytest.mark.parametrize("seed", sample(1, range(2, 8, 2)))
+def test_calculations_by_tag_equal_those_of_its_accounts(distribution, tmp_path, seed):
+    """Totals equal the query without the bridge."""
+    business = Business(seed)
+    settings = business.configure(tmp_path)
+    whole = settings["schemas"]["Saas"]["cubes"]["saas"]
+    whole["dimensions"]["Time"]["levels"] = ["year", "month", "date"]
+    whole["parts"]["billing"]["measures"] |= {"amounts": {"count_distinct": "amount"}, **CALCULATED}
+    (node,) = distribution.cluster(Application("saas"), nodes={"a": settings})
+
+    def ask(cube, name, levels, where, totals="none"):
+        query = {"measures": [name], "levels": ["year", "month", *levels], "where": where, "totals": totals}
+        return read_values(query, node.client.post(f"/cubes/{cube}/query", json=query, headers=log_in("staff")).json())
+
+    def select(*tags):
+        return {"account": [account for account, tag in business.rows["tags"] if tag in tags]}
+
+    for cube, name in itertools.product(["billing", "saas"], CALCULATED):
+        found = ask(cube, name, ["tag"], {"tag": ["sso", "vip"]}, "all")
+        by_tag = {key[:3]: value for key, value in found.items() if key[3:] == ("vip",)}
+        totals = {key: value for key, value in found.items() if len(key) <= 3}
+        assert by_tag == ask(cube, name, [], select("vip")), (cube, name)
+        assert totals == ask(cube, name, [], select("sso", "vip"), "all"), (cube, name)

@@ -106,6 +106,14 @@ def test_a_continuous_query_follows_the_bridge(node, ask, cube, tag):
         assert next(answers).value == 25
 
 
+@pytest.mark.parametrize("cube", ["saas", "billing"])
+def test_a_customer_sees_no_tag_of_other_tenants(ask, cube):
+    rows = [{"account": account, "tag": "secret"} for account in (1, 3, 5, 7)]
+    ask("staff", "/database/tables/tags/rows", rows).raise_for_status()
+    query = {"measures": ["billed"], "levels": ["tag"], "all-members": ["tag"]}
+    assert ["secret" in ask(user, f"/cubes/{cube}/query", query).text for user in TOKENS] == [True, False]
+
+
 def test_a_count_is_null_beside_a_level_of_another_part(node):
     with Client(node.addresses["http"], token=TOKENS["staff"]) as client:
         answer = client.cubes["saas"].query(["invoices", "users"], ["kind"], totals="grand")

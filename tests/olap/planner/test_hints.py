@@ -35,6 +35,7 @@ def cube():
 def test_the_row_without_a_date_has_its_own_value(cube):
     cells = cube.query_sync(CubeQuery(["mrr", "last_two", "largest"], ["date"]))
     assert [row[1:] for row in cells.rows[-2:]] == [(1420, 520, 900), (7, 7, 7)]
+    assert cube.query_sync(CubeQuery(["mrr"], ["year"])).rows == [(2025, 1420), (None, 7)]  # merged from spans
 
 
 def test_a_top_list_by_a_balance_names_the_option_that_completes_it(cube):
