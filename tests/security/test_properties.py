@@ -107,6 +107,7 @@ def test_an_applications_own_table_of_access_rules_wins() -> None:
         assert context[AccessRules] is own
 
 
+@pytest.mark.promise
 def test_a_token_that_two_programs_share_is_reported(caplog: pytest.LogCaptureFixture) -> None:
     """Only the roles of one of them can hold."""
     text = "security: {tokens: {a: {token: %s, roles: admin}, b: {token: %s, roles: reader}}}"

@@ -65,6 +65,7 @@ def refusal(database: Database, rows: Sequence[object], table: str = "orders") -
     return [str(problem) for problem in caught.value.problems]
 
 
+@pytest.mark.promise
 def test_each_commit_is_a_new_version_and_the_older_ones_stay_readable(database: Database) -> None:
     """An insert takes the place of the row with the same key; what it replaced is in the versions before."""
     empty = database.version
@@ -77,6 +78,7 @@ def test_each_commit_is_a_new_version_and_the_older_ones_stay_readable(database:
     assert rows_at(database) == [(1, "Linz", None, date(2025, 1, 2)), (2, None, None, None)]
 
 
+@pytest.mark.promise
 def test_changes_of_one_commit_happen_in_their_order_or_not_at_all(database: Database) -> None:
     """What the last of them is refused for undoes the others too."""
     database.commit([Insert("orders", [{"id": 1}, {"id": 2}])])
@@ -95,12 +97,14 @@ def test_what_one_commit_brings_and_takes_is_in_no_version(database: Database) -
     assert both.rows == (1, 1)
 
 
+@pytest.mark.promise
 def test_a_commit_that_changes_nothing_is_no_version(database: Database) -> None:
     before = database.version
     assert database.commit([Insert("orders", []), Delete("lines", Condition("true"))]).version == before
     assert database.versions == (before,)
 
 
+@pytest.mark.promise
 def test_only_so_many_versions_are_retained(tmp_path: Path) -> None:
     """What no retained version needs is removed; a version that is let go of is refused by name."""
     with Database.open(tables=[ORDERS], limits=DatabaseLimits(versions_kept=3)) as database:
@@ -147,6 +151,7 @@ def test_names_of_ours_are_refused_in_a_model(tmp_path: Path) -> None:
             Database.open(tables=[table])
 
 
+@pytest.mark.promise
 def test_every_bad_row_is_reported_with_its_number_and_column(database: Database) -> None:
     assert refusal(
         database,
@@ -178,11 +183,13 @@ def test_of_many_bad_rows_the_first_are_reported(database: Database) -> None:
     assert (len(told), told[0]) == (20, "row 1, column 'id': 'x' is not an int64.")
 
 
+@pytest.mark.promise
 def test_a_key_is_never_null_nor_twice_in_one_batch(database: Database) -> None:
     assert refusal(database, [{"id": 1}, {"city": "Graz"}]) == ["row 2, column 'id': the key is null."]
     assert refusal(database, [{"id": 1}, {"id": 2}, {"id": 1}]) == ["row 3: the key (id) = (1) is in row 1 already."]
 
 
+@pytest.mark.promise
 def test_what_a_reference_points_to_stays_unique(tmp_path: Path) -> None:
     """Also where it is no key; a row that the same batch replaces does not count."""
     city = Table("city", columns={"id": "int", "zip": "text"}, key="id")
@@ -311,6 +318,7 @@ def test_an_earlier_copy_of_the_file_gives_no_lost_version_to_other_data(tmp_pat
     assert versions.isdisjoint(commit(range(5, 12)))
 
 
+@pytest.mark.promise
 def test_names_of_columns_match_in_any_letter_case(database: Database) -> None:
     """In rows and in columns of Arrow, as in files. Two spellings in one row are an error."""
     import pyarrow

@@ -60,7 +60,7 @@ def busy_writer(database: Database, table: str = "keyed") -> Iterator[None]:
         leave.set()
 
 
-@pytest.mark.over_budget
+@pytest.mark.promise
 def test_each_commit_of_a_transaction_has_its_own_version(database: Database, statements: list[str]) -> None:
     first, delete = database.version, delete_where(database.tables["keyed"], {"id": 2})
     changes = [put(1, "a"), put(2, "b"), put(1, "c"), delete, delete, Insert("events", [{}, {}]), put(2, "d")]
@@ -88,7 +88,7 @@ def test_the_versions_of_one_transaction_outlast_a_restart(tmp_path: Path) -> No
         assert [rows_at(database, each, "keyed") for each in versions] == [[(1, "d")], [(1, "e")]]
 
 
-@pytest.mark.over_budget
+@pytest.mark.promise
 @pytest.mark.parametrize("bad", [put("seven", "a"), Insert("events", [{"at": "9999-01-01T00:00:00"}])])
 def test_a_bad_row_refuses_only_its_own_commit(database: Database, bad: Insert) -> None:
     """Only the engine finds the second problem, in the middle of the shared transaction."""
@@ -100,7 +100,7 @@ def test_a_bad_row_refuses_only_its_own_commit(database: Database, bad: Insert) 
     assert rows_at(database, None, "keyed") == [(1, "a"), (2, "b")]
 
 
-@pytest.mark.over_budget
+@pytest.mark.promise
 def test_cancelled_and_late_commits_are_left_out(database: Database) -> None:
     with busy_writer(database):
         database.submit_commit([put(1, "a")])
@@ -113,7 +113,7 @@ def test_cancelled_and_late_commits_are_left_out(database: Database) -> None:
     assert rows_at(database, None, "keyed") == [(1, "a"), (2, "b")]
 
 
-@pytest.mark.over_budget
+@pytest.mark.promise
 def test_a_receipt_counts_once_within_a_transaction(database: Database, statements: list[str]) -> None:
     with busy_writer(database):
         waiting = [database.submit_commit([Insert("events", [{}])], receipt=Receipt("in", name, "")) for name in "aab"]
@@ -131,7 +131,7 @@ def test_a_full_disk_refuses_only_the_commit_that_does_not_fit(database: Databas
     assert rows_at(database, None, "keyed") == [(1, "a"), (2, "b")]
 
 
-@pytest.mark.over_budget
+@pytest.mark.promise
 def test_a_branch_is_created_between_the_commits_around_it(database: Database) -> None:
     with busy_writer(database):
         before = database.submit_commit([put(1, "a")])

@@ -1,6 +1,7 @@
 """The sender of a write learns whether it is refused, may count, or was never sent."""
 
 import asyncio
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.client.cube_writes import BranchChange
 from app_framework.database import Condition, Database, Delete, Insert, Table
+from app_framework.database.commits.commit_log import Sender
 from app_framework.database.errors import (
     BranchConflictError,
     BranchExistsError,
@@ -17,6 +19,7 @@ from app_framework.database.errors import (
     RowProblem,
     TooManyCommitsError,
 )
+from app_framework.database.model.schema import with_whole_copy
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.protocol.json_documents import read_json, write_json
@@ -28,7 +31,7 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import NoRespondersError, RemoteError
 from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.testing.virtual_time import run_virtually
-from tests.distribution.written.small_log import PLANS, MemoryStore, run_small_node
+from tests.distribution.written.small_log import PLACEMENT, PLANS, MemoryStore, run_small_node
 
 pytestmark = pytest.mark.promise
 APPENDED = LogReply((1,), {"b": 7})
@@ -169,6 +172,10 @@ def test_a_commit_neither_blocks_the_event_loop_nor_waits_in_an_endless_queue():
     run_virtually(main)
 
 
+def refuse_tables(tables):
+    raise PermissionError(*tables)
+
+
 def test_a_node_approves_no_branch_that_it_has_not_seen_as_the_caller_has():
     async def main():
         async with run_small_node(store := MemoryStore()) as node:
@@ -184,6 +191,8 @@ def test_a_node_approves_no_branch_that_it_has_not_seen_as_the_caller_has():
                 await access.fast_forward("draft", seen, None, None).wait()
             with pytest.raises(ServiceUnavailableError, match="no current copy of these tables"):
                 await access.log.reach_version("master", ["notes"])
+            with pytest.raises(PermissionError, match="plans"):
+                await access.fast_forward("draft", reviewed, Sender(None, check_tables=refuse_tables), None).wait()
             values, store.values = store.values, None
             with pytest.raises(WriteUnavailableError, match="cannot read the log now"):
                 await access.fast_forward("draft", reviewed, None, None).wait()
@@ -193,3 +202,15 @@ def test_a_node_approves_no_branch_that_it_has_not_seen_as_the_caller_has():
             assert node.read_ids() == [1, 2]
 
     run_virtually(main)
+
+
+def test_a_node_that_only_knows_the_tables_appends_nothing_and_says_so():
+    elsewhere = with_whole_copy(Table("plans", columns={"id": "bigint"}), replace(PLACEMENT, is_stored=False))
+    feed = SimpleNamespace(obstacle="", state=SimpleNamespace(is_caught_up=True, error=None))
+    for table, state in [(PLANS, "current"), (elsewhere, "unlisted")]:
+        with Database.open(tables=[table], inline=True) as database:
+            log = open_access(database).log
+            log.membership = SimpleNamespace(feeds={"plans": feed})
+            assert log._read_statuses()["plans"].state == state
+    with pytest.raises(ServiceUnavailableError, match="no copy of the written tables"):
+        run_virtually(log._append, LogRequest("create", "id", "draft"))

@@ -41,6 +41,7 @@ def test_a_rename_that_loses_a_rule_is_refused_with_its_path(rules):
     [
         [CLOSED, {"path": "/database/tables/employees/**", "groups": ["hr"]}],
         [CLOSED, {"path": "/database/**", "role": "admin"}],
+        [{"path": "/database/tables/staff/**", "groups": ["hr", "audit"]}, {"path": "/database/**", "groups": ["hr"]}],
         [{"path": "/database/tables/staff/**", "role": "anyone"}],
         [{**CLOSED, "for": "application"}],
         [{"path": "/tables/staff/**", "role": "admin"}],

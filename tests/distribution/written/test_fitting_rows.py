@@ -1,0 +1,200 @@
+"""A node follows the log only with a table that fits it, and sends its requests to the node that fits best."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from app_framework.database import Database, Insert, Table
+from app_framework.database.commits.request import CommitRequest
+from app_framework.database.database import core_of
+from app_framework.database.model.schema import with_whole_copy
+from app_framework.database.versions.receipt import Receipt
+from app_framework.distribution.errors import WriteRefusedError
+from app_framework.distribution.limits import DistributionLimits
+from app_framework.distribution.writing.table_write import TableWrite
+from app_framework.distribution.written.checks import check_local_copy
+from app_framework.distribution.written.local_copy import LocalCopy
+from app_framework.distribution.written.peers import Peers, PeerStatus, TableStatus, Workload
+from app_framework.distribution.written.records import FORMAT, Draft, Head, Step, create_id
+from app_framework.distribution.written.requests import LogRequest
+from app_framework.distribution.written.row_log import Addition, RowLog
+from app_framework.distribution.written.table_feed import LoggedTableFeed
+from app_framework.errors import UserError
+from app_framework.testing.virtual_time import run_virtually
+from tests.distribution.written.small_log import PLACEMENT, PLANS, MemoryStore, SmallNode, run_small_node
+
+pytestmark = pytest.mark.promise
+
+
+@pytest.mark.parametrize(
+    ("columns", "key", "obstacle"),
+    [
+        ({"id": "bigint", "tag": "text"}, [], ""),
+        ({"id": "bigint"}, ["id"], "its log has no key"),
+        ({"id": "date"}, [], "its log has column 'id' as bigint"),
+    ],
+)
+def test_a_table_with_another_key_or_type_does_not_follow_the_log(columns, key, obstacle):
+    async def main():
+        async with run_small_node(store := MemoryStore()) as first:
+            await first.insert(1, 1)
+        before = dict(store.values)
+        table = with_whole_copy(Table("plans", columns=columns, key=key), PLACEMENT)
+        with Database.open(tables=[table], inline=True) as database:
+            node = SmallNode(database, store, None)
+            await node.follower.follow()
+            feed = LoggedTableFeed("plans", node.follower)
+            feed.note_reading(None)
+            assert feed.obstacle.partition(".")[0] == obstacle
+            assert (node.read_ids(), feed.state.is_caught_up) == (([], False) if obstacle else ([1, 1], True))
+            assert store.values == before
+            node.follower.stall = "its disk is full"
+            assert feed.obstacle.startswith(obstacle or "its disk is full")
+            await node.follower.stop()
+
+    run_virtually(main)
+
+
+def test_the_refusal_of_a_full_table_names_only_the_branches_that_the_caller_may_use():
+    def check(_caller, change):
+        if change.branch == "secret":
+            raise UserError("not for you")
+
+    async def main():
+        async with run_small_node(MemoryStore()) as node:
+            await node.insert(1)
+            for name in ("draft", "secret"):
+                await node.appender.append(LogRequest("create", create_id(), name))
+                write = TableWrite.of_rows("plans", [{"id": 2}], name)
+                await node.appender.append(LogRequest("commit", create_id(), name, (write,)))
+            resolver = node.appender._resolver
+            node.appender._resolver = replace(resolver, guard=SimpleNamespace(check=check), bytes_max=8)
+            with pytest.raises(WriteRefusedError, match="draft") as refused:
+                await node.insert(3)
+            assert "secret" not in str(refused.value)
+
+    run_virtually(main)
+
+
+def test_the_first_origin_of_a_branch_stays():
+    async def main():
+        log = RowLog(MemoryStore())
+        await log.append(Head.begin(), Addition([Draft(Step("create", branch="draft", id="b"), is_recorded=True)]))
+        assert [await log.settle_origin(id_, "") for id_ in ("b", "unknown")] == ["", None]
+        assert [await log.settle_origin("b", known) for known in ("first", "second", "")] == ["first"] * 3
+
+    run_virtually(main)
+
+
+def hear(peers, node, state="current", columns="same", incarnation="1"):
+    return peers._note(PeerStatus(node, incarnation, {"plans": TableStatus(state, columns, "", "")}, FORMAT))
+
+
+@pytest.fixture
+def peers(monkeypatch):
+    """Node `d` without a network. It lists the nodes whose calls it gives up in `abandoned`."""
+    monkeypatch.setattr("app_framework.distribution.written.peers.DataCubeClient", lambda *_: None)
+    monkeypatch.setattr("app_framework.distribution.written.peers.Beacon", {str: lambda *_: SimpleNamespace(hear=id)})
+    monkeypatch.setattr("app_framework.distribution.written.peers.loop_time_s", lambda: 0)
+    changed = []
+    subjects = SimpleNamespace(announcements="")
+    context = SimpleNamespace(node="d", messenger=None, subjects=subjects, limits=DistributionLimits())
+    peers = Peers(context, "abcd", dict, Workload, changed.append)
+    peers.changed = changed
+    peers.abandoned = []
+    peers._abandon = peers.abandoned.append
+    return peers
+
+
+def test_requests_prefer_a_current_node_with_the_same_columns(peers):
+    hear(peers, "a", "behind")
+    hear(peers, "b", columns="other")
+    hear(peers, "d")
+    assert not peers.is_complete
+    hear(peers, "c", "unlisted")
+    assert peers.is_complete
+    assert peers.list_appending(["plans"]) == ["d", "b", "a"]
+    assert peers.list_following(["plans"]) == ["a", "b", "d"]
+    assert peers.list_appending(["plans", "notes"]) == []
+    assert [peers.has_better_judge(node, ["plans"]) for node in "ab"] == [False, True]
+
+
+def test_calls_to_a_node_fail_as_soon_as_it_has_started_again(peers):
+    assert [hear(peers, "a"), hear(peers, "a"), peers.abandoned] == [True, False, []]
+    assert [hear(peers, "a", incarnation="2"), peers.abandoned] == [True, ["a"]]
+    assert peers.changed == ["plans"], "only a change of a table's status is passed on"
+
+
+def test_rows_enter_the_log_only_within_its_limit_and_with_their_receipts():
+    receipt = Receipt("files", "a.csv", "1")
+
+    async def main():
+        store = MemoryStore()
+        with Database.open(tables=[PLANS], inline=True) as database:
+            core = core_of(database)
+            request = CommitRequest(
+                [Insert("plans", [{"id": 1}, {"id": 2}])], "refuse", "master", receipt, new_version=False
+            )
+            core.submit_job(lambda cursor: core.writer.commit(cursor, [request]), 60).result()
+            assert [len(list(check_local_copy(LocalCopy(database), limit))) for limit in (16, 15)] == [0, 1]
+            node = SmallNode(database, store, None)
+            await node.follower.follow()
+            await node.follower.stop()
+        log = RowLog(store)
+        assert await log.list_receipts("files") == [receipt]
+        await log.copy_receipts("notes", [Receipt("files", "b.csv", "1")])
+        assert await log.list_receipts("files") == [receipt], "the log lacks that table"
+        async with run_small_node(store) as other:
+            assert other.read_ids() == [1, 2]
+
+    run_virtually(main)
+
+
+@asynccontextmanager
+async def start_node(file, store, table, **options):
+    with Database.open(file, tables=[table], inline=True, **options) as database:
+        node = SmallNode(database, store, None)
+        await node.follower.follow()
+        yield node
+        await node.follower.stop()
+
+
+def test_a_column_leaves_the_log_only_when_it_is_discarded():
+    async def main():
+        store = MemoryStore()
+        wide = with_whole_copy(Table("plans", columns={"id": "bigint", "tag": "text"}), PLACEMENT)
+        async with start_node(":memory:", store, wide) as node:
+            appending = asyncio.create_task(node.appender.run())
+            await node._commit(TableWrite.of_rows("plans", [{"id": 1, "tag": "a"}], "master"))
+            appending.cancel()
+        async with start_node(":memory:", store, PLANS) as node:
+            assert node.follower.head.tables["plans"].columns.keys() == {"id", "tag"}
+            node.follower._admission._given_up.add("plans.tag")
+            node.follower._admission._undecided.add("plans")
+            await node.follower.follow()
+            assert (node.follower.head.tables["plans"].columns.keys(), node.read_ids()) == ({"id"}, [1])
+
+    run_virtually(main)
+
+
+def test_changes_made_without_the_placement_replace_the_log_only_if_it_has_not_moved(tmp_path):
+    async def main():
+        store = MemoryStore()
+        async with run_small_node(store) as other:
+            await other.insert(1)
+            for name in ("first", "second"):
+                async with start_node(tmp_path / f"{name}.duckdb", store, PLANS):
+                    pass
+            for name, id_ in (("first", 2), ("second", 3)):
+                file = tmp_path / f"{name}.duckdb"
+                with Database.open(file, tables=[Table("plans", columns={"id": "bigint"})], inline=True) as alone:
+                    alone.commit([Insert("plans", [{"id": id_}])])
+                async with start_node(file, store, PLANS) as node:
+                    assert (node.read_ids(), bool(node.follower.obstacles)) == ([1, id_], name == "second")
+            await other.follower.follow()
+            assert other.read_ids() == [1, 2]
+
+    run_virtually(main)
