@@ -93,16 +93,18 @@ def test_the_logs_of_the_tables_of_a_stopped_cluster_become_one_although_a_node_
         assert write(a.client, {"where": {"id": -1}}, "archive", "across") == 1
         for member in members:
             member.upgrade()
-        a.node.start()
-        b.node.start()
-        until(
-            lambda: "have moved from the log" in a.node.log() + b.node.log(), "the migration", nodes.describe, START_S
-        )
+        for member in members:  # the last one to stop may have the only current copy of a log
+            member.node.start()
+
+        def has_begun():
+            return any("have moved from the log" in member.node.log() for member in members)
+
+        until(has_begun, "the migration", nodes.describe, START_S)
         a.node.kill_machine()
         assert any(f"'{table}' have moved" not in a.node.log() for table in ARCHIVES)
-        c.start()
         a.start()
         b.await_start()
+        c.await_start()
         await_health(nodes, a)
         assert write(c.client, {"where": {"id": -1}}, "archive", "across") == 1
         comparison.work(20)
