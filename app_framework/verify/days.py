@@ -67,7 +67,7 @@ class Timeline:
         statement = self._statement
         of = self._of
         last = self.find_last_day()
-        near = [window.is_near(START, last)]
+        near = [window.is_near(START, last), f"isfinite({START}) = isfinite({last})"]  # undated rows stand alone
         if partition := ", ".join(level.column for level in self._find_partition()):
             own = f"SELECT min(ROW({partition})) FROM {self._table} WHERE {START} = {last}"
             near.append(f"ROW({partition}) IS NOT DISTINCT FROM ({own})")

@@ -21,7 +21,12 @@ pytestmark = pytest.mark.acceptance
 
 QUESTIONS = 25
 SAMPLE = ROOT / "sample_app" / "data" / "nycflights13"
-SET = {"${ASSISTANT_TOKEN}": "secret-of-the-assistant", "${cluster.node.name}": "node1"}
+SET = {
+    "${ASSISTANT_TOKEN}": "secret-of-the-assistant",
+    "${FINANCE_TOKEN}": "secret-of-the-accountants",
+    "${NORTH_TOKEN}": "secret-of-the-customer",
+    "${cluster.node.name}": "node1",
+}
 """Values that a page sets outside its file."""
 
 ELSEWHERE = ("\nengines:", "\nsql:", "source: {sql:")

@@ -8,6 +8,7 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.planner.plan import plan_query
+from app_framework.testing import verify
 
 ROWS = [("2025-01-10", "large", 900), ("2025-02-01", "medium", 500), ("2025-03-05", "small", 20), (None, "small", 7)]
 MARCH = {"year": 2025, "month": 3}
@@ -36,6 +37,11 @@ def test_the_row_without_a_date_has_its_own_value(cube):
     cells = cube.query_sync(CubeQuery(["mrr", "last_two", "largest"], ["date"]))
     assert [row[1:] for row in cells.rows[-2:]] == [(1420, 520, 900), (7, 7, 7)]
     assert cube.query_sync(CubeQuery(["mrr"], ["year"])).rows == [(2025, 1420), (None, 7)]  # merged from spans
+
+
+@pytest.mark.slow
+def test_the_verification_expects_the_same_of_undated_rows(cube):
+    assert verify(cube, questions_max=15).answers
 
 
 def test_a_top_list_by_a_balance_names_the_option_that_completes_it(cube):
