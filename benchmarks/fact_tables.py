@@ -52,13 +52,19 @@ SHARED = {
 }
 COHORT = {"Cohort": {"levels": {"cohort": "date_trunc('month', users.joined)::date"}}}
 ACTIVATED = "case when kind = 'k0' and ts < users.joined + INTERVAL 7 DAY then person end"
+SEGMENTS = {
+    "Volume": {"levels": {"volume": {"per": ["person", "year", "month"], "of": "events"}}},
+    "Habit": {"levels": {"habit": {"per": ["person"], "of": "active_days"}}},
+    "Reach": {"levels": {"reach": {"per": ["country"], "of": "active"}}},
+}
 PARTS: Mapping[str, Document] = {
     "usage": {
         "base": "events",
-        "dimensions": {**COHORT, "Person": ["person"], "Kind": ["kind"]},
+        "dimensions": {**COHORT, "Person": ["person"], "Kind": ["kind"], **SEGMENTS},
         "measures": {
             "events": {"count": "*"},
             "active": {"count_distinct": "person"},
+            "active_days": {"count_distinct": "ts::date"},
             "activated": {"count_distinct": ACTIVATED},
         },
     },
