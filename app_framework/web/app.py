@@ -265,6 +265,7 @@ class RouterLifespans(Lifecycle):
     async def start(self) -> None:
         """Enter the lifespans in the order of the sources."""
         owners = self.app._owners
+        await owners.read_sources()
         if owners.sources.has_routes:
             await self._enter_lifespans()
         if "fastapi" in sys.modules or owners.sources.has_routes:

@@ -28,6 +28,7 @@ class WebState:
     """The parts of a router or an application that decide what it serves, and to whom."""
 
     routes: list[Any]
+    startup: list[Any]  # its lifespan and its startup handlers
     overrides: dict[Any, Any]  # these three are empty for a router
     middleware: list[Any]
     dependencies: list[Any]
@@ -228,16 +229,21 @@ class _RecordingLoader:
 
 
 def _read_router(router: Any) -> WebState:
-    return WebState(list(router.routes), {}, [], [])
+    return WebState(list(router.routes), _list_startup(router), {}, [], [])
 
 
 def _read_application(application: Any) -> WebState:
     return WebState(
         list(application.routes),
+        _list_startup(application.router),
         dict(getattr(application, "dependency_overrides", {})),
         list(application.user_middleware),
         list(getattr(application.router, "dependencies", ())),
     )
+
+
+def _list_startup(router: Any) -> list[Any]:
+    return [getattr(router, "lifespan_context", None), *getattr(router, "on_startup", ())]
 
 
 def _list_with_held(values: Iterable[object]) -> Iterator[object]:

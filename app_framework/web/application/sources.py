@@ -33,7 +33,7 @@ class WebSources:
     served only there, with its prefix and its guards, unless the sources list it, too.
 
     Args:
-        context: the running application.
+        components: those of the running application.
 
     Attributes:
         routers: the routers, and last one with the single routes.
@@ -46,13 +46,10 @@ class WebSources:
         with_lifespans: the applications that are components. If one is served, also in a mount, its lifespan runs.
     """
 
-    def __init__(self, context: ApplicationContext) -> None:
+    def __init__(self, components: WebComponents) -> None:
         self.selection: Selection | None = None
-        self.with_lifespans: list[Starlette] = _remove_duplicates(context.all(Starlette))
-        ordered = sorted((d for d in context.definitions.values() if d.satisfies(Middleware)), key=lambda d: d.order)
-        middleware = [(d.order, context.store.get(d.name)) for d in ordered if d.name not in context.store.absent]
-        components = [*self.with_lifespans, *context.all(Router), *context.all(BaseRoute)]
-        served = self._select([*components, *(instance for _, instance in middleware)], context)
+        self.with_lifespans = components.applications
+        served = self._select(components)
         self.applications: list[Any] = [target for target in served if is_application(target)]
         routes = [target for target in served if isinstance(target, BaseRoute)]
         self.mounts = [route for route in routes if isinstance(route, Mount | Host)]
@@ -61,7 +58,7 @@ class WebSources:
         if single:
             self.routers.append(Router(single))
         self.at_root = [*(Mount("", app) for app in self.applications), *filter(is_at_root, routes)]
-        middleware = [(order, instance) for order, instance in middleware if id(instance) in map(id, served)]
+        middleware = [(order, instance) for order, instance in components.middleware if id(instance) in map(id, served)]
         self.outer: list[Middleware] = _remove_duplicates(instance for order, instance in middleware if order < 0)
         self.inner: list[Middleware] = _remove_duplicates(instance for order, instance in middleware if order >= 0)
 
@@ -78,13 +75,11 @@ class WebSources:
         *_, app = layers_of(self.at_root[0].app)
         return app if isinstance(app, Starlette) else None
 
-    def _select(self, components: Sequence[object], context: ApplicationContext) -> list[object]:
+    def _select(self, components: WebComponents) -> list[object]:
         """Return what is served by itself, in the order of the sources."""
-        options = core_of(context).options
-        created = [name for name, definition in context.definitions.items() if definition.kind is not FactoryKind.VALUE]
-        of_beans = [context.store.get(name) for name in created if context.store.has(name)]
-        candidates = _remove_duplicates([*components, *_find_wrappers(options.sources)])
-        self.selection = _select_found(candidates, of_beans, options)
+        options = components.options
+        candidates = components.candidates
+        self.selection = _select_found(candidates, components.of_beans, options)
         left_out = set(map(id, self.selection.not_served)) if self.selection else set()
         left_out |= find_nested(candidates) - set(map(id, options.sources))
         served = [target for target in candidates if id(target) not in left_out]
@@ -98,6 +93,37 @@ class WebSources:
                     next((route.path for route in reversed(target.routes) if hasattr(route, "path")), "no routes"),
                 )
         return served
+
+
+class WebComponents:
+    """The components that may serve requests. They are collected on the event loop; any thread can decide about them.
+
+    Args:
+        context: the running application.
+
+    Attributes:
+        options: what the application was started with.
+        applications: the applications of FastAPI and Starlette.
+        middleware: each middleware with its `order`.
+        candidates: these, the routers, the routes, and the applications with middleware around them.
+        of_beans: all that beans and classes have provided.
+    """
+
+    def __init__(self, context: ApplicationContext) -> None:
+        self.options = core_of(context).options
+        self.applications: list[Starlette] = _remove_duplicates(context.all(Starlette))
+        ordered = sorted((d for d in context.definitions.values() if d.satisfies(Middleware)), key=lambda d: d.order)
+        self.middleware = [(d.order, context.store.get(d.name)) for d in ordered if d.name not in context.store.absent]
+        routed = [*self.applications, *context.all(Router), *context.all(BaseRoute)]
+        instances = [instance for _, instance in self.middleware]
+        self.candidates = _remove_duplicates([*routed, *instances, *_find_wrappers(self.options.sources)])
+        created = [name for name, definition in context.definitions.items() if definition.kind is not FactoryKind.VALUE]
+        self.of_beans = [context.store.get(name) for name in created if context.store.has(name)]
+
+    @property
+    def may_need_analysis(self) -> bool:
+        """Whether the source code may be read to decide about them, which takes seconds in a large project."""
+        return bool(self.candidates) and any(isinstance(source, Scan | ModuleType) for source in self.options.sources)
 
 
 def check_sources(context: ApplicationContext) -> None:

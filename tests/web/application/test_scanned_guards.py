@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import builtins
 import logging
 import sys
 from collections.abc import Iterable
 from importlib.machinery import SourceFileLoader
+from typing import Any
 
 import pytest
 
 from app_framework.boot.graph.scanning import import_scanned
 from app_framework.errors import FrameworkError
 from app_framework.testing import Client
+from app_framework.web.application.scanning import selection
 from tests.boot.projects import Project
 
 COMMON = """
-import importlib, os
+import functools, importlib, os
 from fastapi import APIRouter, Depends, FastAPI, HTTPException
 from starlette.middleware.cors import CORSMiddleware
 from starlette.middleware.gzip import GZipMiddleware
@@ -152,6 +155,18 @@ def test_a_module_that_only_the_scan_imports_may_not_override_dependencies(
     assert 'scan_exclude=["shop.dev"]' in failure
 
 
+@each_of(
+    "code",
+    [
+        f"def open_up(): {OVERRIDE}api.router.on_startup.append(open_up)",
+        f"async def open_up(api):\n    {OVERRIDE}    yield\napi.router.lifespan_context = open_up",
+    ],
+)
+def test_a_module_that_only_the_scan_imports_may_not_override_them_at_startup(project: Project, code: str) -> None:
+    write(project, LISTED, web=API, dev=USE_API + code)
+    assert "shop.dev adds startup code to shop.web.api" in refuse(project)
+
+
 def test_a_module_that_only_the_scan_imports_may_not_remove_middleware(project: Project) -> None:
     write(project, LISTED, web=f"{API}api.add_middleware(Login)", dev=f"{USE_API}api.user_middleware.clear()")
     assert "shop.dev removes middleware" in refuse(project)
@@ -249,6 +264,13 @@ UNRUN = {
     "class Job:\n    def run(self): ...\nJob().run()",
     "factory under a condition": "def create():\n    api.add_middleware(Login)\n    return api\nif ON: create()",
     "computed module": "def create(name): importlib.import_module(name).api.add_middleware(Login)",
+    "wrapped computed module": "def create(name): return Login(importlib.import_module(name).api)",
+    "inner factory": "def make():\n    def create():\n        api.add_middleware(Login)\n        return api\n"
+    "    return create\ncreate = make()",
+    "inner command": "def make():\n    def serve():\n        import uvicorn\n        uvicorn.run(api.setup())\nmake()",
+    "globals": "def create(): globals()['api'].add_middleware(Login)",
+    "computed variable": "from shop import web\ndef create(name): Login(getattr(web, name))",
+    "variables of a module": "from shop import web\ndef create(): web.__dict__['api'].add_middleware(Login)",
     "module": "from shop import web\ndef create(): web.api.user_middleware.append(Login)",
 }
 
@@ -269,6 +291,10 @@ def test_code_that_has_not_run_may_use_a_scanned_application_only_in_harmless_wa
         "def trim(any_app): any_app.user_middleware.clear()\n@bean\ndef meter() -> int: return trim(api) or 1",
         "class Server:\n    def set_up(self): api.add_middleware(GZipMiddleware)\nServer().set_up()",
         "def find(): return api.state.pool",
+        "def handle(a):\n    def start(): vars(a)\n    return start\napi.router.on_startup.append(handle(api))",
+        "def find(): return api.database\ndef read(database=Depends(find)): ...",
+        "import typing\ndef find(): return api.database\ndef read(found: typing.Annotated[int, Depends(find)]): ...",
+        "def describe(): return {'webhooks': api.webhooks}\napi.openapi = describe",
         "if __name__ == '__main__':\n    import uvicorn\n    uvicorn.run(api)",
     ],
 )
@@ -302,8 +328,9 @@ def test_a_listed_application_is_served_whatever_other_code_would_do(project: Pr
         {"public": "from fastapi import FastAPI as Api\ndef create(): return Api()"},
         {"base": "class Api(FastAPI): ...", "public": "from shop.base import Api\ndef create(): return Api()"},
         {"server": "public = FastAPI()"},
+        {"public": "create = functools.partial(FastAPI, dependencies=[Depends(staff)])"},
     ],
-    ids=["factory", "renamed", "subclass", "beside"],
+    ids=["factory", "renamed", "subclass", "beside", "partial"],
 )
 def test_another_application_that_does_not_exist_yet_stops_the_start(project: Project, modules: dict[str, str]) -> None:
     write(project, SCANNED, web=API, **modules)
@@ -316,6 +343,67 @@ def test_a_second_call_of_the_factory_that_has_not_run_stops_the_start(project: 
     web = "def make(options): return FastAPI(**options)\napi = make({})\ndef create(): return make(GUARDED)"
     write(project, SCANNED, web=web)
     assert "shop.web.create() (shop/web.py:5)" in refuse(project)
+
+
+FACTORY = "def create(**options): return add(FastAPI(**options), '/orders', dependencies=[Depends(staff)])\n"
+USE_FACTORY = "from shop.web import create\n"
+
+
+@each_of(
+    "code",
+    [
+        "api = create()\nif __name__ == '__main__':\n    import uvicorn\n    uvicorn.run(create())",
+        "api = create(title='Shop')\ndef again(): return create(title='Shop')",
+        "make = functools.partial(create, title='Shop')\ndef build(): return make()\napi = build()",
+        "def build(make): return make()\napi = build(create)",
+    ],
+)
+def test_a_factory_that_has_run_creates_no_other_application(project: Project, code: str) -> None:
+    write(project, SCANNED, web=FACTORY + code)
+    assert serve(project, "/orders") == [403]
+
+
+@each_of(
+    "calls",
+    [
+        "api = create() | create().add_middleware(Login)",
+        "api = create() | application = Login(create())",
+        "api = create(debug=True) | application = create()",
+        "api = create(debug=ON) | application = create(debug=ON)",
+        "api = create() | make = functools.partial(create, debug=False)",
+        "api = GZipMiddleware(create()) | create().add_middleware(Login)",
+        "api = create(); api.dependency_overrides[staff] = lambda: None | application = create()",
+    ],
+)
+def test_a_call_of_the_factory_that_may_have_another_result_stops_the_start(project: Project, calls: str) -> None:
+    scanned, beside = calls.split(" | ")
+    write(project, SCANNED, web=FACTORY, entry=USE_FACTORY + scanned, server=USE_FACTORY + beside)
+    assert "server.py:4" in refuse(project)
+
+
+def test_the_warning_about_a_scanned_application_names_its_overrides(
+    project: Project, caplog: pytest.LogCaptureFixture
+) -> None:
+    write(project, SCANNED, web=FACTORY, dev=f"{USE_FACTORY}api = create()\n{OVERRIDE}")
+    assert serve(project, "/orders") == [200]
+    (warning,) = read_warnings(caplog)
+    assert "It overrides the dependencies staff." in warning
+
+
+def test_the_analysis_leaves_the_event_loop_free(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    find_uses = selection.find_uses
+    analyses: list[object] = []
+
+    def find_uses_without_loop(*arguments: Any) -> object:
+        with pytest.raises(RuntimeError, match="no running event loop"):
+            asyncio.get_running_loop()
+        analyses.append(arguments)
+        return find_uses(*arguments)
+
+    monkeypatch.setattr(selection, "find_uses", find_uses_without_loop)
+    write(project, SCANNED, web=API)
+    assert serve(project, "/orders") == [403]
+    assert len(analyses) == 1
 
 
 def test_excluding_the_other_factory_decides(project: Project) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from types import BuiltinFunctionType, FunctionType, MethodType
@@ -138,13 +138,13 @@ class Calls:
 
     Attributes:
         uses: the uses of each tracked object in the current pass.
-        creations: the lines that create an application.
+        creations: the lines that create an application, each with a key that equal calls of a factory share.
         graph: the calls between the application's own functions.
     """
 
     def __init__(self, variables: Variables) -> None:
         self.uses: dict[Existing, list[Use]] = {}
-        self.creations: dict[Place, None] = {}
+        self.creations: dict[tuple[Place, Hashable], None] = {}
         self.graph = CallGraph(variables)
         self._variables = variables
         self._by_name: dict[str, frozenset[Existing]] = {}
@@ -159,32 +159,41 @@ class Calls:
             target.identity: [use for use in uses if use.effect is not Effect.GUARDS or use.place.code not in running]
             for target, uses in self.uses.items()
         }
-        return Findings(uses, [place for place in self.creations if place.code not in running], running)
+        # An equal call creates the same application again, unless a module has gone on to change its own result.
+        changes = (use.place for uses in self.uses.values() for use in uses if use.effect is Effect.GUARDS)
+        changing = {place.code for place in changes if place.code in running}
+        made = {key for place, key in self.creations if place.code in running and place.code not in changing}
+        unrun = [place for place, key in self.creations if place.code not in running and key not in made]
+        return Findings(uses, unrun, running)
 
     def add_class(self, cls: Scope, bases: Values) -> None:
         """Note a class whose calls create an application."""
-        names = {base.name if isinstance(base, Scope) else _name_callee(base)[1] for base in bases}
-        if names & self._application_classes and cls.name not in self._application_classes:
+        if self._has_application_class(bases) and cls.name not in self._application_classes:
             self._application_classes.add(cls.name)
             self._variables.words.add(cls.name)
             self._variables.work.record_change(cls)
 
     def record_doubt(self, values: Values, place: Place) -> None:
         """Record a use that is not known to be harmless, for the applications among some values."""
-        names = [value.attribute for value in values if isinstance(value, Computed) and value.attribute]
-        for target in self._list_tracked(values.union(*map(self._find_by_name, names))):
-            if is_application(target.target):
-                self.uses.setdefault(target, []).append(Use(Effect.GUARDS, place))
-                self.graph.follow_callers(place.code)
+        for target in self._list_applications(values):
+            self.uses.setdefault(target, []).append(Use(Effect.GUARDS, place))
+            self.graph.follow_callers(place.code)
+
+    def record_lookup(self, modules: Iterable[str], place: Place) -> None:
+        """Record that a line reaches all variables of some modules, which is no harmless use of their applications."""
+        for module in self._variables.files.keys() & modules:
+            variables = list(self._variables.list_existing(module).values())
+            self.record_doubt(frozenset(map(Existing.of, variables)), place)
 
     def record_arguments(self, call: Call) -> None:
-        """Record the applications that a call receives, and the functions that it gives to one or to a router."""
+        """Record the applications that a call receives, and the functions that it gives to FastAPI to run."""
         arguments = call.arguments
-        self.graph.add_calls(call.place.code, call.keywords.get("lifespan", NOTHING))
+        origins = set(map(_name_callee, call.callees)) - {("", "")}
+        libraries = {module.partition(".")[0] for module, _ in origins}
+        is_of_web = not libraries.isdisjoint({"fastapi", "starlette"})
+        self.graph.add_calls(call.place.code, arguments if is_of_web else call.keywords.get("lifespan", NOTHING))
         self.record_handlers(call.receivers, arguments, call.place)
-        if any(self._list_tracked(arguments)):
-            origins = set(map(_name_callee, call.callees)) - {("", "")}
-            libraries = {module.partition(".")[0] for module, _ in origins}
+        if any(self._list_applications(arguments)):
             is_harmless = libraries <= {*SERVERS, "app_framework"} or {name for _, name in origins} <= HARMLESS_CALLS
             if not (origins and is_harmless) or self._find_definitions(call):
                 self.record_doubt(arguments, call.place)
@@ -261,15 +270,25 @@ class Calls:
                 routers = [target for target in candidates if _is_router(target) or not only_routers]
                 self.record(Effect.COMPUTES, routers, place, receivers)
 
-    def record_listing(self, values: Values, place: Place) -> None:
-        """Record that a bean returns some values, or that they are sources of an `Application`."""
-        listed = [target for target in self._variables.tracked & values if not is_application(target.target)]
-        self.record(Effect.LISTS, listed, place)
+    def record_parts(self, effect: Effect, values: Values, place: Place, receivers: Values = NOTHING) -> None:
+        """Record a use that does not concern applications, such as being a source or an item of an unknown list."""
+        parts = [target for target in self._variables.tracked & values if not is_application(target.target)]
+        self.record(effect, parts, place, receivers)
 
-    def record_escape(self, values: Values, place: Place) -> None:
-        """Record that a line stores some values where they cannot be followed."""
-        stored = [target for target in self._variables.tracked & values if not is_application(target.target)]
-        self.record(Effect.PASSES, stored, place)
+    def is_partial_factory(self, call: Call) -> bool:
+        """Return whether a call binds the arguments of a class or a function that creates an application."""
+        if not call.positional or ("functools", "partial") not in map(_name_callee, call.callees):
+            return False
+        return self._has_application_class(call.positional[0]) or self._has_new_application(call.positional[0])
+
+    def _has_application_class(self, values: Values) -> bool:
+        names = (value.name if isinstance(value, Scope) else _name_callee(value)[1] for value in values)
+        return not self._application_classes.isdisjoint(names)
+
+    def _has_new_application(self, values: Values) -> bool:
+        """Return whether one of some values is an application that a call creates, or a function that returns one."""
+        values = values.union(*(self._variables.read_result(value) for value in values if isinstance(value, Scope)))
+        return any(isinstance(value, Created) and value.call in self._creating_calls for value in values)
 
     def is_on_collection(self, call: Call) -> bool:
         """Return whether a call such as `add` may be that of a collection, and not of a known class or module."""
@@ -277,8 +296,9 @@ class Calls:
         return modules - {""} <= sys.stdlib_module_names and not any(map(name_module, call.receivers))
 
     def _receives_known(self, call: Call) -> bool:
-        """Return whether a call receives a tracked object or a module, so that the code behind it must be read."""
-        return any(self._variables.is_relevant(value) for value in call.arguments if not isinstance(value, Computed))
+        """Return whether a call receives a tracked object, a new application or a module, so that its code is read."""
+        given = frozenset(value for value in call.arguments if not isinstance(value, Computed))
+        return any(map(self._variables.is_relevant, given)) or self._has_new_application(given)
 
     def _apply_inclusion(self, call: Call, names: set[str]) -> Values | None:
         """Return the result of a call that includes or mounts something; None for other calls."""
@@ -292,8 +312,6 @@ class Calls:
             self.record_inclusion(routers, call.place, call.receivers, only_routers=True)
         elif not names.isdisjoint(MOUNTS) and (mounted := call.read_argument(1, "app") | call.read_argument(2)):
             self.record_inclusion(mounted, call.place, call.receivers)
-        elif "add_middleware" in names:
-            self.record(Effect.PASSES, call.arguments & self._variables.tracked, call.place, call.receivers)
         elif not names.isdisjoint(_ROUTES):
             endpoints = call.read_argument(1, "endpoint", "route")
             self.record(Effect.INCLUDES, endpoints, call.place, call.receivers)
@@ -320,8 +338,11 @@ class Calls:
             found += self._variables.list_definitions(call.name)
         return list(dict.fromkeys(found))
 
-    def _record_creation(self, call: Call) -> None:
-        self.creations[call.place] = None
+    def _record_creation(self, call: Call, factory: Scope | None = None) -> None:
+        written = [*call.node.args, *call.node.keywords]
+        is_literal = not any(isinstance(node, ast.Name) for argument in written for node in ast.walk(argument))
+        key = (factory, *map(ast.dump, written)) if factory and is_literal else call.node
+        self.creations[call.place, key] = None
         self._creating_calls.add(call.node)
         self.graph.follow_callers(call.place.code)
 
@@ -337,8 +358,9 @@ class Calls:
             result = self._variables.read_result(definition)
             if definition.has_decorator("cache", "lru_cache", "cached"):
                 return result | {replace(value, is_returned=True) for value in result if isinstance(value, Created)}
-            if any(isinstance(value, Created) and value.call in self._creating_calls for value in result):
-                self._record_creation(call)
+            if self._has_new_application(result):
+                # Only if a variable has a result of the factory are the uses of its other results judged.
+                self._record_creation(call, definition if any(self._list_applications(result)) else None)
             return frozenset(replace(v, is_returned=True) if isinstance(v, Created) else v for v in result)
         ancestors = self._variables.list_ancestors(definition)
         constructors = self._variables.list_methods(ancestors, "__init__")
@@ -391,7 +413,7 @@ class Calls:
         if any(map(_INSPECTORS.fullmatch, names)) or (libraries and libraries <= {*SERVERS, "logging"}):
             return NOTHING
         if libraries == {"app_framework"}:
-            self.record_listing(call.arguments, call.place)
+            self.record_parts(Effect.LISTS, call.arguments, call.place)
             return NOTHING
         if call.name in _READERS and not libraries:
             return call.arguments
@@ -421,7 +443,7 @@ class Calls:
         self.record(Effect.WRAPS, wrapped, call.place)
         route_lists = [value for value in call.arguments if isinstance(value, RoutesOf) and _is_router(value.whole)]
         self.record(Effect.WRAPS, route_lists, call.place)
-        return wrapped | {value for value in call.read_argument(0, "app") if isinstance(value, Computed)}
+        return wrapped | {value for value in call.read_argument(0, "app") if isinstance(value, Computed | Created)}
 
     def _pass_to_unknown(self, call: Call, *, may_wrap: bool = True) -> Values:
         """Record a call of code that is not read.
@@ -431,8 +453,7 @@ class Calls:
         """
         given = set(self._list_tracked(value for value in call.arguments if not isinstance(value, Created)))
         if not call.is_decorator:  # such as `@cbv(router)`, which adds routes
-            parts = [target for target in given if not is_application(target.target)]
-            self.record(Effect.PASSES, parts, call.place, call.receivers)
+            self.record_parts(Effect.PASSES, frozenset(given), call.place, call.receivers)
         if given or any(isinstance(value, Created) for value in call.arguments):
             self.record(Effect.PASSES, self._list_named_routers(call), call.place)
         if call.assigned and (not is_asgi(call.assigned[0]) or Existing.of(call.assigned[0]) in given):
@@ -458,6 +479,11 @@ class Calls:
             ):
                 values = map(Existing.of, list(self._variables.list_existing(module).values()))
                 yield from filter(_is_router, self._variables.tracked.intersection(values))
+
+    def _list_applications(self, values: Values) -> Iterator[Existing]:
+        names = [value.attribute for value in values if isinstance(value, Computed) and value.attribute]
+        tracked = self._list_tracked(values.union(*map(self._find_by_name, names)))
+        return (target for target in tracked if is_application(target.target))
 
     def _list_tracked(self, values: Iterable[Value]) -> Iterator[Existing]:
         for value in values:

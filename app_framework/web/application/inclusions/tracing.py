@@ -28,6 +28,7 @@ from app_framework.web.application.inclusions.values import (
     Existing,
     Scope,
     Values,
+    name_module,
     read_module,
     read_object,
 )
@@ -98,6 +99,7 @@ class _Passes:
                     self._trace_module(module)
             progress = self._variables.progress
             self._calls.uses.clear()
+            self._calls.creations.clear()
             for module in sorted(self._trees):
                 self._trace_module(module)
 
@@ -253,6 +255,8 @@ class _Tracer:
             HARMLESS_ATTRIBUTES if isinstance(node.ctx, ast.Load) else HARMLESS_ASSIGNMENTS
         ):
             self._calls.record_doubt(owners, self._locate(node))
+        if node.attr == "__dict__":
+            self._calls.record_lookup(map(name_module, owners), self._locate(node))
         return owners
 
     def _import(self, node: ast.Import | ast.ImportFrom) -> None:
@@ -316,6 +320,8 @@ class _Tracer:
                 self._variables.assign(function, parameter.arg, self._evaluate(default))
         is_bean = function.has_decorator("bean")
         for parameter in (*positional, *node.args.kwonlyargs):
+            if isinstance(parameter.annotation, ast.Subscript):  # `Annotated` may name a dependency
+                self.run(node for node in ast.walk(parameter.annotation) if isinstance(node, ast.Call))
             # A bean can receive the routers of the scan.
             is_injected = is_bean and parameter.annotation and "Router" in ast.unparse(parameter.annotation)
             self._variables.assign(function, parameter.arg, frozenset([Computed() if is_injected else Argument()]))
@@ -337,7 +343,7 @@ class _Tracer:
     def _return(self, node: ast.stmt | ast.expr, values: Values) -> None:
         self._variables.assign_result(self._scope, values)
         if self._scope.has_decorator("bean"):
-            self._calls.record_listing(values, Place(self._scope.file, node.lineno, is_conditional=True))
+            self._calls.record_parts(Effect.LISTS, values, Place(self._scope.file, node.lineno, is_conditional=True))
 
     def _assign_all(self, statement: ast.stmt, targets: Sequence[ast.expr], value: ast.expr) -> None:
         first = targets[0]
@@ -372,6 +378,7 @@ class _Tracer:
                 if name in _ROUTE_LISTS and self._find_class(owner) is None:
                     self._calls.record_inclusion(values, self._locate(target), owners)
                 else:
+                    self._calls.record_handlers(owners, values, self._locate(target))
                     followed = self._variables.select_followed(values)
                     self._variables.assign_attribute(owners, name, followed, self._find_class(owner))
             case ast.Subscript(collection):
@@ -395,7 +402,7 @@ class _Tracer:
         elif isinstance(collection, ast.Attribute | ast.Subscript):
             self._assign(collection, values)
             return
-        self._calls.record_escape(values, self._locate(collection))
+        self._calls.record_parts(Effect.PASSES, values, self._locate(collection))
 
     def _call(
         self,
@@ -439,16 +446,21 @@ class _Tracer:
             if not (is_own_method and isinstance(node.func.value, ast.Call)):
                 self._add_items(node.func.value, call.arguments)
             return receivers | self._calls.apply_definitions(call)
+        if self._calls.is_partial_factory(call):
+            return self._define(_write_as_lambda(node))
         return self._calls.apply(call)
 
     def _call_with_name(self, call: Call) -> Values | None:
         """Return the result of `getattr`, `setattr` or `import_module`; None for other calls."""
         texts = [argument.value if isinstance(argument, ast.Constant) else None for argument in call.node.args]
         match call.name, texts:
+            case "globals", []:
+                self._calls.record_lookup([self._scope.file.name], call.place)
             case "getattr", [_, str(name), *_]:
                 return self._variables.read_attribute(call.read_argument(0), name) | call.read_argument(2)
             case ("getattr", _) | ("vars", [_]):
                 owners = call.read_argument(0)
+                self._calls.record_lookup(map(name_module, owners), call.place)
                 return frozenset([Computed()]) if any(map(self._variables.may_hold, owners)) else NOTHING
             case "vars" | "locals", []:
                 return frozenset([Computed()]) if self._scope.parent is None else NOTHING
@@ -456,7 +468,7 @@ class _Tracer:
                 self._variables.assign_attribute(call.read_argument(0), name, call.read_argument(2), None)
                 return NOTHING
             case "setattr", _:
-                self._calls.record_escape(call.read_argument(2), call.place)
+                self._calls.record_parts(Effect.PASSES, call.read_argument(2), call.place)
                 return NOTHING
             case "import_module", [str(name), *_] if not name.startswith("."):
                 return read_module(name)
@@ -471,6 +483,14 @@ class _Tracer:
 
     def _locate(self, node: ast.expr) -> Place:
         return Place(self._scope.file, node.lineno, self._is_conditional, self._code)
+
+
+def _write_as_lambda(partial: ast.Call) -> ast.Lambda:
+    """Return ``lambda: f(x)`` for ``partial(f, x)``. It is kept on the node, so that each pass sees the same one."""
+    function, *arguments = partial.args
+    call = ast.copy_location(ast.Call(function, arguments, partial.keywords), partial)
+    written = ast.copy_location(ast.Lambda(ast.arguments([], [], None, [], [], None, []), call), partial)
+    return vars(partial).setdefault("as_lambda", written)  # type: ignore[no-any-return]
 
 
 @lru_cache(maxsize=1)

@@ -45,9 +45,17 @@ class CallGraph:
             self._variables.work.record_change(code)
             if code.parent is not None and code.parent.parent is None:  # names of methods are too common
                 self._variables.words.add(code.name)
+            elif code.parent is not None and not isinstance(code.parent.node, ast.ClassDef):
+                self.follow_callers(code.parent)
 
     def list_running(self) -> set[Scope]:
         """Return the modules that have been imported, and the functions that they call or give to the node."""
+        for code in self._followed:
+            # An inner function is a callback of the outer one, unless it may be a server's factory, or start a server.
+            is_inner = code.parent is not None and isinstance(code.parent.node, ast.FunctionDef | ast.AsyncFunctionDef)
+            is_factory = self._variables.is_relevant(code) or self._variables.is_factory(code)
+            if is_inner and not is_factory and code.words.isdisjoint(SERVERS):
+                self._callees[code.parent].add(code)
         running = {code for code in self._variables.list_modules() if code.file.module is not None}
         while further := {
             callee for code in running for callee in self._callees[code] - running if _can_run(callee, running)

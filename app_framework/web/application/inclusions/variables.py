@@ -80,7 +80,6 @@ class Variables:
         self._holders: dict[Existing, bool] = {}
         self._followed: dict[Existing, bool] = {}
         self._members: dict[tuple[Existing, str], Values] = {}
-        self._created: dict[ast.Call, set[tuple[str, str]]] = defaultdict(set)  # the variables with each result
         self._scopes: dict[ast.AST, Scope] = {}
 
     @property
@@ -159,7 +158,7 @@ class Variables:
                 self._followed[value] = value in self.tracked or self.may_hold(value) or is_asgi_class(value.target)
             return self._followed[value]
         if isinstance(value, Scope | NotImported):
-            return self.is_relevant(value)
+            return self.is_relevant(value) or self.is_factory(value)
         return not isinstance(value, Unfollowed)
 
     def read(self, scope: Scope, name: str) -> Values:
@@ -221,9 +220,7 @@ class Variables:
 
     def find_created(self, created: Created) -> Iterator[Existing]:
         """Yield the tracked objects in the variables of modules that a call may have created."""
-        self.work.record_read(created.call)
-        for module, name in self._created.get(created.call, ()):
-            yield from self.tracked & self.read_existing(module, name)
+        yield from self.tracked & self._get(created.call)
 
     def assign(self, scope: Scope, name: str, values: Values) -> None:
         """Add values to a variable."""
@@ -231,16 +228,17 @@ class Variables:
         self._add((owner, name), values, name if isinstance(owner, str) else "")
         for value in values:
             if isinstance(owner, str) and isinstance(value, Created) and value.is_returned:
-                self._add_created(value.call, owner, name)
+                self._add(value.call, self.tracked & self.read_existing(owner, name), "")
+            elif isinstance(owner, str) and self.is_factory(value):
+                self.words.add(name)  # also that of a lambda, or a second name
         if isinstance(owner, Scope) and isinstance(owner.node, ast.ClassDef):
             self.assign_attribute(NOTHING, name, values, owner)
             if owner.is_enum:
                 self.assign_attribute(NOTHING, "value", values, owner)
 
-    def _add_created(self, call: ast.Call, module: str, name: str) -> None:
-        if (module, name) not in self._created[call]:
-            self._created[call].add((module, name))
-            self.work.record_change(call)
+    def is_factory(self, value: Value) -> bool:
+        """Return whether a value is a function that may return a new router or application."""
+        return isinstance(value, Scope) and any(isinstance(result, Created) for result in self.read_result(value))
 
     def assign_bases(self, cls: Scope, values: Values) -> None:
         """Add base classes to a class."""
@@ -268,8 +266,6 @@ class Variables:
         # Names of methods are too common to read all code that has one, unless it leads to a known object.
         is_function = function.parent is not None and function.parent.parent is None
         self._add((function, RESULT), values, function.name if is_function or values & self.tracked else "")
-        if is_function and any(isinstance(value, Created) for value in values):
-            self.words.add(function.name)
         if values and function.has_decorator("property", "cached_property"):
             self.assign_attribute(NOTHING, function.name, values, function.parent)
 

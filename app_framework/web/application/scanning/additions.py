@@ -70,9 +70,11 @@ def _is_unlisted_application(target: object, code: ProjectCode) -> bool:
 
 def _advise_sources(application: object, code: ProjectCode) -> str:
     name = code.name(application)
+    overridden = [key for layer in _list_layers(application) for key in getattr(layer, "dependency_overrides", ())]
+    overrides = f"It overrides the dependencies {', '.join(map(_name_callable, overridden))}. " if overridden else ""
     return (
         f"only the scan has found the application {name}, and a scan cannot prove that it has all its guards. "
-        f"Write {_write_sources(application, code)}. {offer_to_ignore(name)}"
+        f"{overrides}Write {_write_sources(application, code)}. {offer_to_ignore(name)}"
     )
 
 
@@ -132,7 +134,7 @@ def _find_guard(application: object) -> str:
                 classes.append(type(layer))
         for cls in classes:
             if cls not in _NOT_GUARDS:
-                return f"middleware {_name_middleware(cls)}"
+                return f"middleware {_name_callable(cls)}"
     return ""
 
 
@@ -204,6 +206,8 @@ class _ImportedChanges:
         after = change.after
         if after.overrides != before.overrides:
             return f"changes the dependency_overrides of {self._code.name(change.target)}"
+        if after.startup != before.startup and self._mentions_overrides(record.module):
+            return f"adds startup code to {self._code.name(change.target)}, which may change its dependency_overrides"
         retained = set(map(id, (*after.middleware, *after.dependencies)))
         if not retained.issuperset(map(id, (*before.middleware, *before.dependencies))):
             return f"removes middleware or dependencies from {self._code.name(change.target)}"
@@ -213,6 +217,9 @@ class _ImportedChanges:
                 "has not run"
             )
         return ""
+
+    def _mentions_overrides(self, module: str) -> bool:
+        return any(file.name == module and "dependency_overrides" in file.words for file in self._code.files)
 
     def _find_switch(self, module: str) -> str:
         """Return the place of a conditional import that would have imported a module, and has not run."""
@@ -232,7 +239,7 @@ class _ImportedChanges:
         if record.module not in self._of_applications:
             known = set(map(id, change.before.middleware))
             new = (middleware for middleware in change.after.middleware if id(middleware) not in known)
-            additions += [f"the middleware {_name_middleware(middleware.cls)}" for middleware in new]
+            additions += [f"the middleware {_name_callable(middleware.cls)}" for middleware in new]
         if not additions:
             return ""
         return (
@@ -261,5 +268,5 @@ def _describe_routes(targets: Iterable[object]) -> str:
     return ", ".join(names[:_ROUTES_NAMED_MAX]) + (f" and {rest} more" if rest > 0 else "")
 
 
-def _name_middleware(cls: object) -> str:
-    return str(getattr(cls, "__name__", type(cls).__name__))
+def _name_callable(target: object) -> str:
+    return str(getattr(target, "__name__", type(target).__name__))
