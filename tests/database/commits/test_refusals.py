@@ -152,3 +152,9 @@ def test_a_following_branch_cannot_add_a_target_that_master_could_add_too():
         assert database.commit([Insert("orders", [{"city": "Paris"}])], branch="draft").rows == (1,)
         with pytest.raises(BranchConflictError, match="could add a second row"):
             database.commit([Insert("cities", [ROME])], branch="draft")
+
+
+def test_each_user_has_keys_of_their_own():
+    names = [name_request(user, key) for user in ("ana", "ben", None) for key in ("k", "l")]
+    assert len(set(names)) == len(names)
+    assert name_request("ana", "k") == names[0]

@@ -69,11 +69,13 @@ def test_ties_share_a_rank_and_the_next_one_is_left_out(ask: Ask) -> None:
     assert by_count == [("cocoa", 1), ("soda", 3), ("tea", 4), (None, 1)]
 
 
+@pytest.mark.promise
 def test_what_has_no_value_has_no_rank(ask: Ask) -> None:
     where = {"year": 2024, "month": {"from": 2}}
     assert ask(["month"], {"rank": "x", "hierarchy": "Time"}, where=where) == [(2, 1), (4, None), (5, 1)]
 
 
+@pytest.mark.promise
 def test_a_rank_is_among_the_children_of_one_parent(ask: Ask) -> None:
     """In a subtotal it is among the subtotals, in the grand total it is 1."""
     rows = ask(["kind", "item"], {"rank": "x", "hierarchy": "Item"}, totals="all")
@@ -83,6 +85,7 @@ def test_a_rank_is_among_the_children_of_one_parent(ask: Ask) -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.promise
 def test_shares_are_of_the_parent_or_of_the_whole_hierarchy(ask: Ask) -> None:
     """The other levels of the query stay as they are, and a total is of what passed the filters."""
     levels, where = ["kind", "item"], {"kind": {"not": [None]}}
@@ -94,6 +97,7 @@ def test_shares_are_of_the_parent_or_of_the_whole_hierarchy(ask: Ask) -> None:
     assert ask(["item", "year"], {"share": "x", "hierarchy": "Time"})[-2:] == [("tea", 2025, 0.5), (None, 2025, 1.0)]
 
 
+@pytest.mark.promise
 def test_a_parent_without_a_hierarchy_is_the_row_above_in_the_order_of_the_query(ask: Ask) -> None:
     """Below an item, the parent of its kind is the item. With a hierarchy, the kind is always above the item."""
     where, levels = {"kind": {"not": [None]}}, ["item", "kind"]
@@ -104,6 +108,7 @@ def test_a_parent_without_a_hierarchy_is_the_row_above_in_the_order_of_the_query
     assert [row[2] for row in ask(levels, {"parent_value": "x", "hierarchy": "Item"}, where=where)] == [22, 10, 22]
 
 
+@pytest.mark.promise
 def test_without_a_level_of_its_hierarchy_a_calculation_sees_its_own_cell(ask: Ask) -> None:
     """A total is the value itself, a share is 1, a rank 1; before it and beside it is nothing."""
     measures: list[tuple[Mapping[str, object], object]] = [
@@ -120,6 +125,7 @@ def test_without_a_level_of_its_hierarchy_a_calculation_sees_its_own_cell(ask: A
     assert [ask(["year"], m)[1] for m, _ in measures] == [(2025, expected) for _, expected in measures]
 
 
+@pytest.mark.promise
 def test_a_lax_shift_leaves_out_cells_without_a_value(ask: Ask) -> None:
     """May's neighbour is February: March has no sales and April's have no value."""
     levels = ["year", "month"]
@@ -129,6 +135,7 @@ def test_a_lax_shift_leaves_out_cells_without_a_value(ask: Ask) -> None:
     assert ask(levels, {"shift": "x", "level": "month", "offset": -1})[0] == (2024, 1, 8)
 
 
+@pytest.mark.promise
 def test_a_strict_shift_counts_the_members_of_the_cube(ask: Ask) -> None:
     """Whether they have a value or passed the filters or not; there is no March to be counted."""
     levels, strict = ["year", "month"], {"shift": "x", "level": "month", "strict": True}
@@ -143,6 +150,7 @@ def test_a_shift_keeps_the_levels_below_its_own(ask: Ask) -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.promise
 def test_a_running_total_goes_on_from_year_to_year_unless_the_model_says_where_to_begin_again(ask: Ask) -> None:
     levels = ["year", "month"]
     going_on = [(2024, 1, 6), (2024, 2, 14), (2024, 4, 14), (2024, 5, 22), (2025, 1, 33)]
@@ -150,6 +158,7 @@ def test_a_running_total_goes_on_from_year_to_year_unless_the_model_says_where_t
     assert ask(levels, {"cumulative": "x", "level": "month", "partition": "year"})[-1] == (2025, 1, 11)
 
 
+@pytest.mark.promise
 def test_a_rolling_window_counts_cells_and_leaves_nulls_out(ask: Ask) -> None:
     """Of April and the one before only February has a value."""
     rolling = {"cumulative": "x", "level": "month", "aggregate": "avg", "window": [-1, 0]}
@@ -158,6 +167,7 @@ def test_a_rolling_window_counts_cells_and_leaves_nulls_out(ask: Ask) -> None:
     assert [row[-1] for row in ask(["year", "month"], ahead)] == [3, 2, None, 1, 0]
 
 
+@pytest.mark.promise
 def test_siblings_are_with_or_without_the_cell_itself(ask: Ask) -> None:
     levels = ["kind", "item"]
     assert ask(levels, {"siblings": "x", "hierarchy": "Item", "aggregate": "max"})[1] == ("hot", "cocoa", 20)
@@ -165,6 +175,7 @@ def test_siblings_are_with_or_without_the_cell_itself(ask: Ask) -> None:
     assert ask(levels, alone) == [("cold", "soda", None), ("hot", "cocoa", 20), ("hot", "tea", 2), (None, None, None)]
 
 
+@pytest.mark.promise
 def test_a_filter_leaves_the_cells_and_goes_through_formulas(ask: Ask) -> None:
     """A count of no rows is 0, a sum null."""
     tea = {"where": {"item": ["tea"]}}
@@ -278,6 +289,7 @@ def test_per_multiplies_before_it_adds_up(ask: Ask) -> None:
     assert rows == [(2024, 10 * 3 + 2 * 1 + 10 * 2), (2025, 10 + 1), (None, 20 * 4 + 2 + 10 * 2 + 1)]
 
 
+@pytest.mark.promise
 def test_a_date_shift_reads_the_cell_of_the_day_a_period_before(ask: Ask) -> None:
     """A day that the month before lacks is its last: of 29 February and 31 January nothing is known a month before."""
     rows = ask(["year", "day"], {"date_shift": "x", "level": "day", "by": "-P1M"})
@@ -298,6 +310,7 @@ def test_formulas_and_calculations_build_on_each_other(ask: Ask) -> None:
     assert ask(["item"], {"formula": "known || '!'"}, others=others)[2] == ("tea", "most!")
 
 
+@pytest.mark.promise
 def test_an_operand_that_is_null_makes_a_formula_null_unless_it_says_otherwise(ask: Ask) -> None:
     """As does a division by zero."""
     tea = {
@@ -309,6 +322,7 @@ def test_an_operand_that_is_null_makes_a_formula_null_unless_it_says_otherwise(a
     assert ask(["month"], {"formula": "x / soda"}, **tea, **where) == [(1, None), (5, 8.0)]
 
 
+@pytest.mark.promise
 def test_order_and_limit_come_after_every_calculation(ask: Ask) -> None:
     """The rank of the second is 2 although the first is not shown."""
     order = [{"by": "m"}]
@@ -316,6 +330,7 @@ def test_order_and_limit_come_after_every_calculation(ask: Ask) -> None:
     assert rows == [("soda", 2), ("cocoa", 3), (None, 1)]
 
 
+@pytest.mark.promise
 def test_a_query_without_rows_has_its_one_row(ask: Ask) -> None:
     where = {"year": 1999}
     assert ask([], {"share": "n", "hierarchy": "Item"}, where=where) == [(None,)]

@@ -1,0 +1,125 @@
+"""A total is the cell of the query without its level. A cell without rows counts where a measure has a value."""
+
+import pytest
+
+from app_framework.database import Database, Insert, Table
+from app_framework.olap import Cube, CubeDefinition, CubeQuery
+
+pytestmark = pytest.mark.promise
+TABLES = [
+    Table("sales", columns={"shop": "int", "day": "date", "x": "int", "pnl": "double[]"}),
+    Table("shops", columns={"id": "int", "region": "text", "name": "text"}, key=["id"]),
+    Table("shop_tags", columns={"shop": "int", "tag": "text"}),
+]
+SALES = [(1, 1, 1), (1, 2, 2), (2, 1, 4), (3, 2, 8), (3, 4, 16)]
+"""Shop, month and amount. Shop `b` stops after January, `d` never sells, and nobody does in March."""
+SHOPS = [(1, "north", "a"), (2, "north", "b"), (3, "south", "c"), (4, "south", "d")]
+DIMENSIONS = {
+    "Shop": ["shops.region", "shops.name"],
+    "Time": {"levels": {"year": "year(day)", "month": "month(day)", "day": "day"}},
+    "Tag": {"through": "shop_tags", "levels": ["tag"]},
+}
+MEASURES = {
+    "x": {"sum": "x"},
+    "n": {"count": "*"},
+    "sellers": {"count_distinct": "shop"},
+    "pnl": {"sum": "pnl"},
+    "early_pnl": {"filter": "pnl", "where": {"month": 1}},
+    "risk": {"array_sum": "pnl"},
+    "risk_share": {"share": "risk", "hierarchy": "Shop"},
+    "best": {"per": ["month"], "of": "x", "aggregate": "max"},
+    "before": {"date_shift": "x", "level": "day", "by": "P1M"},
+    "rows_before": {"date_shift": "n", "level": "day", "by": "P1M"},
+    "growth": {"formula": "coalesce(x, 0) - coalesce(before, 0)"},
+    "active": {"per": ["name"], "of": "growth", "aggregate": "count"},
+    "running": {"cumulative": "before", "level": "month"},
+    "rank": {"rank": "before", "hierarchy": "Shop"},
+    "rank_of_growth": {"rank": "growth", "hierarchy": "Shop", "ascending": True},
+    "rank_of_rows": {"rank": "rows_before", "hierarchy": "Shop", "ascending": True},
+    "part": {"share": "before", "hierarchy": "Shop"},
+    "all_months": {"siblings": "x", "hierarchy": "Time", "aggregate": "sum"},
+}
+
+
+@pytest.fixture(scope="module")
+def cube():
+    references = ["sales.shop -> shops.id", "shop_tags.shop -> shops.id"]
+    with Database.open(tables=TABLES, references=references) as database:
+        sales = [{"shop": shop, "day": f"2024-0{month}-10", "x": x, "pnl": [x, 1]} for shop, month, x in SALES]
+        shops = [{"id": id_, "region": region, "name": name} for id_, region, name in SHOPS]
+        tags = [{"shop": shop, "tag": tag} for shop, tag in [(1, "big"), (1, "new"), (2, "big"), (3, "new")]]
+        database.commit([Insert("sales", sales), Insert("shops", shops), Insert("shop_tags", tags)])
+        definition = CubeDefinition.of("c", base="sales", dimensions=DIMENSIONS, measures=MEASURES, aggregates="none")
+        yield Cube.of(definition, database)
+
+
+def query(cube, measures, levels, **options):
+    return cube.query_sync(CubeQuery(measures, levels, **options)).rows
+
+
+@pytest.mark.parametrize("totals", ["grand", "all"])
+@pytest.mark.parametrize(
+    ("measures", "levels"),
+    [
+        (["x", "sellers"], ["region", "name"]),
+        (["x", "sellers"], ["region", "tag"]),
+        (["pnl"], ["region", "tag"]),
+        (["pnl", "early_pnl", "risk_share", "best"], ["month", "region"]),
+    ],
+    ids=str,
+)
+def test_a_total_is_the_cell_of_the_query_without_its_levels(cube, measures, levels, totals):
+    expected = []
+    for count in (2, 1, 0) if totals == "all" else (2, 0):
+        rows = query(cube, measures, levels[:count])
+        expected += [(*row[:count], *[None] * (2 - count), *row[count:]) for row in rows]
+    assert sorted(query(cube, measures, levels, totals=totals), key=repr) == sorted(expected, key=repr)
+
+
+def test_a_total_includes_the_rows_that_are_left_out_and_a_subtotal_goes_with_its_last_row(cube):
+    def list_cells(**options):
+        return set(query(cube, ["x"], ["region", "name"], **options))
+
+    small = {"x": {"below": 4}}
+    assert list_cells(having=small) == {("north", "a", 3)}
+    assert list_cells(having=small, totals="grand") == {("north", "a", 3), (None, None, 31)}
+    assert list_cells(having=small, totals="all") == {("north", "a", 3), ("north", None, 7), (None, None, 31)}
+    assert list_cells(limit=1, totals="grand") == {("north", "a", 3), (None, None, 31)}
+
+
+def test_members_without_rows_pass_only_the_filters_of_their_own_hierarchy(cube):
+    where = {"region": "south", "month": 1}
+    assert query(cube, ["x", "n"], ["name"], where=where) == []
+    assert query(cube, ["x", "n"], ["name"], where=where, all_members=["name"]) == [("c", None, 0), ("d", None, 0)]
+
+
+def test_a_member_that_has_left_counts_as_long_as_a_measure_looks_back_at_it(cube):
+    """`b` counts in February. In April, only `c` has rows, and nobody had any in March."""
+    assert query(cube, ["active"], ["month"]) == [(1, 2), (2, 3), (4, 1)]
+
+
+def test_a_running_total_includes_the_months_in_which_only_a_shifted_measure_has_a_value(cube):
+    """March has no rows, but the 10 of February."""
+    assert query(cube, ["before", "running"], ["year", "month"]) == [
+        (2024, 1, None, None),
+        (2024, 2, 5, 5),
+        (2024, 4, None, 15),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("measure", "expected"),
+    [
+        ("rank", [("a", 2), ("c", None)]),
+        ("rank_of_growth", [("a", 2), ("c", 1)]),
+        ("rank_of_rows", [("a", 1), ("c", 1)]),
+        ("part", [("a", 0.2), ("c", None)]),
+    ],
+)
+def test_a_shop_without_rows_is_not_shown_but_stays_a_rival(cube, measure, expected):
+    rows = query(cube, [measure], ["year", "month", "region", "name"], where={"month": 2})
+    assert [row[3:] for row in rows] == expected
+
+
+def test_siblings_without_a_window_are_all_children_of_the_parent(cube):
+    assert [row[-1] for row in query(cube, ["all_months"], ["year", "month"], totals="grand")] == [31] * 4
