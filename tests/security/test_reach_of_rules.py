@@ -88,6 +88,7 @@ def test_a_declaration_that_would_match_no_request_is_refused(route):
 def test_a_rule_with_a_wildcard_at_its_beginning_holds_for_all_paths():
     rules = AccessRules(read_rules("/orders/open anyone", "/*/secret admin"))
     assert {rules.needs("GET", f"/{first}/secret") for first in ("orders", "tables", "notes")} == {ADMIN}
+    assert AccessRules(read_rules("/orders/secret admin", "/*/open anyone")).needs("GET", "/orders/open") is ANYONE
 
 
 def test_a_rule_without_a_role_adds_its_groups_and_opens_nothing():

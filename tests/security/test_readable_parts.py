@@ -5,6 +5,7 @@ import pytest
 from app_framework.security import ForbiddenError, Principal, Role, UnauthenticatedError
 from app_framework.security.access_rules import ANYONE, AccessRule
 from app_framework.security.authorization import require
+from app_framework.security.changes import Author, DataChange, check_change
 from app_framework.security.cube_rules import WHOLE, CubeRule, CubeRules, ReadablePart, UserValues
 from app_framework.security.data_use import DataDeclarations, DataUse
 from app_framework.security.protected_data import ProtectedData
@@ -114,3 +115,11 @@ def test_the_declaration_of_a_route_decides_whether_a_restricted_user_may_call_i
         protected.check(BEN, method, path)
         with pytest.raises(ForbiddenError):
             protected.check(ANA, method, path)
+
+
+def test_an_administrator_is_restricted_only_inside_of_a_cube():
+    protected = ProtectedData(CubeRules([for_group("*", EUROPE)]), lambda cube: ["orders"])
+    handler = Author(ADA, is_direct=False)
+    check_change(handler, DataChange("insert", "master", ["orders"]), None, protected)
+    with pytest.raises(ForbiddenError, match="orders"):
+        check_change(handler, DataChange("insert", "master", ["orders"], "sales"), None, protected)

@@ -150,3 +150,24 @@ def test_hundreds_of_commits_can_wait(database: Database, statements: list[str])
     assert rows_at(database, versions[9], "keyed") == [(key, "new") for key in range(10)]
     later = [database.commit([put(0, "later")]).version for _ in range(9)]
     assert database.versions == (*versions[-64:], *later)  # those of the last ten transactions
+
+
+@pytest.mark.promise
+def test_a_commit_to_a_branch_does_not_join_those_to_master(database: Database) -> None:
+    database.create_branch("draft").result()
+    with busy_writer(database):
+        waiting = [database.submit_commit([put(1, branch)], branch=branch) for branch in ("master", "draft")]
+    master, draft = (pending.result().version for pending in waiting)
+    assert (database.version, database.branches["draft"].version) == (master, draft)
+    assert rows_at(database, master, "keyed") == [(1, "master"), (2, "old")]
+
+
+@pytest.mark.promise
+def test_the_versions_of_one_transaction_count_as_one_that_is_retained() -> None:
+    with Database.open(tables=[KEYED], limits=DatabaseLimits(versions_kept=2)) as database:
+        database.commit([put(1, "a")])
+        with busy_writer(database):
+            waiting = [database.submit_commit([put(1, text)]) for text in "bcd"]
+        shared = [pending.result().version for pending in waiting]
+        last = database.commit([put(1, "e")]).version
+        assert list(database.versions) == [*shared, last]

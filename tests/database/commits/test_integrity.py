@@ -94,3 +94,23 @@ def test_only_quick_commits_to_master_share_a_transaction(database):
     assert can_share(delete_where(database.tables["items"], {"id": 1}))
     assert not can_share(insert, "draft")
     assert not can_share(delete_where(database.tables["items"], {"tag": "a"}))
+
+
+def test_of_a_replay_only_the_checked_last_version_is_retained_and_announced(database, monkeypatch):
+    def replay(work):
+        return run_job(database, lambda cursor: writer.replay(cursor, ["items"], work))
+
+    def insert_around_a_branch(replay):
+        replay.apply("master", Insert("items", [{"id": 1}]))
+        replay.create_branch("draft", "b", follows=False)
+        replay.apply("master", Insert("items", [{"id": 2}]))
+        return replay.versions
+
+    writer = core_of(database).writer
+    announced = []
+    monkeypatch.setattr(writer.feed, "tell", lambda news: announced.append([item.branch for item in news]))
+    _, last = replay(insert_around_a_branch)
+    assert list(database.versions) == [last]
+    replay(lambda replay: replay.drop_branch("draft"))
+    replay(lambda replay: None)
+    assert announced == [["draft", "master"], ["draft"], ["master"]], "without news, nothing would be committed"

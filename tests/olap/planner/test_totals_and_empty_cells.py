@@ -3,15 +3,15 @@
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.olap import Cube, CubeDefinition, CubeQuery
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
 
 pytestmark = pytest.mark.promise
 TABLES = [
-    Table("sales", columns={"shop": "int", "day": "date", "x": "int", "pnl": "double[]"}),
+    Table("sales", columns={"shop": "int", "day": "date", "x": "int", "pnl": "double[]", "curve": "double[]"}),
     Table("shops", columns={"id": "int", "region": "text", "name": "text"}, key=["id"]),
     Table("shop_tags", columns={"shop": "int", "tag": "text"}),
 ]
-SALES = [(1, 1, 1), (1, 2, 2), (2, 1, 4), (3, 2, 8), (3, 4, 16)]
+SALES = [(1, 1, 1), (1, 2, 2), (2, 1, 4), (3, 2, 8), (3, 4, 16), (1, 4, 32)]
 """Shop, month and amount. Shop `b` stops after January, `d` never sells, and nobody does in March."""
 SHOPS = [(1, "north", "a"), (2, "north", "b"), (3, "south", "c"), (4, "south", "d")]
 DIMENSIONS = {
@@ -25,6 +25,8 @@ MEASURES = {
     "sellers": {"count_distinct": "shop"},
     "pnl": {"sum": "pnl"},
     "early_pnl": {"filter": "pnl", "where": {"month": 1}},
+    "curve": {"sum": "curve"},
+    "x_share": {"share": "x", "hierarchy": "Shop"},
     "risk": {"array_sum": "pnl"},
     "risk_share": {"share": "risk", "hierarchy": "Shop"},
     "best": {"per": ["month"], "of": "x", "aggregate": "max"},
@@ -46,6 +48,7 @@ def cube():
     references = ["sales.shop -> shops.id", "shop_tags.shop -> shops.id"]
     with Database.open(tables=TABLES, references=references) as database:
         sales = [{"shop": shop, "day": f"2024-0{month}-10", "x": x, "pnl": [x, 1]} for shop, month, x in SALES]
+        sales = [sale | {"curve": [1] * (2 if sale["shop"] == 3 else 1)} for sale in sales]
         shops = [{"id": id_, "region": region, "name": name} for id_, region, name in SHOPS]
         tags = [{"shop": shop, "tag": tag} for shop, tag in [(1, "big"), (1, "new"), (2, "big"), (3, "new")]]
         database.commit([Insert("sales", sales), Insert("shops", shops), Insert("shop_tags", tags)])
@@ -80,11 +83,11 @@ def test_a_total_includes_the_rows_that_are_left_out_and_a_subtotal_goes_with_it
     def list_cells(**options):
         return set(query(cube, ["x"], ["region", "name"], **options))
 
-    small = {"x": {"below": 4}}
-    assert list_cells(having=small) == {("north", "a", 3)}
-    assert list_cells(having=small, totals="grand") == {("north", "a", 3), (None, None, 31)}
-    assert list_cells(having=small, totals="all") == {("north", "a", 3), ("north", None, 7), (None, None, 31)}
-    assert list_cells(limit=1, totals="grand") == {("north", "a", 3), (None, None, 31)}
+    small = {"x": {"below": 5}}
+    assert list_cells(having=small) == {("north", "b", 4)}
+    assert list_cells(having=small, totals="grand") == {("north", "b", 4), (None, None, 63)}
+    assert list_cells(having=small, totals="all") == {("north", "b", 4), ("north", None, 39), (None, None, 63)}
+    assert list_cells(limit=1, totals="grand") == {("north", "a", 35), (None, None, 63)}
 
 
 def test_members_without_rows_pass_only_the_filters_of_their_own_hierarchy(cube):
@@ -94,8 +97,8 @@ def test_members_without_rows_pass_only_the_filters_of_their_own_hierarchy(cube)
 
 
 def test_a_member_that_has_left_counts_as_long_as_a_measure_looks_back_at_it(cube):
-    """`b` counts in February. In April, only `c` has rows, and nobody had any in March."""
-    assert query(cube, ["active"], ["month"]) == [(1, 2), (2, 3), (4, 1)]
+    """`b` counts in February. In April, `a` and `c` have rows, and nobody had any in March."""
+    assert query(cube, ["active"], ["month"]) == [(1, 2), (2, 3), (4, 2)]
 
 
 def test_a_running_total_includes_the_months_in_which_only_a_shifted_measure_has_a_value(cube):
@@ -112,7 +115,7 @@ def test_a_running_total_includes_the_months_in_which_only_a_shifted_measure_has
     [
         ("rank", [("a", 2), ("c", None)]),
         ("rank_of_growth", [("a", 2), ("c", 1)]),
-        ("rank_of_rows", [("a", 1), ("c", 1)]),
+        ("rank_of_rows", [("a", 1), ("c", None)]),
         ("part", [("a", 0.2), ("c", None)]),
     ],
 )
@@ -121,5 +124,17 @@ def test_a_shop_without_rows_is_not_shown_but_stays_a_rival(cube, measure, expec
     assert [row[3:] for row in rows] == expected
 
 
+def test_a_shop_is_no_rival_when_no_measure_looks_back_at_it_any_more(cube):
+    """In April, `b` would have a growth of 0."""
+    rows = query(cube, ["rank_of_growth"], ["year", "month", "region", "name"])
+    assert [(month, rank) for _, month, _, name, rank in rows if name == "a"] == [(1, 1), (2, 2), (4, 1)]
+
+
 def test_siblings_without_a_window_are_all_children_of_the_parent(cube):
-    assert [row[-1] for row in query(cube, ["all_months"], ["year", "month"], totals="grand")] == [31] * 4
+    assert [row[-1] for row in query(cube, ["all_months"], ["year", "month"], totals="grand")] == [63] * 4
+
+
+def test_arrays_of_different_lengths_fail_only_in_a_total_that_is_shown(cube):
+    assert [list(row[1]) for row in query(cube, ["curve", "x_share"], ["region"])] == [[4], [2, 2]]
+    with pytest.raises(QueryError, match="cannot be put together"):
+        query(cube, ["curve", "x_share"], ["region"], totals="grand")
