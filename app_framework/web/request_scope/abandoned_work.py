@@ -7,17 +7,19 @@ hook for it, so `install` wraps the functions with which they call threads.
 from __future__ import annotations
 
 import asyncio
+import inspect
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager
 from contextvars import copy_context
-from functools import cache, wraps
+from functools import cache, partial, wraps
 from logging import getLogger
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, TypeVar
 
 from fastapi import routing
 from fastapi.dependencies import utils
+from fastapi.dependencies.models import Dependant
 from starlette import responses
 from starlette.types import Send
 from typing_extensions import override
@@ -29,6 +31,7 @@ from app_framework.web.request_scope.time_limits import RequestDeadline
 T = TypeVar("T")
 _logger = getLogger(__name__)
 _closings = BackgroundTasks("an abandoned stream")
+_IS_WATCHED = "_af_closes_generator"
 
 
 @cache
@@ -44,6 +47,23 @@ def install() -> None:
     ):
         if (original := getattr(owner, name, None)) is not None:
             setattr(owner, name, wraps(original)(wrap(original)))
+
+
+def watch_async_generator(handler: Dependant) -> None:
+    """Let the generator of a handler with `async` and `yield` end with its request. FastAPI never hands it out."""
+    call = handler.call
+    if call is None or hasattr(call, _IS_WATCHED) or not inspect.isasyncgenfunction(inspect.unwrap(call)):
+        return
+
+    @wraps(call)
+    def create_generator(*arguments: Any, **options: Any) -> Any:
+        items = call(*arguments, **options)
+        if isinstance(deadline := CURRENT_DEADLINE.get(), RequestDeadline):
+            deadline.call_at_close(partial(_close_async_generator, items))
+        return items
+
+    setattr(create_generator, _IS_WATCHED, True)
+    handler.call = create_generator
 
 
 class _ThreadedWork:
@@ -183,9 +203,12 @@ def _wrap_async_streams(stream_response: Callable[..., Awaitable[None]]) -> Call
         try:
             await stream_response(response, send)
         except BaseException:
-            items = response.body_iterator
-            if isinstance(items, AsyncGeneratorType) and items.ag_frame is not None and not items.ag_running:
-                _closings.start(items.aclose(), "closing")  # this task is cancelled again at each `await`
+            _close_async_generator(response.body_iterator)
             raise
 
     return stream
+
+
+def _close_async_generator(items: object) -> None:
+    if isinstance(items, AsyncGeneratorType) and items.ag_frame is not None and not items.ag_running:
+        _closings.start(items.aclose(), "closing")  # the caller's task may be cancelled again at each `await`

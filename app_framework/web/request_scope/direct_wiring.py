@@ -10,8 +10,8 @@ parameter is taken out of its hands in two cases:
 Everything else stays with the solver: the first request of a route, parameters of dependencies, and all parameters
 while there are `dependency_overrides` or another library's wrapper of the solver would miss them.
 
-FastAPI has no hook between the body and the dependencies, so `install` wraps the function that its handlers call. No
-route is changed, and requests that no application context serves pass through.
+FastAPI has no hook between the body and the dependencies, so `install` wraps the function that its handlers call. The
+dependencies of a route are not changed, and requests that no application context serves pass through.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from fastapi.dependencies import utils
 
 from app_framework.boot.deferred_calls import CURRENT_WORK
 from app_framework.web.autowired import HandlerComponents, Resolver
+from app_framework.web.request_scope.abandoned_work import watch_async_generator
 from app_framework.web.request_scope.route_work import RouteWork
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 
@@ -55,6 +56,8 @@ def install() -> None:
         request = arguments.get("request")
         if type(work := CURRENT_WORK.get()) is RouteWork and not work.is_watched:
             work.watch(arguments["async_exit_stack"])
+        if request is not None and REQUEST_CONTEXT in request.scope:
+            watch_async_generator(arguments["dependant"])
         if request is None or not is_original or utils.solve_dependencies is not solve:
             return await solve(**arguments)
         plan = _find_plan(request, arguments)

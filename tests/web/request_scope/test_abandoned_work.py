@@ -5,6 +5,7 @@ import gc
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
+from functools import wraps
 
 import pytest
 from fastapi import APIRouter, Depends, Request
@@ -26,6 +27,7 @@ may_go_on = threading.Event()
 is_closed = threading.Event()
 is_cancelled = threading.Event()
 requests: list[RequestContext] = []
+retained: list[AsyncIterator[str]] = []
 router = APIRouter()
 
 
@@ -66,11 +68,20 @@ async def produce_async() -> AsyncIterator[str]:
             yield "row"
 
 
+@wraps(produce_async)
+def produce_and_retain() -> AsyncIterator[str]:
+    """Refers to the generator, as the traceback of a cancellation does in a server."""
+    retained.append(produce_async())
+    return retained[-1]
+
+
 router.get("/def")(lambda: StreamingResponse(produce()))
 router.get("/map")(lambda: StreamingResponse(map(str.upper, produce())))
 router.get("/async")(lambda: StreamingResponse(produce_async()))
 router.get("/lines")(produce)
-router.get("/async-lines")(produce_async)
+router.get("/async-lines")(produce_and_retain)
+router.get("/async-chunks", response_class=StreamingResponse)(produce_and_retain)
+router.get("/async-events", response_class=EventSourceResponse)(produce_async)
 router.get("/events", response_class=EventSourceResponse)(produce)
 
 
@@ -112,7 +123,9 @@ def test_a_dependency_that_outlasts_its_request_ends_with_its_thread(node: Appli
     assert is_cancelled.is_set()
 
 
-@pytest.mark.parametrize("path", ["/def", "/map", "/async", "/lines", "/async-lines", "/events"])
+@pytest.mark.parametrize(
+    "path", ["/def", "/map", "/async", "/lines", "/async-lines", "/async-chunks", "/events", "/async-events"]
+)
 def test_a_stream_ends_when_its_client_leaves(node: ApplicationContext, path: str) -> None:
     async def leave() -> None:
         has_row = asyncio.Event()
