@@ -82,6 +82,8 @@ class LazyWork:
 
 CURRENT_WORK: ContextVar[Callable[[], Work | None]] = ContextVar("current work", default=lambda: None)
 """Returns the work of the current code. It is a weak reference, because tasks may keep their context for long."""
+IS_AFTER_COMMIT = ContextVar("inside a delayed call", default=False)
+"""Whether the running code follows a commit, so that its failure can no longer fail the work that has called it."""
 
 
 @dataclass(eq=False, slots=True)
@@ -136,7 +138,9 @@ def begin_lazy_work() -> None:
 
 async def make_deferred(calls: Iterable[Callable[[], object]]) -> None:
     """Make the calls that had to wait, in their order. An error does not prevent the next call."""
+    was_after_commit = IS_AFTER_COMMIT.get()
     for call in calls:
+        IS_AFTER_COMMIT.set(True)
         try:
             with allow_after_timeout():  # the changes that the call belongs to are committed
                 result = call()
@@ -149,3 +153,5 @@ async def make_deferred(calls: Iterable[Callable[[], object]]) -> None:
                 is_in_thread = named.func is asyncio.to_thread
                 named = cast(Any, named).args[0] if is_in_thread else named.func
             _logger.exception("%s failed. The request that it has waited for remains committed", describe(named))
+        finally:
+            IS_AFTER_COMMIT.set(was_after_commit)

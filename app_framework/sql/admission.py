@@ -6,6 +6,7 @@ first, and each depth leaves one connection of the reserve to the next. So one o
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from bisect import insort
@@ -20,7 +21,8 @@ RESERVE_MAX = 2
 """The number of reserved connections. With two, any number of requests can nest three transactions."""
 CONNECTIONS_PER_RESERVED = 3
 LEND_AFTER = 0.4
-"""The share of the timeout after which holders, such as streams, are no longer expected to need the reserve."""
+"""The share of a waiting borrower's time after which holders, such as streams, are not expected to need the reserve."""
+LEND_AFTER_S_MAX = 4.0
 OVERTAKE_WITHIN = 0.3
 """The share of the timeout by which a borrower can overtake others of its depth, if its work is older."""
 PRESUME_AFTER = 0.2
@@ -34,6 +36,7 @@ class Ticket:
     borrower: Borrower
     depth: int  # at most the size of the reserve, but 1 without a reserve
     since_s: float  # when it began to wait, and later when it was admitted
+    timeout_s: float  # how long it can wait
     rank_s: float = 0.0  # its place in the queue, the lowest first
     decision: Future[bool] | None = None  # False for the victim of a deadlock; None without a wait
 
@@ -63,10 +66,15 @@ class Admission:
         """Whether a connection is not in use. It may be reserved."""
         return len(self._holders) < self._size
 
-    def request(self, borrower: Borrower) -> Ticket:
-        """Admit a borrower, or let it wait for the `decision` of its ticket. Either way, `release` must follow."""
+    def request(self, borrower: Borrower, remaining_s: float = math.inf) -> Ticket:
+        """Admit a borrower, or let it wait for the `decision` of its ticket. Either way, `release` must follow.
+
+        Args:
+            borrower: the work that needs a connection.
+            remaining_s: the time until the deadline of its request.
+        """
         with self._lock:
-            ticket = Ticket(borrower, 0, self._clock())
+            ticket = Ticket(borrower, 0, self._clock(), min(self._timeout_s, remaining_s))
             if self._size - len(self._holders) > self._reserve and not any(self._queues):
                 self._holders.append(ticket)
                 return ticket
@@ -75,6 +83,8 @@ class Admission:
             # Old work goes first, so that it ends and frees a connection. Otherwise, all share one reserved connection.
             began_s = blocked[0].since_s if blocked else ticket.since_s
             ticket.rank_s = max(began_s, ticket.since_s - OVERTAKE_WITHIN * self._timeout_s)
+            if borrower.is_after_commit:  # an overload must refuse requests, and not lose the writes of accepted ones
+                ticket.rank_s -= 2 * self._timeout_s  # more than any other has waited or overtaken
             ticket.decision = Future()
             insort(self._queues[ticket.depth], ticket, key=lambda waiting: waiting.rank_s)
             self.decide()
@@ -115,9 +125,9 @@ class Admission:
         free = self._size - len(self._holders)
         if not free:
             return self._end_deadlock()
-        if free > self._reserve - queue[0].depth or self._is_reserve_idle():
+        if free > self._reserve - queue[0].depth or not (recent := self._list_recent_holders(queue[0])):
             ticket = queue.popleft()
-        elif self._are_all_blocked(Borrower.may_block):
+        elif self._are_all_blocked(recent, Borrower.may_block):
             ticket = self._find_blocking(Borrower.may_block)[0]
             self._queues[ticket.depth].remove(ticket)
         else:
@@ -128,15 +138,17 @@ class Admission:
         ticket.decision.set_result(True)
         return True
 
-    def _is_reserve_idle(self) -> bool:
-        return self._clock() - self._holders[-1].since_s >= LEND_AFTER * self._timeout_s
+    def _list_recent_holders(self, waiting: Ticket) -> list[Ticket]:
+        """Return the holders for whose second transactions a waiting borrower leaves the reserve."""
+        since_s = self._clock() - min(LEND_AFTER * waiting.timeout_s, LEND_AFTER_S_MAX)
+        return [holder for holder in self._holders if holder.since_s > since_s]
 
     def _end_deadlock(self) -> bool:
-        """Reject the last borrower that blocks a holder, if every holder is blocked."""
-        if self._are_all_blocked(Borrower.blocks):
-            victim = self._find_blocking(Borrower.blocks)[-1]
-        elif self._are_all_blocked(Borrower.may_block):
-            victim = self._find_blocking(Borrower.may_block)[-1]
+        """Reject a borrower that blocks a holder, if every holder is blocked."""
+        if self._are_all_blocked(self._holders, Borrower.blocks):
+            victim = self._choose_victim(Borrower.blocks)
+        elif self._are_all_blocked(self._holders, Borrower.may_block):
+            victim = self._choose_victim(Borrower.may_block)
             if self._clock() - max(victim.since_s, self._holders[-1].since_s) < PRESUME_AFTER * self._timeout_s:
                 return False
         else:
@@ -146,9 +158,13 @@ class Admission:
         victim.decision.set_result(False)
         return True
 
-    def _are_all_blocked(self, blocks: Callable[[Borrower, Borrower], bool]) -> bool:
+    def _choose_victim(self, blocks: Callable[[Borrower, Borrower], bool]) -> Ticket:
+        """Return the last blocking borrower, if possible one whose client learns of the failure."""
+        return min(reversed(self._find_blocking(blocks)), key=lambda ticket: ticket.borrower.is_after_commit)
+
+    def _are_all_blocked(self, holders: list[Ticket], blocks: Callable[[Borrower, Borrower], bool]) -> bool:
         nested = self._list_nested()
-        return all(any(blocks(ticket.borrower, holder.borrower) for ticket in nested) for holder in self._holders)
+        return all(any(blocks(ticket.borrower, holder.borrower) for ticket in nested) for holder in holders)
 
     def _find_blocking(self, blocks: Callable[[Borrower, Borrower], bool]) -> list[Ticket]:
         """Return the waiting borrowers that block a holder, the deepest first, and then in the order of their queue."""

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 from sqlalchemy.pool import PoolProxiedConnection
 
 from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE, Deadline
+from app_framework.boot.deferred_calls import IS_AFTER_COMMIT
 
 T = TypeVar("T")
 
@@ -49,6 +50,7 @@ class Borrower:
     request: Deadline | None = None  # stands for its request
     is_in_route: bool = False  # whether it is a dependency or the handler of that request, which run one at a time
     holds_up_others: bool = False  # whether it has a lock for which holders of connections may be waiting
+    is_after_commit: bool = False  # whether it is a call with `@after_commit`, whose failure no client learns of
 
     @classmethod
     def of_running_code(cls) -> Borrower:
@@ -62,7 +64,9 @@ class Borrower:
             _RUNNER.set(runner)
         request = CURRENT_DEADLINE.get()
         is_in_route = request is not None and request.is_route(host)
-        return cls(runner.identity, runner.ancestors, request, is_in_route, _HOLDS_UP_OTHERS.get())
+        return cls(
+            runner.identity, runner.ancestors, request, is_in_route, _HOLDS_UP_OTHERS.get(), IS_AFTER_COMMIT.get()
+        )
 
     def blocks(self, holder: Borrower) -> bool:
         """Return whether a holder certainly keeps its connection for as long as this borrower waits."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import math
 import time
 from contextlib import nullcontext
 from functools import partial
@@ -14,6 +15,7 @@ from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, PoolProx
 from sqlalchemy.util import await_only
 from typing_extensions import override
 
+from app_framework._internal.concurrency.deadline import find_deadline
 from app_framework.sql.admission import Admission, Ticket
 from app_framework.sql.borrowers import BORROWER, Borrower
 from app_framework.sql.connection_guard import GUARD
@@ -26,6 +28,7 @@ _logger = getLogger(__name__)
 
 CHECKS_PER_TIMEOUT = 20
 """How often a waiting borrower looks at its deadline, and at the rules of the admission that depend on time."""
+CHECK_S_MIN = 0.01
 CHECK_S_MAX = 1.0
 _TICKET = "app_framework.ticket"
 
@@ -51,10 +54,12 @@ class ReservePool(QueuePool):
         return connection
 
     def _connect_in_turn(self) -> PoolProxiedConnection:
-        ticket = self._admission.request(Borrower.of_running_code())
+        deadline = find_deadline()
+        remaining_s = math.inf if deadline is None else deadline.remaining_s
+        ticket = self._admission.request(Borrower.of_running_code(), remaining_s)
         try:
             if ticket.decision is not None:
-                self._wait_for(ticket.decision)
+                self._wait_for(ticket.decision, ticket.timeout_s / CHECKS_PER_TIMEOUT)
         except BaseException:
             self._admission.release(ticket)
             raise
@@ -75,18 +80,18 @@ class ReservePool(QueuePool):
         connection.record_info[BORROWER] = ticket.borrower
         return connection
 
-    def _wait_for(self, decision: concurrent.futures.Future[bool]) -> None:
+    def _wait_for(self, decision: concurrent.futures.Future[bool], check_s: float) -> None:
         if not decision.done():
             with nullcontext() if self._is_asyncio else spare_thread():
-                self._wait_until_timeout(decision)
+                self._wait_until_timeout(decision, min(max(check_s, CHECK_S_MIN), CHECK_S_MAX))
         if not decision.result():
             raise PoolDeadlockError(self._section, self.size())
 
-    def _wait_until_timeout(self, decision: concurrent.futures.Future[bool]) -> None:
+    def _wait_until_timeout(self, decision: concurrent.futures.Future[bool], check_s: float) -> None:
         until_s = time.monotonic() + self.timeout()
         on_loop = asyncio.wrap_future(decision) if self._is_asyncio else None
         while not decision.done():
-            wait_s = min(until_s - time.monotonic(), self.timeout() / CHECKS_PER_TIMEOUT, CHECK_S_MAX)
+            wait_s = min(until_s - time.monotonic(), check_s)
             if wait_s <= 0:
                 raise NoFreeConnectionError(
                     self._section, self.size(), _has_reserve=self._admission.has_free_connection

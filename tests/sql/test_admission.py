@@ -1,10 +1,13 @@
 """The rules by which a pool gives out its connections, without a database and on a clock of the test."""
 
+import asyncio
+import math
 import random
 from dataclasses import dataclass
 
 import pytest
 
+from app_framework.boot.deferred_calls import make_deferred
 from app_framework.sql.admission import Admission, Ticket
 from app_framework.sql.borrowers import Borrower
 
@@ -22,13 +25,14 @@ class Work:
 @dataclass
 class Pool:
     size: int
+    timeout_s: float = TIMEOUT_S
     now_s: float = 0.0
 
     def __post_init__(self) -> None:
-        self.admission = Admission(self.size, TIMEOUT_S, lambda: self.now_s)
+        self.admission = Admission(self.size, self.timeout_s, lambda: self.now_s)
 
-    def request(self, work: Work) -> Ticket:
-        work.tickets.append(self.admission.request(work.borrower))
+    def request(self, work: Work, remaining_s: float = math.inf) -> Ticket:
+        work.tickets.append(self.admission.request(work.borrower, remaining_s))
         return work.tickets[-1]
 
     def finish(self, work: Work) -> None:
@@ -112,14 +116,68 @@ def test_older_work_overtakes_borrowers_that_have_not_waited_for_long(waited_s: 
     assert [state(last_to_wait), state(first_to_wait)] == states
 
 
-def test_holders_that_stay_for_long_lose_the_reserve_step_by_step() -> None:
-    pool = Pool(10)
-    tickets = [pool.request(Work()) for _ in range(11)]
+@pytest.mark.parametrize(
+    ("timeout_s", "remaining_s", "step_s"), [(10, math.inf, 4), (5, math.inf, 2), (3600, 120, 4), (10, 2.5, 1)]
+)
+def test_holders_that_stay_for_long_lose_the_reserve_before_waiting_work_times_out(
+    timeout_s: float, remaining_s: float, step_s: float
+) -> None:
+    pool = Pool(10, timeout_s)
+    tickets = [pool.request(Work(), remaining_s) for _ in range(11)]
     holders = []
-    for _ in range(4):
+    for _ in range(7):
         holders.append(list(map(state, tickets)).count("holds"))
-        pool.wait(4)
-    assert holders == [8, 9, 10, 10]
+        pool.wait(step_s / 2)
+    assert holders == [8, 8, 9, 9, 10, 10, 10]
+
+
+def test_a_request_beside_long_streams_nests_without_waiting() -> None:
+    pool = Pool(10)
+    for _ in range(8):
+        pool.request(Work())
+    pool.wait(60)
+    work = Work()
+    first = pool.request(work)
+    other = pool.request(Work())
+    assert [state(first), state(other), state(pool.request(work))] == ["holds", "waits", "holds"]
+
+
+def create_listener() -> Work:
+    """Return work as the pool sees it inside of a call with `@after_commit`."""
+    work = Work()
+
+    def listen() -> None:
+        work.borrower = Borrower.of_running_code()
+
+    asyncio.run(make_deferred([listen]))
+    return work
+
+
+@pytest.mark.promise
+def test_a_call_after_a_commit_does_not_wait_behind_new_requests() -> None:
+    pool = Pool(1)
+    holder = Work()
+    pool.request(holder)
+    request = pool.request(Work())
+    pool.wait(TIMEOUT_S - 1)
+    listener = pool.request(create_listener())
+    pool.finish(holder)
+    assert [state(listener), state(request)] == ["holds", "waits"]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("size", [2, 6])
+def test_a_deadlock_ends_a_request_rather_than_a_call_after_a_commit(size: int) -> None:
+    pool = Pool(size)
+    request = Work()
+    listener = create_listener()
+    pool.request(listener)
+    for _ in range(size):
+        pool.request(request)
+    waiting = pool.request(listener)
+    assert state(request.tickets[-1]) == "fails"
+    pool.finish(request)
+    assert state(waiting) == "holds"
 
 
 def test_a_task_that_its_holder_may_not_wait_for_fails_only_after_a_while() -> None:

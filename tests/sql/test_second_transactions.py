@@ -153,6 +153,55 @@ def test_more_clients_than_connections_can_nest_three_transactions(
         assert client.post("/gather").status_code == 200
 
 
+def test_a_chain_of_listeners_needs_one_connection_and_comes_before_waiting_requests(
+    postgres_address: str, outside: Engine
+) -> None:
+    router = APIRouter()
+    steps: list[str] = []
+    may_go_on = asyncio.Event()
+
+    @router.post("/chain")
+    async def begin_chain(session: Autowired[AsyncSession]) -> None:
+        @after_commit
+        @transactional(new=True)
+        async def listen(left: int) -> None:
+            await session.execute(WRITE)
+            steps.append("listener")
+            await may_go_on.wait()
+            if left:
+                await listen(left - 1)
+
+        await session.execute(READ)
+        await listen(5)
+
+    @router.post("/read")
+    async def read(session: Autowired[AsyncSession]) -> None:
+        await session.execute(READ)
+        steps.append("request")
+        await until(lambda: steps.count("listener") == 6 or is_listener_waiting(), timeout_s=BLOCKED_S)
+
+    def list_waiting() -> list[Any]:
+        pool: Any = node[AsyncEngine].pool
+        return [ticket for queue in pool._admission._queues for ticket in queue]
+
+    def is_listener_waiting() -> bool:
+        return any(ticket.borrower.is_after_commit for ticket in list_waiting())
+
+    async def go_on() -> None:
+        await until(lambda: len(list_waiting()) == 8, timeout_s=BLOCKED_S)
+        may_go_on.set()
+
+    settings = {"sql.pool-size": 1, "sql.pool-timeout": "1h"}
+    with serve(postgres_address, router, **settings) as (node, client), ThreadPoolExecutor(9) as clients:
+        responses = [clients.submit(client.post, "/chain")]
+        node.call(until(lambda: steps, timeout_s=BLOCKED_S))
+        responses += [clients.submit(client.post, "/read") for _ in range(8)]
+        node.call(go_on())
+        assert {response.result().status_code for response in responses} == {200}
+    assert steps == ["listener", "request"] * 6 + ["request"] * 2
+    assert count_entries(outside) == 6
+
+
 @pytest.mark.parametrize("path", ["/def", "/async", "/flush"])
 def test_a_request_that_waits_for_its_own_connection_fails_at_once(
     postgres_address: str, outside: Engine, path: str
