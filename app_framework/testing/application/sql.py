@@ -16,7 +16,7 @@ import subprocess
 import tempfile
 import unittest
 from collections.abc import Coroutine, Iterator
-from contextlib import ContextDecorator, ExitStack, closing, contextmanager, nullcontext
+from contextlib import ContextDecorator, ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
@@ -106,7 +106,7 @@ def postgres() -> Iterator[str]:
     of another. Tests are skipped if PostgreSQL is not installed.
     """
     if address := os.environ.get(ADDRESS):
-        with fresh_database(address) if _can_replace(address) else nullcontext(address) as chosen:
+        with _choose_database(address) as chosen:
             yield chosen
         return
     with tempfile.TemporaryDirectory(prefix="pg-", ignore_cleanup_errors=True) as folder:
@@ -138,6 +138,30 @@ def fresh_database(address: str) -> Iterator[str]:
                 connection.execute(text(f"DROP DATABASE {name} WITH (FORCE)"))
     finally:
         server.dispose()
+
+
+@contextmanager
+def _choose_database(address: str) -> Iterator[str]:
+    """Yield a new database instead of a given one, if that is as good."""
+    if _can_replace(address):
+        with fresh_database(address) as fresh:
+            if _can_connect(fresh):  # a pooler or `pg_hba.conf` may list only the given one
+                yield fresh
+                return
+    yield address
+
+
+def _can_connect(address: str) -> bool:
+    from sqlalchemy.exc import OperationalError
+
+    server = _create_engine(address)
+    try:
+        server.connect().close()
+    except OperationalError:
+        return False
+    finally:
+        server.dispose()
+    return True
 
 
 def _can_replace(address: str) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from sqlalchemy import Engine, text
+from sqlalchemy import Engine, event, make_url, text
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
@@ -113,3 +113,20 @@ def test_runs_against_a_given_server_share_no_rows_unless_its_database_is_prepar
         assert [run_tests(), run_tests()] == [1, 1]
         add_row(given)
         assert run_tests() == 2
+
+
+@pytest.mark.slow
+def test_a_given_database_is_used_if_no_other_can_be_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse_others(_dialect: object, _entry: object, _arguments: object, options: dict[str, object]) -> None:
+        """Do as a pooler or a `pg_hba.conf` that lists one database."""
+        if options["dbname"] != make_url(given).database:
+            raise psycopg.OperationalError("no such database")
+
+    with postgres() as server, fresh_database(server) as given:
+        monkeypatch.setenv("APP_TEST_SQL_URL", given)
+        event.listen(Engine, "do_connect", refuse_others)
+        try:
+            with postgres() as address:
+                assert address == given
+        finally:
+            event.remove(Engine, "do_connect", refuse_others)
