@@ -53,6 +53,7 @@ SHARED = {
 COHORT = {"Cohort": {"levels": {"cohort": "date_trunc('month', users.joined)::date"}}}
 ACTIVATED = "case when kind = 'k0' and ts < users.joined + INTERVAL 7 DAY then person end"
 SEGMENTS = {
+    "Age": {"levels": {"age": "date_diff('month', users.joined, ts)"}},
     "Volume": {"levels": {"volume": {"per": ["person", "year", "month"], "of": "events"}}},
     "Habit": {"levels": {"habit": {"per": ["person"], "of": "active_days"}}},
     "Reach": {"levels": {"reach": {"per": ["country"], "of": "active"}}},
