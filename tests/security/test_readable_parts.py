@@ -104,14 +104,17 @@ def test_an_unknown_role_is_refused():
 
 
 def test_the_declaration_of_a_route_decides_whether_a_restricted_user_may_call_it():
-    routes = {DataUse.READS_EVERYTHING: ["GET /export"], DataUse.CHANGES_TABLE: ["POST /load/{table}"]}
+    routes = {
+        DataUse.READS_EVERYTHING: ["GET /export", "GET /files/{name:path}"],
+        DataUse.CHANGES_TABLE: ["POST /load/{table}"],
+    }
     routes |= {DataUse.CHANGES_BRANCHES: ["DELETE /drafts"], DataUse.CHANGES_ENTRIES: ["PUT /notes"]}
     rules = CubeRules([for_group("sales", EUROPE), for_group("finance")])
     protected = ProtectedData(rules, lambda cube: ["orders"], declarations=DataDeclarations([routes]))
     protected.check(ANA, "PUT", "/notes")
     protected.check(ANA, "GET", "/undeclared")
     protected.check(ANA, "POST", "/load/notes")
-    for method, path in [("GET", "/export\n"), ("HEAD", "/export"), ("DELETE", "/drafts"), ("POST", "/load/orders")]:
+    for method, path in [("GET", "/export\n"), ("HEAD", "/files/a/b"), ("DELETE", "/drafts"), ("POST", "/load/orders")]:
         protected.check(BEN, method, path)
         with pytest.raises(ForbiddenError):
             protected.check(ANA, method, path)

@@ -107,6 +107,7 @@ def test_a_node_serves_only_with_a_valid_certificate_and_its_key(tmp_path):
         (TlsFiles(write_certificate(tmp_path / "early.pem", 1, 2)), "certificate", "is not valid before"),
         (TlsFiles(text), "certificate", "text.pem"),
         (TlsFiles(valid, write_certificate(tmp_path / "other.pem")), "certificate-private-key", "does not belong"),
+        (TlsFiles(valid, text), "certificate-private-key", "contains no private key"),
         (TlsFiles(valid, client_auth="need"), "client-auth", "the certificate of their authority"),
         (TlsFiles(valid, authorities=text, client_auth="want"), "trust-certificate", "text.pem"),
     ]:

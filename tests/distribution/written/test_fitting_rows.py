@@ -20,13 +20,15 @@ from app_framework.distribution.written.local_copy import LocalCopy
 from app_framework.distribution.written.peers import Peers, PeerStatus, TableStatus, Workload
 from app_framework.distribution.written.records import FORMAT, Draft, Head, Step, create_id
 from app_framework.distribution.written.requests import LogRequest
-from app_framework.distribution.written.row_log import Addition, RowLog
+from app_framework.distribution.written.restore import restore_rows
+from app_framework.distribution.written.row_log import Addition, RowLog, name_outcome
 from app_framework.distribution.written.table_feed import LoggedTableFeed
 from app_framework.errors import UserError
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.written.small_log import PLACEMENT, PLANS, MemoryStore, SmallNode, run_small_node
 
 pytestmark = pytest.mark.promise
+TAGGED = with_whole_copy(Table("plans", columns={"id": "bigint", "tag": "text"}), PLACEMENT)
 
 
 @pytest.mark.parametrize(
@@ -162,14 +164,93 @@ async def start_node(file, store, table, **options):
         await node.follower.stop()
 
 
+async def write_tagged_row(store):
+    async with start_node(":memory:", store, TAGGED) as node:
+        appending = asyncio.create_task(node.appender.run())
+        await node._commit(TableWrite.of_rows("plans", [{"id": 1, "tag": "a"}], "master"))
+        appending.cancel()
+
+
+def test_a_node_that_declares_a_further_column_loads_its_values(tmp_path):
+    async def main():
+        await write_tagged_row(store := MemoryStore())
+        for table, rows in [(PLANS, [(1,)]), (TAGGED, [(1, "a")])]:
+            async with start_node(tmp_path / "plans.duckdb", store, table) as node:
+                assert node.database.query("SELECT * FROM plans") == rows
+
+    run_virtually(main)
+
+
+def test_an_empty_node_that_discards_a_table_takes_its_rows_from_the_log():
+    async def main():
+        await write_tagged_row(store := MemoryStore())
+        with Database.open(tables=[PLANS], inline=True) as database:
+            node = SmallNode(database, store, None)
+            node.follower._admission._given_up.add("plans")
+            await node.follower.follow()
+            await node.follower.stop()
+            assert node.read_ids() == [1]
+
+    run_virtually(main)
+
+
+def test_a_column_that_was_discarded_without_the_placement_leaves_the_log(tmp_path):
+    async def main():
+        await write_tagged_row(store := MemoryStore())
+        file = tmp_path / "plans.duckdb"
+        async with start_node(file, store, TAGGED):
+            pass
+        Database.open(file, tables=[Table("plans", columns={"id": "bigint"})], discard=["plans.tag"]).close()
+        async with start_node(file, store, PLANS) as node:
+            assert (node.follower.head.tables["plans"].columns.keys(), node.read_ids()) == ({"id"}, [1])
+
+    run_virtually(main)
+
+
+def test_a_restore_names_the_columns_that_it_leaves_out():
+    async def main():
+        await write_tagged_row(backup := MemoryStore())
+        log = RowLog(backup)
+        await log.append((await log.read_head())[0], Addition([Draft(Step("create", branch="draft", id="b"))]))
+        async with run_small_node(MemoryStore()) as node:
+            await node.insert(2)
+            sender = SimpleNamespace(send=lambda request, *_: node.appender.append(request))
+            joined = SimpleNamespace(sender=sender, follower=node.follower)
+            running = SimpleNamespace(copy=node.follower.copy, joined=joined, tables=node.database.tables)
+            notes = await restore_rows(running, backup, "plans")
+            assert node.read_ids() == [1]
+            assert any(note.endswith("not restored: tag.") for note in notes)
+
+    run_virtually(main)
+
+
+def test_a_snapshot_leaves_out_a_branch_that_the_database_has_lost():
+    async def main():
+        async with run_small_node(MemoryStore()) as node:
+            await node.insert(1)
+            await node.appender.append(LogRequest("create", create_id(), "draft"))
+            core = core_of(node.database)
+            core.submit_job(lambda cursor: core.writer.delete_branch(cursor, "draft"), 60).result()
+            assert (await node.follower.copy.export(["plans"]))[1]["plans"].size == 8
+
+    run_virtually(main)
+
+
+def test_a_log_of_release_07_is_consulted_only_while_it_knows_requests():
+    async def main():
+        async with run_small_node(store := MemoryStore()) as node:
+            store.has_log = lambda *_, **__: asyncio.sleep(0, result=True)
+            assert not await node.appender._has_former_requests("notes")
+            store.values[name_outcome("k")] = ["digest", 1]
+            assert await node.appender._has_former_requests("plans")
+
+    run_virtually(main)
+
+
 def test_a_column_leaves_the_log_only_when_it_is_discarded():
     async def main():
         store = MemoryStore()
-        wide = with_whole_copy(Table("plans", columns={"id": "bigint", "tag": "text"}), PLACEMENT)
-        async with start_node(":memory:", store, wide) as node:
-            appending = asyncio.create_task(node.appender.run())
-            await node._commit(TableWrite.of_rows("plans", [{"id": 1, "tag": "a"}], "master"))
-            appending.cancel()
+        await write_tagged_row(store)
         async with start_node(":memory:", store, PLANS) as node:
             assert node.follower.head.tables["plans"].columns.keys() == {"id", "tag"}
             node.follower._admission._given_up.add("plans.tag")

@@ -34,6 +34,7 @@ from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.written.small_log import PLACEMENT, PLANS, MemoryStore, run_small_node
 
 pytestmark = pytest.mark.promise
+FEED = SimpleNamespace(obstacle="", state=SimpleNamespace(is_caught_up=True, error=None))
 APPENDED = LogReply((1,), {"b": 7})
 
 
@@ -189,6 +190,9 @@ def test_a_node_approves_no_branch_that_it_has_not_seen_as_the_caller_has():
                 await access.submit_commit(changes, "drafd", None, new_version=False, timeout_s=60).wait()
             with pytest.raises(BranchConflictError, match=f"not at {seen}"):
                 await access.fast_forward("draft", seen, None, None).wait()
+            access.log.membership.feeds = {"plans": FEED}
+            assert node.follower.head.id in access.log._read_statuses()["plans"].progress
+            access.log.membership.feeds = {}
             with pytest.raises(ServiceUnavailableError, match="no current copy of these tables"):
                 await access.log.reach_version("master", ["notes"])
             with pytest.raises(PermissionError, match="plans"):
@@ -206,11 +210,10 @@ def test_a_node_approves_no_branch_that_it_has_not_seen_as_the_caller_has():
 
 def test_a_node_that_only_knows_the_tables_appends_nothing_and_says_so():
     elsewhere = with_whole_copy(Table("plans", columns={"id": "bigint"}), replace(PLACEMENT, is_stored=False))
-    feed = SimpleNamespace(obstacle="", state=SimpleNamespace(is_caught_up=True, error=None))
     for table, state in [(PLANS, "current"), (elsewhere, "unlisted")]:
         with Database.open(tables=[table], inline=True) as database:
             log = open_access(database).log
-            log.membership = SimpleNamespace(feeds={"plans": feed})
+            log.membership = SimpleNamespace(feeds={"plans": FEED})
             assert log._read_statuses()["plans"].state == state
     with pytest.raises(ServiceUnavailableError, match="no copy of the written tables"):
         run_virtually(log._append, LogRequest("create", "id", "draft"))

@@ -35,6 +35,8 @@ MEASURES = {
     "growth": {"formula": "coalesce(x, 0) - coalesce(before, 0)"},
     "active": {"per": ["name"], "of": "growth", "aggregate": "count"},
     "running": {"cumulative": "before", "level": "month"},
+    "to_date": {"cumulative": "x", "level": "day"},
+    "best_before": {"per": ["month"], "of": "before", "aggregate": "max"},
     "rank": {"rank": "before", "hierarchy": "Shop"},
     "rank_of_growth": {"rank": "growth", "hierarchy": "Shop", "ascending": True},
     "rank_of_rows": {"rank": "rows_before", "hierarchy": "Shop", "ascending": True},
@@ -99,6 +101,7 @@ def test_members_without_rows_pass_only_the_filters_of_their_own_hierarchy(cube)
 def test_a_member_that_has_left_counts_as_long_as_a_measure_looks_back_at_it(cube):
     """`b` counts in February. In April, `a` and `c` have rows, and nobody had any in March."""
     assert query(cube, ["active"], ["month"]) == [(1, 2), (2, 3), (4, 2)]
+    assert query(cube, ["best_before"], ["region"]) == [("north", 5), ("south", 8)]
 
 
 def test_a_running_total_includes_the_months_in_which_only_a_shifted_measure_has_a_value(cube):
@@ -125,9 +128,9 @@ def test_a_shop_without_rows_is_not_shown_but_stays_a_rival(cube, measure, expec
 
 
 def test_a_shop_is_no_rival_when_no_measure_looks_back_at_it_any_more(cube):
-    """In April, `b` would have a growth of 0."""
-    rows = query(cube, ["rank_of_growth"], ["year", "month", "region", "name"])
-    assert [(month, rank) for _, month, _, name, rank in rows if name == "a"] == [(1, 1), (2, 2), (4, 1)]
+    """In April, `b` would have a growth of 0. It still has a value to date."""
+    rows = query(cube, ["rank_of_growth", "to_date"], ["year", "month", "region", "name"])
+    assert [(month, rank) for _, month, _, name, rank, _ in rows if name == "a"] == [(1, 1), (2, 2), (4, 1)]
 
 
 def test_siblings_without_a_window_are_all_children_of_the_parent(cube):
