@@ -114,3 +114,19 @@ def test_of_a_replay_only_the_checked_last_version_is_retained_and_announced(dat
     replay(lambda replay: replay.drop_branch("draft"))
     replay(lambda replay: None)
     assert announced == [["draft", "master"], ["draft"], ["master"]], "without news, nothing would be committed"
+
+
+def test_of_many_merged_inserts_the_last_one_of_a_key_stays(database):
+    database.create_branch("draft").result()
+    inserts = [Insert("items", [{"id": size % 2, "size": size}]) for size in range(9)]
+    assert database.commit(inserts, branch="draft").rows == (1,) * 9
+    assert database.commit(inserts).rows == (1,) * 9
+    assert database.query("SELECT id, size FROM items ORDER BY id") == [(0, 8), (1, 7)]
+
+
+def test_a_replay_reads_a_table_that_no_commit_has_changed_through_a_branch(database):
+    def count(replay):
+        replay.create_branch("draft", "b", follows=False)
+        return replay.cursor.rows(f"SELECT count(*) FROM {replay.select_rows('draft', database.tables['items'])}")
+
+    assert run_job(database, lambda cursor: core_of(database).writer.replay(cursor, [], count, is_trial=True)) == [(0,)]

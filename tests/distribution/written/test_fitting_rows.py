@@ -18,11 +18,12 @@ from app_framework.distribution.writing.table_write import TableWrite
 from app_framework.distribution.written.checks import check_local_copy
 from app_framework.distribution.written.local_copy import LocalCopy
 from app_framework.distribution.written.peers import Peers, PeerStatus, TableStatus, Workload
-from app_framework.distribution.written.records import FORMAT, Draft, Head, Step, create_id
+from app_framework.distribution.written.records import FORMAT, Draft, Head, Payload, Step, create_id
 from app_framework.distribution.written.requests import LogRequest
 from app_framework.distribution.written.restore import restore_rows
 from app_framework.distribution.written.row_log import Addition, RowLog, name_outcome
 from app_framework.distribution.written.table_feed import LoggedTableFeed
+from app_framework.distribution.written.table_rows import TableRows
 from app_framework.errors import UserError
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.written.small_log import PLACEMENT, PLANS, MemoryStore, SmallNode, run_small_node
@@ -277,5 +278,35 @@ def test_changes_made_without_the_placement_replace_the_log_only_if_it_has_not_m
                     assert (node.read_ids(), bool(node.follower.obstacles)) == ([1, id_], name == "second")
             await other.follower.follow()
             assert other.read_ids() == [1, 2]
+
+    run_virtually(main)
+
+
+def test_a_delete_lets_a_table_grow_only_by_what_frozen_branches_retain():
+    def estimate(head):
+        steps = [Step("change", "plans"), Step("change", "plans", deletes_by={}), Step("change", "plans", "draft")]
+        return [head.estimate_growth(step, Payload(b"", {}, 8, 1)) for step in steps]
+
+    assert estimate(Head.begin()) == [8, 0, 16]
+    assert estimate(Head.begin().add("e", [Draft(Step("create", branch="draft"))], {})) == [24, 8, 16]
+
+
+def test_a_node_is_occupied_while_its_readings_or_its_commits_wait():
+    def is_occupied(commits, readings):
+        copy = SimpleNamespace(_commits=SimpleNamespace(is_occupied=commits))
+        copy.readings = SimpleNamespace(is_occupied=readings)
+        return LocalCopy.is_occupied.fget(copy)
+
+    assert [is_occupied(*waits) for waits in [(False, False), (True, False), (False, True)]] == [False, True, True]
+
+
+def test_a_load_gives_up_when_its_log_is_lost_meanwhile():
+    async def main():
+        async with run_small_node(store := MemoryStore()) as node:
+            await node.insert(1)
+            head = node.follower.head
+            store.values = {}
+            await node.follower._admission._load("plans", head, head.tables["plans"], TableRows())
+            assert (await RowLog(store).read_head())[0] is None
 
     run_virtually(main)

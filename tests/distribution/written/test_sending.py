@@ -20,9 +20,11 @@ from app_framework.database.errors import (
     TooManyCommitsError,
 )
 from app_framework.database.model.schema import with_whole_copy
+from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.writing.table_write import TableWrite
 from app_framework.distribution.written.cluster_log import ClusterLog
 from app_framework.distribution.written.database_access import CHANGES_MAX, BlockingCallError, DatabaseAccess
 from app_framework.distribution.written.requests import LackingColumnError, LogReply, LogRequest
@@ -217,3 +219,32 @@ def test_a_node_that_only_knows_the_tables_appends_nothing_and_says_so():
             assert log._read_statuses()["plans"].state == state
     with pytest.raises(ServiceUnavailableError, match="no copy of the written tables"):
         run_virtually(log._append, LogRequest("create", "id", "draft"))
+
+
+def test_a_node_reports_a_version_only_after_it_has_applied_the_newest_entries():
+    async def main():
+        async with run_small_node(store := MemoryStore()) as node, run_small_node(store) as other:
+            access = join(node)
+            await other.insert(1)
+            await other.appender.append(LogRequest("create", "id", "draft"))
+            assert await access.log.reach_version("master", ["plans"]) == node.database.version
+            assert node.read_ids() == [1]
+            _, last_entry, _ = await node.follower.copy.read_branch("draft")
+            assert last_entry == other.follower.head.id, "a fast-forward sends it, so that later changes are noticed"
+            access.log.membership = None
+            assert not access.late_branches
+
+    run_virtually(main)
+
+
+def test_only_a_single_write_without_further_wishes_can_share_an_entry():
+    write = TableWrite.of_rows("plans", [{"id": 1}], "master")
+    plain = LogRequest("commit", "id", writes=(write,))
+    assert plain.is_plain
+    for wish in [
+        {"action": "replace"},
+        {"writes": (write, write)},
+        {"receipt": Receipt("a", "b", "c")},
+        {"new_version": True},
+    ]:
+        assert not replace(plain, **wish).is_plain

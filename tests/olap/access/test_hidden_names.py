@@ -29,12 +29,14 @@ DIMENSIONS = {
     "Town": {"levels": {"town": "city"}},
     "Shop": ["shop"],
     "Open": ["open"],
+    "Size": {"levels": {"size": "CASE WHEN units > 5 THEN 'large' ELSE 'small' END"}},
     "Owner": ["shops.owner"],
     "Band": {"levels": {"band": {"per": ["shop"], "of": "spent"}}},
 }
 MEASURES = {
     "lines": {"count": "*"},
     "sold": {"sum": "units"},
+    "most": {"max": "units"},
     "mean": {"formula": "sold / lines"},
     "spent": {"sum": "cost"},
     "paid": {"sum": "cost"},
@@ -69,7 +71,13 @@ def list_columns(model):
 
 @pytest.mark.parametrize(
     ("name", "hidden"),
-    [("city", OF_CITY), ("Place", {*OF_CITY, "region"}), ("spent", OF_SPENT), ("shop", {"shop", "band"})],
+    [
+        ("city", OF_CITY),
+        ("Place", {*OF_CITY, "region"}),
+        ("spent", OF_SPENT),
+        ("shop", {"shop", "band"}),
+        ("size", {"size"}),
+    ],
 )
 def test_what_would_reveal_a_hidden_name_is_hidden_too(cube, name, hidden):
     model = readable_model(cube.model, ReadablePart(hide=frozenset({name})))
@@ -246,3 +254,14 @@ def test_a_cube_of_other_nodes_with_hidden_names_shows_no_column_to_a_deletion(h
     managers = [SimpleNamespace(unrestricted=lambda: whole)]
     with nullcontext() if is_allowed else pytest.raises(WriteRefusedError, match="'cost'"):
         check_deletion(managers, Principal.of("ana", ["writer"]), lambda method, _: method != "GET", "sales", ["cost"])
+
+
+def test_a_manager_reads_the_rows_of_everybody_below_her():
+    tables = [Table("pay", columns={"staff": "int"}), Table("staff", columns={"id": "int", "boss": "int"}, key=["id"])]
+    dimensions = {"Staff": {"tree": "staff", "parent": "boss", "levels": 3}}
+    definition = CubeDefinition.of("pay", base="pay", dimensions=dimensions, measures={"n": {"count": "*"}})
+    with Database.open(tables=tables, references=["pay.staff -> staff.id"]) as database:
+        staff = [{"id": id_, "boss": boss} for id_, boss in [(1, None), (2, 1), (3, 2), (4, 1)]]
+        database.commit([Insert("staff", staff), Insert("pay", [{"staff": row["id"]} for row in staff])])
+        readable = ReadableCube(Cube.of(definition, database), ReadablePart(({"Staff": UserValues((2,))},)))
+        assert readable.query_sync(CubeQuery(["n"])).rows == [(2,)]

@@ -4,6 +4,8 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
+from app_framework.olap.planner.cuboids import Cuboid
+from app_framework.olap.planner.requirements import _list_filterable
 
 pytestmark = pytest.mark.promise
 TABLES = [
@@ -37,6 +39,10 @@ MEASURES = {
     "running": {"cumulative": "before", "level": "month"},
     "to_date": {"cumulative": "x", "level": "day"},
     "best_before": {"per": ["month"], "of": "before", "aggregate": "max"},
+    "overall_rank": {"rank": "x"},
+    "month_rank": {"rank": "x", "hierarchy": "Time"},
+    "previous": {"shift": "x", "level": "month"},
+    "so_far": {"cumulative": "x", "level": "month"},
     "rank": {"rank": "before", "hierarchy": "Shop"},
     "rank_of_growth": {"rank": "growth", "hierarchy": "Shop", "ascending": True},
     "rank_of_rows": {"rank": "rows_before", "hierarchy": "Shop", "ascending": True},
@@ -141,3 +147,22 @@ def test_arrays_of_different_lengths_fail_only_in_a_total_that_is_shown(cube):
     assert [list(row[1]) for row in query(cube, ["curve", "x_share"], ["region"])] == [[4], [2, 2]]
     with pytest.raises(QueryError, match="cannot be put together"):
         query(cube, ["curve", "x_share"], ["region"], totals="grand")
+
+
+def test_a_query_without_levels_has_one_cell_along_time(cube):
+    assert query(cube, ["to_date", "before"], [], where={"year": 2024, "month": 2}) == [(15, 5)]
+
+
+def test_a_measure_looks_back_past_a_filter_of_time_and_its_total_ends_with_that_filter(cube):
+    rows = query(cube, ["previous", "so_far"], ["year", "month"], where={"month": 2}, totals="grand")
+    assert rows == [(2024, 2, 5, 15), (None, None, None, 15)]
+
+
+def test_any_filter_of_time_chooses_among_the_periods_of_an_overall_rank(cube):
+    year, month = (cube.model.find_levels(name)[0] for name in ("year", "month"))
+    steps = [cube.model.measures[name].calculation for name in ("overall_rank", "month_rank", "previous")]
+    assert [_list_filterable(step, (year, month)) for step in steps] == [(), (year,), (year, month)]
+
+
+def test_moved_cells_beside_others_may_lack_rows():
+    assert [Cuboid((), beside_of=other).has_empty for other in (None, Cuboid(()))] == [False, True]
