@@ -151,6 +151,7 @@ def test_arrays_of_different_lengths_fail_only_in_a_total_that_is_shown(cube):
 
 def test_a_query_without_levels_has_one_cell_along_time(cube):
     assert query(cube, ["to_date", "before"], [], where={"year": 2024, "month": 2}) == [(15, 5)]
+    assert query(cube, ["to_date", "before"], [], where={"year": 2024, "month": 3}) == [(15, 10)]
 
 
 def test_a_measure_looks_back_past_a_filter_of_time_and_its_total_ends_with_that_filter(cube):
