@@ -108,6 +108,7 @@ class Admission:
         if name in self._undecided and (state.is_migrated or self._digests.get(name)):  # its own rows are in the log
             await self._log.copy_receipts(name, await self._copy.list_own_receipts(name))
         self._undecided.discard(name)
+        self._returned.discard(name)
         return Verdict()
 
     async def begin_empty(self, name: str, head: Head | None) -> None:

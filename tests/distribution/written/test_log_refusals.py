@@ -122,7 +122,6 @@ def test_a_node_stands_still_before_a_later_format_and_begins_no_lost_log_again(
             store.values[HEAD] = text
             await node.follower.follow()
             await node.insert(3)
-            node.follower._admission._returned.clear()  # as after a restart, when the table is not new to the log
             store.values = {}
             async with refused(store, ServiceUnavailableError, "no current copy of table 'plans'"):
                 await node.insert(4)
