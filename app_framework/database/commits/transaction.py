@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.commits.key_index import KeyIndexes, KeyQuery, has_rowids
 from app_framework.database.commits.merging import FEW_CHANGES, ChangeMerger
-from app_framework.database.commits.request import CheckedRows, check_few_rows, find_key_places
+from app_framework.database.commits.request import CheckedRows, find_key_places
+from app_framework.database.commits.small_inserts import check_small_inserts
 from app_framework.database.commits.staging import BATCH, Staging, explain_unreadable, find_unique_references
 from app_framework.database.errors import DatabaseError, EngineError
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
@@ -65,9 +66,7 @@ class Transaction:
             return target.source(table)
 
         # The caller has not checked the inserts if they have many rows together.
-        checked = [
-            check_few_rows(self._tables, [change])[0] if isinstance(change, Insert) else change for change in changes
-        ]
+        checked = check_small_inserts(self._tables, changes)
         merger = ChangeMerger[Change](self._cursor, self._tables, self._references, select_rows, apply)
         return tuple(merger.apply(checked))
 

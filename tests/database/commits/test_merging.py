@@ -1,8 +1,12 @@
 """A commit of many small changes has the result of these changes one by one, with few statements."""
 
 from collections import Counter
+from datetime import date, datetime
+from decimal import Decimal
+from itertools import islice
 from random import Random
 
+import pyarrow as pa
 import pytest
 
 from app_framework.database import Condition, Database, Delete, Insert, InvalidRowsError, Table
@@ -78,13 +82,14 @@ def test_merged_changes_have_the_counts_and_the_rows_of_single_ones(seed, branch
                 fill_master()
 
 
-def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch):
+@pytest.mark.parametrize("wrap", [list, iter, pa.Table.from_pylist])
+def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch, wrap):
     statements = Counter()
     with open_database() as database:
         plans = database.tables["plans"]
         changes = []
         for id_ in range(100):
-            changes += [Insert("plans", [{"id": id_}]), delete_where(plans, {"id": id_ - 1})]
+            changes += [Insert("plans", wrap([{"id": id_}])), delete_where(plans, {"id": id_ - 1})]
         for name in ("execute", "rows", "count", "append"):
             monkeypatch.setattr(Cursor, name, count_calls(getattr(Cursor, name), statements))
         assert database.commit(changes).rows == (1, 0, *[1] * 198)
@@ -109,3 +114,32 @@ def test_an_invalid_row_among_many_changes_is_named_by_its_place_in_its_insert()
                 database.commit([*valid, Insert("plans", [{"id": 20}, row]), *valid])
             assert [problem.row for problem in refusal.value.problems] == [2]
         assert database.query("FROM plans") == []
+
+
+def test_iterators_that_share_their_source_get_their_own_rows():
+    source = ({"id": id_} for id_ in range(1_000))
+    sizes = [("plans", 1)] * 8 + [("events", 300), ("plans", 2)]
+    with open_database() as database:
+        database.commit([Insert(table, islice(source, size)) for table, size in sizes])
+        assert database.query("SELECT id FROM plans ORDER BY id") == [(id_,) for id_ in (*range(8), 308, 309)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["int", "decimal(9,2)", "double", "float", "text", "boolean", "date", "timestamp"])
+def test_a_merged_frame_is_stored_or_refused_like_a_single_one(kind):
+    def commit(changes):
+        try:
+            database.commit([delete_where(database.tables["cells"], {}), *changes])
+        except InvalidRowsError as error:
+            return str(error)
+        return repr(database.query("FROM cells"))
+
+    moment = datetime(2025, 1, 2, 3, 4, 5, 6)  # noqa: DTZ001
+    numbers = [1, 2**31, 2**24 + 1, 1234567890123456800, 1.0, 0.1, 0.125, -0.0, 1e30, float("nan"), Decimal("1.500")]
+    others = ["1", "2025-01-02", "", True, date(2025, 1, 2), moment, None]
+    columns = [pa.array([value]) for value in (*numbers, *others)] + [pa.array([1_001], pa.timestamp("ns"))]
+    frames = [pa.table({"value": column}) for column in columns] + [pa.table({"other": pa.array([], pa.int8())})]
+    with Database.open(tables=[Table("cells", columns={"value": kind})], inline=True) as database:
+        for frame in frames:
+            insert = Insert("cells", frame)
+            assert commit([insert, *[Insert("cells", [])] * 9]) == commit([insert]), frame
