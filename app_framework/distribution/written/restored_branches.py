@@ -64,8 +64,8 @@ def describe_branches(saved: Head | None, head: Head, restored: Collection[Table
         gone := [name for name, own in saved.branches.items() if own.id not in present and names & {*own.tables}]
     ):
         yield (
-            "These branches were deleted or fast-forwarded since. Their changes are not restored, and the receipts of"
-            f" their commits stay: {_join(gone)}."
+            "These branches were deleted or fast-forwarded since. Their changes are not restored, and their receipts"
+            f" from before the backup stay: {_join(gone)}."
         )
     following = {name: branch for name, branch in head.branches.items() if branch.follows}
     if unsure := [name for name, own in following.items() if not own.is_recorded and keyless & {*own.tables}]:

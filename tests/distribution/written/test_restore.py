@@ -130,7 +130,7 @@ def test_a_following_branch_hides_the_rows_again_that_it_has_lost_since_the_back
     write(http, {"where": {"id": 3}}, "events", params={"branch": "savings"})
     write(http, {"where": {}}, "events")
     for _ in range(2):
-        assert "their commits stay: gone." in node.restore()
+        assert "from before the backup stay: gone." in node.restore()
         totals = [read_total(http, "events", branch=name) for name in ("master", "savings", "renewed")]
         assert totals == [4341, 4021, 4341]
     node.database.fast_forward("savings").result()
