@@ -34,8 +34,8 @@ from app_framework.database.errors import (
     DatabaseError,
     EngineLostError,
     ModelError,
-    ReadOnlyTableError,
     ResultTooLargeError,
+    SharedBranchError,
     TooManyStreamsError,
 )
 from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
@@ -342,12 +342,7 @@ class DatabaseCore:
         """Refuse a write to a branch that would leave the other whole copies of a table without it."""
         for name in tables:
             if name in self.tables and whole_copy_of(self.tables[name]) and self.sources.is_shared(name):
-                raise ReadOnlyTableError(
-                    name,
-                    f"it has `copies: all`, and this write to branch {branch!r} would reach only this node. Write"
-                    f" through a cube that reads the table: POST /cubes/{{cube}}/tables/{name}/rows?branch={branch} or"
-                    f" /cubes/{{cube}}/tables/{name}/delete?branch={branch}, or `insert` and `delete` of the cube",
-                )
+                raise SharedBranchError(name, branch)
 
     def create_branch(
         self, name: str, base: int | None, *, follow: bool, sender: Sender | None = None
@@ -379,7 +374,8 @@ class DatabaseCore:
         def forward(cursor: Cursor) -> Branch:
             if sender is not None and (branch := self.snapshots.branches.get(name)):
                 sender.check_tables(Overlay(cursor, branch, self.tables).written_tables)
-            return self.writer.fast_forward(cursor, name, expected, is_shared=self.sources.is_shared)
+            closed_tables = sender.closed_tables if sender else ()
+            return self.writer.fast_forward(cursor, name, expected, self.sources.is_shared, closed_tables)
 
         here = partial(self.submit_commit_job, forward)
         return self.log.fast_forward(name, expected, sender, here) if self.log else here()

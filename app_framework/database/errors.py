@@ -495,3 +495,13 @@ class ReadOnlyTableError(UserError):
 
     def __str__(self) -> str:
         return f"Table {self.table!r} cannot be changed: {self.reason}."
+
+
+class SharedBranchError(ReadOnlyTableError):
+    """Raised when a write to a branch would reach only one of the whole copies of a table."""
+
+    def __init__(self, table: str, branch: str, route: str = "") -> None:
+        way = f"Send it to POST {route}" if route else "Write through a cube that reads the table"
+        reason = f"it has `copies: all`, and this write to branch {branch!r} would reach only this node. {way}"
+        super().__init__(table, reason)
+        self.branch = branch

@@ -197,6 +197,13 @@ class Manager:
         origins = self._modeler.origins if self._modeler is not None else {}
         return tables_behind(found.model, origins) if found is not None else set()
 
+    def _can_write_through(self, cube: str, table: str) -> bool:
+        """Return whether a cube over the rows of this node takes writes to a table, which it must read itself."""
+        from app_framework.olap.protected_tables import tables_behind
+
+        found = self._find_local(cube)
+        return found is not None and not self._is_distributed(cube) and table in tables_behind(found.model, {})
+
     def _find_local(self, cube: str) -> Cube | None:
         """Return the cube over the rows of this node. If its table is placed, another one serves queries for it."""
         found = self.cubes.get(cube)

@@ -33,7 +33,7 @@ from app_framework.client.description import Document
 from app_framework.client.errors import MissingLibraryError, ProblemError
 from app_framework.client.text import missing_text
 from app_framework.errors import FrameworkError, UserError
-from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem, WriteRefusedError
+from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem
 from app_framework.olap.freshness import catch_up, list_result_warnings
 from app_framework.olap.local_writes import check_local_write
 from app_framework.olap.scenarios.local_branches import change_local_branch, describe_change
@@ -234,7 +234,7 @@ class NodeCubeAccess(CubeAccess):
         from app_framework.database.commits.request_keys import RequestKey, digest_write
         from app_framework.database.database import core_of
         from app_framework.olap.execution.deletion import delete_where
-        from app_framework.olap.execution.row_formats import RowFormatError, read_rows
+        from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError, read_rows
 
         forwarder = self._manager._find_forwarder(cube)
         key_owner = identify_user(self._find_key_owner())
@@ -255,7 +255,7 @@ class NodeCubeAccess(CubeAccess):
                 key = RequestKey.of(key_owner, None, write.key, write.table, digest)
             commit = await core_of(local.database).submit_write([change], branch=write.branch, key=key).wait()
         except RowFormatError as error:
-            raise WriteRefusedError(f"The body {error.reason}.") from error
+            raise UnreadableBodyError.of(error) from error
         core_of(local.database).note_cube_write(write.table, write.branch)
         return CubeCommit(write.table, commit.rows[0], {local.node: commit.version})
 

@@ -29,6 +29,7 @@ class Sender:
     is_direct: bool = True  # False if a handler or a component makes the change
     # Refuses a fast-forward of some tables. Only the writer knows them, because the branch can change until then.
     check_tables: Callable[[Collection[str]], None] = lambda tables: None
+    closed_tables: Collection[str] = ()  # those whose rows the refusal of a fast-forward must not name
 
 
 @dataclass(frozen=True, slots=True)

@@ -392,7 +392,14 @@ class Writer:
 
         return self._transact(cursor, delete)
 
-    def fast_forward(self, cursor: Cursor, name: str, expected: int | None, is_shared: Callable[[str], bool]) -> Branch:
+    def fast_forward(
+        self,
+        cursor: Cursor,
+        name: str,
+        expected: int | None,
+        is_shared: Callable[[str], bool],
+        closed_tables: Collection[str],
+    ) -> Branch:
         """Apply the changes of a branch to master. The branch is then based on the new version, without changes.
 
         Args:
@@ -400,6 +407,7 @@ class Writer:
             name: the branch.
             expected: a version since which the branch must have no change of its own.
             is_shared: returns whether other nodes have a copy of a table.
+            closed_tables: those whose rows a refusal must not name.
 
         Raises:
             BranchConflictError: master has changed since a frozen branch was created, or has changed the rows of a
@@ -421,7 +429,10 @@ class Writer:
             written = sorted(overlay.written_tables & self._tables.keys())
             if not written if branch.follows else branch.version == branch.base:
                 return branch, TransactionResult()
-            self._check_applicable(cursor, overlay, written, is_shared)
+            self._check_applicable(branch, written, is_shared)
+            if branch.follows:
+                tables = [self._tables[table] for table in written]
+                check_conflicts(cursor, overlay, tables, closed_tables, has_log=bool(Receipts(cursor).of(LOG_POSITION)))
             version = self._advance(ledger, 1)
             effects = overlay.apply(version, partial(select_replaced_ids, cursor, overlay) if branch.follows else None)
             self.constraints.check(cursor, effects.keys(), version)
@@ -434,11 +445,9 @@ class Writer:
 
         return self._transact(cursor, forward)
 
-    def _check_applicable(
-        self, cursor: Cursor, overlay: Overlay, written: Sequence[str], is_shared: Callable[[str], bool]
-    ) -> None:
+    def _check_applicable(self, branch: Branch, written: Sequence[str], is_shared: Callable[[str], bool]) -> None:
         """Refuse a branch whose changes to some tables this node cannot apply to master by itself."""
-        name = overlay.branch.name
+        name = branch.name
         if logged := [table for table in written if is_logged(self._tables[table])]:
             raise BranchConflictError(
                 name,
@@ -446,16 +455,12 @@ class Writer:
                 f" {logged[0]!r} on all nodes. Export its rows with a drillthrough, and write them to master",
             )
         self.check_writable(written)
-        if not overlay.branch.follows:
-            return
-        if shared := [*filter(is_shared, written)]:
+        if branch.follows and (shared := [*filter(is_shared, written)]):
             raise BranchConflictError(
                 name,
                 f"it has changed table {shared[0]!r}, which has no log, so no commit can apply it on all nodes."
                 " Export its rows with a drillthrough, and write them to master",
             )
-        has_log = bool(Receipts(cursor).of(LOG_POSITION))
-        check_conflicts(cursor, overlay, [self._tables[table] for table in written], has_log=has_log)
 
     def maintain(self, cursor: Cursor, idle_s: float) -> float | None:
         """Make a checkpoint and renew indexes if that is due, after some time without a job.

@@ -7,8 +7,7 @@ from email.message import Message
 from types import MappingProxyType
 
 from app_framework.database.files.formats import FORMATS, FileFormat
-from app_framework.olap.execution.row_formats import RowFormatError
-from app_framework.web.errors import InvalidBodyError, UnsupportedMediaTypeError
+from app_framework.web.errors import UnsupportedMediaTypeError
 
 _BODY_FORMATS: Mapping[str, FileFormat] = MappingProxyType(
     {media_type: name for name, traits in FORMATS.items() for media_type in traits.media_types}
@@ -45,9 +44,3 @@ def charset(content_type: str) -> str:
     message = Message()
     message["content-type"] = content_type
     return str(message.get_param("charset", "") or "")
-
-
-def body_error(error: RowFormatError) -> InvalidBodyError:
-    """Return the error for a client whose body does not have the announced format."""
-    hint = "; other formats need their Content-Type" if error.reason.startswith("is not JSON") else ""
-    return InvalidBodyError(f"the body {error.reason}{hint}")

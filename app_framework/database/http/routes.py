@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import pathlib
-from collections.abc import AsyncIterator, Collection
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Collection, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from io import BytesIO
 from pkgutil import resolve_name
 from tempfile import SpooledTemporaryFile, TemporaryDirectory
 from typing import IO, Annotated, Any, Literal, NotRequired
+from urllib.parse import quote
 
 from fastapi import APIRouter, Header, Path, Query
 from pydantic import Field
@@ -25,16 +26,23 @@ from app_framework.database import Branch, Database, TableSchema, UnknownTableEr
 from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
 from app_framework.database.commits.request_keys import RequestKey, digest_write
 from app_framework.database.database import core_of
+from app_framework.database.errors import SharedBranchError
 from app_framework.database.files.compression import UnpackedTooLargeError, compression_of, unpacked
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import FileSettings
-from app_framework.database.http.body_formats import body_error, charset, read_format
+from app_framework.database.http.body_formats import charset, read_format
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
 from app_framework.olap import Manager, delete_where
 from app_framework.olap.access.deletion_rights import check_deletion
-from app_framework.olap.execution.row_formats import SMALL_BYTES, RowFormatError, is_row_format, read_rows
+from app_framework.olap.execution.row_formats import (
+    SMALL_BYTES,
+    RowFormatError,
+    UnreadableBodyError,
+    is_row_format,
+    read_rows,
+)
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from app_framework.olap.scenarios.local_branches import describe_logging
 from app_framework.security.changes import DataChange
@@ -183,10 +191,11 @@ async def insert_rows(
                 key = await asyncio.to_thread(identify, body) if request_id else None
                 limit = UnpackedLimit(unpacked_max, "server.max-unpacked-size")
                 insert = await asyncio.to_thread(read_rows, body, row_format, schema, limit)
-            pending = core.submit_write([insert], branch=branch, on_error=on_error, key=key)
+            with _naming_cube_route(request, context, "rows"):
+                pending = core.submit_write([insert], branch=branch, on_error=on_error, key=key)
             commit = await while_connected(request, pending.wait())
         except RowFormatError as error:
-            raise body_error(error) from None
+            raise UnreadableBodyError.of(error) from None
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     result: dict[str, object] = {"table": table, "rows": commit.rows[0], "version": commit.version}
     result["versions"] = {context.node_name: commit.version}
@@ -220,7 +229,9 @@ async def delete_rows(
         if request_id
         else None
     )
-    commit = await while_connected(request, core.submit_write([change], branch=branch, key=key).wait())
+    with _naming_cube_route(request, context, "delete"):
+        pending = core.submit_write([change], branch=branch, key=key)
+    commit = await while_connected(request, pending.wait())
     note_write(request, branch=branch, rows=commit.rows[0], version=commit.version)
     result = {"table": table, "rows": commit.rows[0], "version": commit.version}
     return _json({**result, "versions": {context.node_name: commit.version}})
@@ -278,10 +289,26 @@ async def fast_forward_branch(
         access.check_change(DataChange("fast-forward", name, tables))
 
     check_tables(())
-    sender = Sender(principal_of(request), check_tables=check_tables)
+    closed = [table for table in database.tables if not access.may("GET", f"/database/tables/{table}/rows")]
+    sender = Sender(principal_of(request), check_tables=check_tables, closed_tables=closed)
     branch = await core_of(database).fast_forward(name, body.version, sender).wait()
     versions = {context.node_name: database.version}
     return _json({**_describe_branch(branch), **describe_logging(database, name), "versions": versions})
+
+
+@contextmanager
+def _naming_cube_route(request: Request, context: ApplicationContext, action: str) -> Iterator[None]:
+    """Let the refusal of a write that would stay on this node name a route that this user can send it to."""
+    try:
+        yield
+    except SharedBranchError as error:
+        access = access_of(request)
+        for manager in (manager.unrestricted() for manager in context.all(Manager)):
+            for cube in filter(access.sees_cube, manager.cubes):
+                path = f"/cubes/{cube}/tables/{error.table}/{action}"
+                if manager._can_write_through(cube, error.table) and access.may("POST", path):
+                    raise SharedBranchError(error.table, error.branch, f"{quote(path)}?branch={error.branch}") from None
+        raise
 
 
 async def _send_to_log(request: Request, log: CommitLog, body: WrittenBody, node: str) -> Response:

@@ -9,7 +9,8 @@ that the branch hides and master no longer has.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import BranchConflictError
@@ -38,13 +39,16 @@ _HINT = (
 )
 
 
-def check_conflicts(cursor: Cursor, overlay: Overlay, tables: Iterable[TableSchema], *, has_log: bool) -> None:
+def check_conflicts(
+    cursor: Cursor, overlay: Overlay, tables: Iterable[TableSchema], closed_tables: Collection[str], *, has_log: bool
+) -> None:
     """Refuse a following branch whose changes to some tables would overwrite later ones of master.
 
     Args:
         cursor: the cursor of a transaction.
         overlay: the rows of the branch.
         tables: tables to which it has written.
+        closed_tables: those that the user may not read. Their rows are not named.
         has_log: whether the database has ever followed a log. Only then a stored row without an id may be master's.
 
     Raises:
@@ -52,17 +56,18 @@ def check_conflicts(cursor: Cursor, overlay: Overlay, tables: Iterable[TableSche
     """
     reasons = []
     for table in tables:
+        name_rows = partial(_name_table if table.name in closed_tables else _name_rows, cursor, table)
         if not table.key:
-            if lost := _name_rows(cursor, table, _select_lost(overlay, table)):
+            if lost := name_rows(_select_lost(overlay, table)):
                 reasons.append(f"master no longer has rows that it has deleted, {lost}")
             continue
         changed = _select_changed_keys(overlay, table)
         if has_log:
             unknown = _select_unknown(overlay, table)
             changed = match_rows(changed, "ANTI", unknown, table.key)
-            if keys := _name_rows(cursor, table, unknown):
+            if keys := name_rows(unknown):
                 reasons.append(f"release 0.8 has not recorded whether master has changed its rows {keys}")
-        if keys := _name_rows(cursor, table, changed):
+        if keys := name_rows(changed):
             reasons.append(f"master has changed rows after the branch has changed them, {keys}")
     if reasons:
         raise BranchConflictError(overlay.branch.name, f"{'; '.join(reasons)}. {_HINT}")
@@ -143,6 +148,11 @@ def _select_changed_keys(overlay: Overlay, table: TableSchema) -> str:
     then = f"SELECT {columns} FROM {overlay._left_out(table)} WHERE {_ID} > {NO_ROW}"
     now = f"SELECT {columns} FROM {find_changes(overlay, table).removed}"
     return f"(SELECT DISTINCT {names(table.key)} FROM (({then} EXCEPT {now}) UNION ALL ({now} EXCEPT {then})))"
+
+
+def _name_table(cursor: Cursor, table: TableSchema, rows: str) -> str:
+    """Return the table of some rows, without their values or their number; empty without rows."""
+    return f"in table {table.name!r}, whose rows you may not read" if has_any(cursor, rows) else ""
 
 
 def _name_rows(cursor: Cursor, table: TableSchema, rows: str) -> str:

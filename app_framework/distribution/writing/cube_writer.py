@@ -40,6 +40,7 @@ from app_framework.errors import UserError, near_matches
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
 from app_framework.olap.errors import QueryError
 from app_framework.olap.execution.arrow import write_ipc
+from app_framework.olap.execution.row_formats import UnreadableBodyError
 from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.partial.query import PartialAnswer, Table
 from app_framework.olap.partial.tree_shapes import read_members
@@ -302,6 +303,8 @@ async def _send_part(client: DataCubeClient, part: _Part, *, has_replicas: bool 
     except RemoteError as error:
         if error.code in ("INTERNAL", "TIMEOUT"):
             raise WriteUnavailableError(node, error.detail, may_have_arrived=True) from error
+        if error.detail.startswith(UnreadableBodyError.PREFIX):
+            raise UnreadableBodyError(error.detail, error.code) from error
         raise WriteRefusedError(f"Node {node!r}: {error.detail}", error.code) from error
     except (MessengerError, DataCubeFailedError) as error:
         may_have_arrived = not isinstance(error, NoRespondersError)

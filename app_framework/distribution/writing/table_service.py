@@ -27,7 +27,7 @@ from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.writing.table_write import MATCHED, TableWrite, WriteReply, read_message, write_message
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError
 from app_framework.olap.execution.deletion import delete_where
-from app_framework.olap.execution.row_formats import RowFormatError, is_row_format, read_rows
+from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError, is_row_format, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 from app_framework.olap.partial.executor import bind
@@ -74,7 +74,7 @@ class TableService:
         except QueryError as error:
             reply = WriteReply(invalid_filters=error.problems)
         except RowFormatError as error:
-            raise WriteRefusedError(f"The body {error.reason}.") from error
+            raise UnreadableBodyError.of(error) from error
         return await REPLIES.pack(self.messenger, write_message(reply))
 
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:

@@ -16,7 +16,7 @@ from app_framework.database.feeding.log_store import ALL_TABLES
 from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.schema import whole_copy_of
-from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
+from app_framework.distribution.errors import WriteUnavailableError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, QueryCubeContext
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import write_json
@@ -37,7 +37,7 @@ from app_framework.distribution.written.sender import RequestSender
 from app_framework.distribution.written.table_feed import IDLE_S, LoggedTableFeed
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
-from app_framework.olap.execution.row_formats import RowFormatError
+from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError
 from app_framework.olap.model.aggregation import AGGREGATIONS
 
 if TYPE_CHECKING:
@@ -278,7 +278,7 @@ class ClusterLog:
         try:
             return await self.joined.appender.append(request)
         except RowFormatError as error:
-            raise WriteRefusedError(f"The body {error.reason}.") from error
+            raise UnreadableBodyError.of(error) from error
         except Exception as error:
             if isinstance(error, Refusal):
                 return LogReply.of_refusal(error)

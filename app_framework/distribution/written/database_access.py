@@ -19,10 +19,11 @@ from app_framework._internal.concurrency.deadline import Deadline, find_deadline
 from app_framework.client.cube_writes import BranchChange, CubeCommit
 from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
 from app_framework.database.commits.request import CheckedRows, check_few_rows
+from app_framework.database.commits.small_inserts import check_small_inserts
 from app_framework.database.database import core_of
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.errors import BranchConflictError, NoSuchBranchError, TooManyCommitsError
-from app_framework.database.model.changes import Change, Commit, Delete, Insert
+from app_framework.database.model.changes import Change, Commit, Delete
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
@@ -262,7 +263,8 @@ class DatabaseAccess(CommitLog):
                 raise BranchConflictError(name, "this node lacks its rows; send `version` to the node that issued it")
             if expected is not None and not branch._is_unchanged_since(expected):
                 raise BranchConflictError(name, f"it is at version {branch.version} on this node, not at {expected}")
-            request = LogRequest("fast-forward", create_id(), name, caller=_find_caller(sender))
+            closed = tuple(sender.closed_tables) if sender else ()
+            request = LogRequest("fast-forward", create_id(), name, caller=_find_caller(sender), closed_tables=closed)
             reply = await self._send_in_turn(replace(request, expected=changed if expected else ""), turn)
             return self._describe_branch(name, reply, follow=branch.follows)
 
@@ -362,28 +364,26 @@ class DatabaseAccess(CommitLog):
     def _read_changes(self, changes: Sequence[Change], branch: str, cursor: Cursor) -> tuple[TableWrite, ...]:
         """Read the rows of inserts, which may be possible only once."""
         writes = []
-        for change in changes:
+        for change in check_small_inserts(self._database.tables, changes):
             table = self.log.tables[change.table]
             if isinstance(change, Delete):
                 writes.append(TableWrite.of_filters(table.name, change.condition._where or {}, branch))
-            elif write := self._write_few_rows(change, branch):
+            elif isinstance(change, CheckedRows) and (write := self._write_few_rows(change, branch)):
                 writes.append(write)
             else:
-                body = fit_rows(table, pack_insert(cursor, table, change).data)
+                insert = change.insert if isinstance(change, CheckedRows) else change
+                body = fit_rows(table, pack_insert(cursor, table, insert).data)
                 writes.append(TableWrite(table.name, branch, "arrow", body))
         return tuple(writes)
 
-    def _write_few_rows(self, insert: Insert, branch: str) -> TableWrite | None:
+    def _write_few_rows(self, checked: CheckedRows, branch: str) -> TableWrite | None:
         """Return a small insert as JSON, which the appender reads without a statement. None if values would change."""
         tables = self._database.tables
-        (checked,) = check_few_rows(tables, [insert])
-        if not isinstance(checked, CheckedRows):
-            return None
-        columns = tables[insert.table].columns
+        columns = tables[checked.table].columns
         values = [*checked.rows.values()]
         # As in `fit_rows`, a column without a value is left out, because the appender may not have it yet.
         rows = [{name: value for name, value in zip(columns, row, strict=True) if value is not None} for row in values]
-        write = TableWrite.of_rows(insert.table, rows, branch)
+        write = TableWrite.of_rows(checked.table, rows, branch)
         with suppress(RowFormatError), read_change(self._database, write) as sent:
             (received,) = check_few_rows(tables, [sent])
             # Texts are compared, because -0.0 equals 0.0.

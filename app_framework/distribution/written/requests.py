@@ -65,6 +65,7 @@ class LogRequest:
     new_version: bool = False
     follow: bool = False
     expected: str = ""  # for a fast-forward, the last entry of the branch that the caller has seen
+    closed_tables: tuple[str, ...] = ()  # for a fast-forward, those whose rows a refusal must not name
     skips_copies: bool = False  # whether the sender waits for the other nodes itself, so that the reply need not
     # For `replace`, the result of `pack_lost_rows` for each table. An appender of release 0.8 ignores it.
     lost_rows: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

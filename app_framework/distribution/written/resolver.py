@@ -203,7 +203,7 @@ class Resolver:
             return Resolution()
         tables = [self._find_complete(head, written) for written in state.tables if written in head.tables]
         if state.follows:
-            differences = _approve_changes(replay, head, name, tables)
+            differences = _approve_changes(replay, head, request, tables)
         else:
             differences = [(table, find_difference(overlay, table)) for table in tables]
         drafts = []
@@ -283,13 +283,14 @@ def merge_inserts(inserts: Sequence[CheckedRows]) -> list[CheckedRows]:
 
 
 def _approve_changes(
-    replay: Replay, head: Head, name: str, tables: Sequence[TableSchema]
+    replay: Replay, head: Head, request: LogRequest, tables: Sequence[TableSchema]
 ) -> list[tuple[TableSchema, Difference | None]]:
     """Return the changes that master gets from a following branch, for each table.
 
     Raises:
         BranchConflictError: they conflict with later changes of master, or that is unknown.
     """
+    name = request.branch
     state = head.branches[name]
     overlay = replay.open_overlay(name)
     written = [table for table in tables if table.name in overlay.written_tables]
@@ -300,5 +301,5 @@ def _approve_changes(
                 f"release 0.8 has not recorded whether master still has the rows that it has deleted from table"
                 f" {keyless[0]!r}. Export its rows with a drillthrough, and write them to master or to a new branch",
             )
-        check_conflicts(replay.cursor, overlay, written, has_log=True)
+        check_conflicts(replay.cursor, overlay, written, request.closed_tables, has_log=True)
     return [(table, find_changes(overlay, table)) for table in written]

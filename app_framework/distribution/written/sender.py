@@ -20,6 +20,7 @@ from app_framework.distribution.written.progress import tag_request
 from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
+from app_framework.olap.execution.row_formats import UnreadableBodyError
 
 if TYPE_CHECKING:
     from app_framework.distribution.written.peers import Peers
@@ -117,6 +118,8 @@ class RequestSender:
                 raise UnclearWriteError(node, error.detail) from error
             if error.detail == str(beyond_memory := MemoryLimitError(None, "commit")):
                 raise beyond_memory from error
+            if error.detail.startswith(UnreadableBodyError.PREFIX):
+                raise UnreadableBodyError(error.detail, error.code) from error
             raise WriteRefusedError(error.detail, error.code) from error
         except (MessengerError, DataCubeFailedError, TimeoutError) as error:
             raise UnclearWriteError(node, "it does not respond") from error

@@ -22,6 +22,7 @@ from app_framework.database.model.schema import TableSchema
 from app_framework.database.parsing.csv_layout import known_names
 from app_framework.database.parsing.json_rows import ROW_CHARS_MAX, JsonDocument, LargeRowError
 from app_framework.errors import UserError, near_matches
+from app_framework.olap.errors import WriteRefusedError
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 
 RowFormat = Literal["json", "ndjson", "csv", "arrow", "parquet"]
@@ -43,6 +44,20 @@ class RowFormatError(UserError):
 
     def __str__(self) -> str:
         return f"it {self.reason}"
+
+
+class UnreadableBodyError(WriteRefusedError):
+    """Raised when the body of a write does not have its format, on whichever node it is read."""
+
+    field = "body"
+    PREFIX = "the body "
+    """Its text begins with this. Nothing else tells the node that has forwarded the write which error it is."""
+
+    @classmethod
+    def of(cls, error: RowFormatError) -> UnreadableBodyError:
+        """Return the error for the sender of a body."""
+        hint = "; other formats need their Content-Type" if error.reason.startswith("is not JSON") else ""
+        return cls(f"{cls.PREFIX}{error.reason}{hint}")
 
 
 class _Lines(Protocol):

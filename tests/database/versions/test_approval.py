@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from app_framework.database import BranchConflictError, Condition, Database, Delete, Insert, Source, Table
+from app_framework.database.commits.commit_log import Sender
 from app_framework.database.database import core_of
 from app_framework.database.versions.receipt import LOG_POSITION, Receipt, Receipts
 from tests.database.versions.stock import LOG, STOCK, opened, rows
@@ -134,3 +135,11 @@ def test_histories_with_restarts_agree_with_a_model(seed: int, tmp_path: Path) -
                 for branch, model in (("master", master), ("plan", master | own)):
                     assert rows(database, branch) == sorted(row for row in model.items() if row[1] is not None)
     assert outcomes == {"applied", "refused"}
+
+
+def test_a_conflict_names_no_row_of_a_closed_table(database: Database) -> None:
+    put(database, "plan", "tea", 5)
+    put(database, "master", "tea", 6)
+    with pytest.raises(BranchConflictError, match="in table 'stock', whose rows you may not read") as refusal:
+        core_of(database).fast_forward("plan", None, Sender(None, closed_tables=["stock"])).result()
+    assert "tea" not in str(refusal.value)

@@ -14,7 +14,7 @@ from tests.distribution.written.absurd_requests import RequestDrawer, configure_
 from tests.distribution.written.committing import app, router
 from tests.distribution.written.planning import run_node, save, shorten_logs
 
-ITEMIZED = ("INVALID_ROWS", "INVALID_QUERY", "TOO_LARGE")
+ITEMIZED = ("INVALID_REQUEST", "INVALID_ROWS", "INVALID_QUERY", "TOO_LARGE")
 """The codes of refusals whose lists of errors are compared."""
 BUSY_S = 30
 RESPONSE_S = 8

@@ -71,9 +71,12 @@ def test_a_write_to_a_scenario_that_would_stay_on_one_node_is_refused(distributi
     assert (create(a, "close"), create(a, "offer", follow=True)) == (False, True)
     row = [{"id": 2, "amount": 20}]
     for table, branch, total in (("rates", "offer", 21), ("plans", "close", 20)):
-        for action, body in (("rows", row), ("delete", {"where": {}})):
+        for action, body in (("rows", row), ("delete", {"where": {"id": 2}})):
             refused = b.client.post(f"/database/tables/{table}/{action}?branch={branch}", json=body)
-            assert (refused.status_code, f"/cubes/{{cube}}/tables/{table}/{action}" in refused.text) == (409, True)
+            route = refused.json()["detail"].partition(" POST ")[2].removesuffix(".")
+            assert (refused.status_code, route) == (409, f"/cubes/{table}/tables/{table}/{action}?branch={branch}")
+            assert b.client.post(route, json=body).json()["rows"] == 1
+            assert b.client.post(route, content=b"{").json()["errors"][0]["field"] == "body"
         with pytest.raises(ReadOnlyTableError, match="only this node"):
             b[Database].submit_commit([Insert(table, row)], branch=branch)
         write(b.client, row, table, params={"branch": branch})
