@@ -161,6 +161,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pyarrow": (
         "notebook",
         "backup.storage",
+        "database.commits.small_inserts",
         "database.files.remote",
         "database.lakes",
         "distribution.written.payloads",

@@ -10,10 +10,10 @@ from tests.architecture.source_tree import ROOT
 
 pytestmark = pytest.mark.over_budget
 
-KNOWN = {"_find_whole", "cube_lineage", "delete_rows"}
+KNOWN = {"_find_whole", "_naming_cube_route", "cube_lineage", "delete_rows"}
 """The functions that take the manager from the context.
 
-Callers of the first one ask it for the cubes of each user. The others read only the names of tables and columns.
+Callers of the first one ask it for the cubes of each user. The others read only names of cubes, tables and columns.
 """
 
 
