@@ -21,7 +21,6 @@ from app_framework.database.expressions.parser import UnresolvedNameError
 from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, drillable, revealing, without_columns
-from app_framework.olap.access.rule_sql import write_rule
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, FormulaMeasure, NameReader, unknown_level
 from app_framework.olap.model.dimension import (
     AnyOf,
@@ -39,6 +38,7 @@ from app_framework.olap.model.dimension import (
 from app_framework.olap.model.hidden_columns import ColumnKey, list_unused_columns
 from app_framework.olap.model.tree import name_parts
 from app_framework.olap.planner.cells import BaseRows
+from app_framework.olap.planner.rule_sql import write_rule
 from app_framework.olap.protected_tables import Origins, unruled_cubes
 from app_framework.olap.query import FilterShapeError, In, MemberError, parse_member, read_filter
 from app_framework.security.closed_tables import NO_TABLES, ClosedTables

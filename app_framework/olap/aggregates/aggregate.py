@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.access.rule_sql import write_rule
 from app_framework.olap.aggregates.array_sums import ArraySum, join_entries
 from app_framework.olap.model.aggregation import ROWS, Argument, FloatSumPart, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
@@ -28,6 +27,7 @@ from app_framework.olap.planner.cells import (
 from app_framework.olap.planner.cuboids import Cuboid, Key
 from app_framework.olap.planner.merged_rows import MergedRows
 from app_framework.olap.planner.plan import QueryPlan
+from app_framework.olap.planner.rule_sql import write_rule
 
 LEVELS_SHOWN = 8
 VALUE_BYTES = 20

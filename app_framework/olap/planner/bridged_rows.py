@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from app_framework.database.model.quoting import names, quote
-from app_framework.olap.access.rule_sql import write_rule
 from app_framework.olap.model.dimension import (
     Condition,
     Join,
@@ -25,6 +24,7 @@ from app_framework.olap.model.dimension import (
 )
 from app_framework.olap.planner.cells import BaseRows, ConditionWriter, RowSource, is_first_mark
 from app_framework.olap.planner.measure_levels import MeasuredRows
+from app_framework.olap.planner.rule_sql import write_rule
 from app_framework.olap.query import In, NotIn
 
 _PASSES = quote("#passes")
