@@ -17,8 +17,16 @@ from app_framework._internal.concurrency.background import BackgroundTasks, loop
 from app_framework.database.commits.merging import FEW_CHANGES
 from app_framework.database.commits.request import CheckedRows, check_few_rows
 from app_framework.database.commits.request_keys import KeyReusedError, RequestKey
-from app_framework.database.errors import InvalidRowsError, MemoryLimitError, ResultTooLargeError, TooManyCommitsError
+from app_framework.database.errors import (
+    InvalidRowsError,
+    MemoryLimitError,
+    NoSuchBranchError,
+    ResultTooLargeError,
+    TooManyCommitsError,
+)
+from app_framework.database.files.formats import FORMATS
 from app_framework.database.model.changes import Delete, Insert
+from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.writing.table_service import is_plain_json, read_change
 from app_framework.distribution.written import row_log
@@ -30,6 +38,7 @@ from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.distribution.written.resolver import PackedRows, ReadChange, Resolution, Resolver, merge_inserts
 from app_framework.distribution.written.row_log import Addition, Outcome, name_outcome
 from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.execution.row_formats import RowFormatError
 from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
 if TYPE_CHECKING:
@@ -47,6 +56,8 @@ LARGE_BYTES = 1 << 20
 """Larger bodies are read one at a time, so that they leave threads for queries."""
 FORMER_CHECK_S = 60.0
 """The interval at which a sealed log is checked for the end of its last request."""
+LOOKUP_S = 1.0
+"""The longest time for which the refusal of invalid rows waits for the log."""
 _SAME_RECEIPT = Outcome("the receipt", ())
 
 
@@ -107,7 +118,13 @@ class Appender:
         is_long = any(len(write.body) > LONG_BYTES for write in request.writes)
         with self.requests.waiting(tag_request(request.id)):
             key = await run_off_loop(request.identify, if_long=is_long)
-            changes = await self._read_writes(request)
+            try:
+                changes = await self._read_writes(request)
+            except (InvalidRowsError, RowFormatError) as error:
+                # One node opens a binary body at once, but reads a text only in the commit.
+                if isinstance(error, InvalidRowsError) or FORMATS[error.format].is_text:
+                    await self._check_key_and_branch(request, key)
+                raise
             waiting = _Waiting(request, key, changes, asyncio.get_running_loop().create_future())
             self._waiting.append(waiting)
             self._arrived.set()
@@ -135,6 +152,18 @@ class Appender:
                 raise ServiceUnavailableError(f"it has no current copy of table {table!r}")
             if table.casefold() not in self._copy.tables:
                 raise ServiceUnavailableError(f"it has no copy of table {table!r}")
+
+    async def _check_key_and_branch(self, request: LogRequest, key: RequestKey) -> None:
+        """Raise the refusals that one node finds before it reads the rows, if the log can be read now."""
+        try:
+            async with asyncio.timeout(LOOKUP_S):
+                head, stored = await self._log.read_head(key.names)
+        except (ServiceUnavailableError, TimeoutError):
+            return
+        if (earlier := key.find(stored)) and earlier.digest != key.digest:
+            raise KeyReusedError
+        if request.branch not in (MASTER, *(head.branches if head else ())):
+            raise NoSuchBranchError(request.branch)
 
     async def _read_writes(self, request: LogRequest) -> list[ReadChange]:
         """Read and check each write by itself. Other requests do not wait for that, however large it is."""

@@ -22,7 +22,7 @@ from app_framework.database.commits.request import CheckedRows, check_few_rows
 from app_framework.database.commits.small_inserts import check_small_inserts
 from app_framework.database.database import core_of
 from app_framework.database.engine.query_pool import PendingResult
-from app_framework.database.errors import BranchConflictError, NoSuchBranchError, TooManyCommitsError
+from app_framework.database.errors import BranchConflictError, InvalidRowsError, NoSuchBranchError, TooManyCommitsError
 from app_framework.database.model.changes import Change, Commit, Delete
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
@@ -208,7 +208,13 @@ class DatabaseAccess(CommitLog):
                 )
 
         async def commit(turn: _Turn) -> Commit:
-            writes = await self._core.submit_job(partial(self._read_changes, changes, branch), timeout_s).wait()
+            try:
+                writes = await self._core.submit_job(partial(self._read_changes, changes, branch), timeout_s).wait()
+            except InvalidRowsError:
+                head = self.log.joined.follower.head
+                if head is not None and branch not in (MASTER, *head.branches):  # one node finds this first
+                    raise self._explain_unknown(branch) from None
+                raise
             request = LogRequest("commit", create_id(), branch, writes, receipt=receipt, new_version=new_version)
             reply = await self._send_in_turn(request, turn, timeout_s)
             return Commit(self._choose_version(reply), reply.rows, repeated=reply.is_repeated)
@@ -351,8 +357,10 @@ class DatabaseAccess(CommitLog):
         try:
             return await self.log.joined.sender.send(request, timeout_s)
         except NoSuchBranchError:
-            near = near_matches(request.branch, [MASTER, *self._database.branches.keys() - {request.branch}])
-            raise NoSuchBranchError(request.branch, near) from None
+            raise self._explain_unknown(request.branch) from None
+
+    def _explain_unknown(self, branch: str) -> NoSuchBranchError:
+        return NoSuchBranchError(branch, near_matches(branch, [MASTER, *self._database.branches.keys() - {branch}]))
 
     async def _await_own_copy(self, request: LogRequest, reply: LogReply) -> LogReply:
         if self.log.node not in reply.versions and self.log.copy.tables and self.is_current:

@@ -172,6 +172,10 @@ def test_the_appender_refuses_what_it_cannot_judge_or_store(monkeypatch):
                 await append(build_insert(2, request="k"))
             async with refused(store, NoSuchBranchError):
                 await append(build_insert(2, "draft"))
+            async with refused(store, KeyReusedError):  # as on one node, these come before invalid rows
+                await append(build_insert("x", request="k"))
+            async with refused(store, NoSuchBranchError):
+                await append(build_insert("x", "draft"))
             async with refused(store, ServiceUnavailableError, "table 'notes'"):
                 await append(build_insert(2, table="notes"))
             resolver = node.appender._resolver
