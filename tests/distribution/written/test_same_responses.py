@@ -8,7 +8,9 @@ import duckdb
 import pytest
 
 from app_framework.database import Database
+from app_framework.database.commits import request_keys
 from app_framework.database.database import core_of
+from app_framework.distribution.written import row_log
 from app_framework.testing import DistributionTestHelper
 from tests.distribution.written.absurd_requests import RequestDrawer, configure_tables, post, post_arrow
 from tests.distribution.written.committing import app, router
@@ -25,6 +27,9 @@ RESPONSE_S = 8
 def _short_logs(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     shorten_logs(monkeypatch, entries=25)
+    # A long history takes many minutes of virtual time, in which the keys of the plain node do not expire.
+    for module in (request_keys, row_log):
+        monkeypatch.setattr(module, "RETAINED_S", 3_600)
 
 
 def describe(response):
