@@ -2,6 +2,8 @@
 
 The effect of a member is how much smaller the change would be if the member still had its rows of the first period. For
 a sum, that is the change of the member itself. For a mean or a distinct count, the cube is queried over these rows.
+Rows of two periods cannot be mixed for a measure along time, such as a closing stock. It is explained like a sum, but
+only by levels whose members add up to it.
 """
 
 from __future__ import annotations
@@ -19,6 +21,9 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.aggregation import ADDITIVE
+from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
+from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, built_on
+from app_framework.olap.planner.foreign_levels import ForeignLevels
 from app_framework.olap.query import DEFINED_MAX, is_period
 from app_framework.olap.relative_dates import dates_of, pin_periods
 
@@ -65,7 +70,7 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
     """Return the values of a measure in two periods, and the members that changed it by level, largest effect first.
 
     Raises:
-        QueryError: the query has errors, or the measure is not a number.
+        QueryError: the query has errors, or the change of this measure cannot be broken down.
     """
     described: Mapping[str, Any] = manager.describe(cube)
     for period in (change_query.before, change_query.after):
@@ -78,13 +83,17 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
     if not measure["type"].startswith(NUMERIC) or measure["type"].endswith("[]"):
         text = f"measure {change_query.measure!r} is {measure['type']}; only a number has a change to explain."
         raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
-    explainer = _Explainer(manager, cube, change_query, measure["kind"])
+    model = await _read_model(manager, cube, change_query)
+    explainer = _Explainer(manager, cube, change_query, measure["kind"], model)
     asked = [(level, False) for level in change_query.levels] or _find_other_levels(described, change_query)
     with localcontext(prec=80):  # decimals have up to 38 digits, and Python would round their differences to 28
         before, after = await explainer.totals()
         change = _difference(before, after)
         levels = [await explainer.explain(*arguments) for arguments in asked]
     found = [level for level in levels if level is not None]
+    if explainer.unfit and change_query.levels:
+        text = f"the members of level {explainer.unfit[0]!r} do not make up measure {change_query.measure!r}"
+        raise QueryError.of([QueryProblem(INVALID_QUERY, "levels", f"{text}, so they cannot explain its change.")])
     found.sort(key=lambda level: -max((abs(member["effect"]) for member in level["members"]), default=0))
     return {
         "cube": cube,
@@ -103,9 +112,32 @@ def _refuse_bridged_levels(described: Mapping[str, Any], change_query: ChangeQue
     """Refuse levels whose members share facts, so that their effects would not add up to the change."""
     hierarchies = (hierarchy for dimension in described["dimensions"] for hierarchy in dimension["hierarchies"])
     for level in (level for hierarchy in hierarchies for level in hierarchy["levels"] if level.get("many")):
-        if {*_list_level_names(level["full_name"]), *level.get("aliases", ())} & {*change_query.levels}:
-            text = f"a fact may have several members of level {level['name']!r}, so their effects do not add up."
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "levels", text)])
+        names = {*_list_level_names(level["full_name"]), *level.get("aliases", ())}
+        for place, named in (
+            ("levels", change_query.levels),
+            ("from", change_query.before),
+            ("to", change_query.after),
+        ):
+            if not names.isdisjoint(named):
+                text = f"a fact may have several members of level {level['name']!r}, so their effects do not add up."
+                raise QueryError.of([QueryProblem(INVALID_QUERY, place, text)])
+
+
+async def _read_model(manager: Manager, cube: str, change_query: ChangeQuery) -> CubeModel | None:
+    """Return the model with the measures that the query defines, None for a cube of user code."""
+    dates = dates_of(manager.cube(cube))
+    if dates is None:
+        return None
+    query = await dates.pin(manager.read(cube, change_query.query_of(change_query.after)))
+    return await run_off_loop(lambda: dates._model_for(dates.expand(query).query), if_long=is_long(query))
+
+
+def _reads_other_times(model: CubeModel, name: str) -> bool:
+    """Return whether a measure moves along a level or ignores filters, so that it may read rows outside a period."""
+    steps = (one.calculation for one in built_on([name], model.measures) if isinstance(one, CalculatedMeasure))
+    return any(
+        isinstance(step, Closing | Cumulative | DateShift | Shift) or getattr(step, "ignored", None) for step in steps
+    )
 
 
 async def _describe_measure(
@@ -136,11 +168,18 @@ async def _pin_periods(manager: Manager, cube: str, change_query: ChangeQuery) -
 class _Explainer:
     """Asks the cube for the values behind one explanation, all of the same version of the data."""
 
-    def __init__(self, manager: Manager, cube: str, change_query: ChangeQuery, kind: str) -> None:
+    def __init__(
+        self, manager: Manager, cube: str, change_query: ChangeQuery, kind: str, model: CubeModel | None
+    ) -> None:
         self._manager = manager
         self._cube = cube
         self._change_query = change_query
-        self._is_additive = kind in ADDITIVE
+        self._model = model
+        self._measure = model._resolve_measure(change_query.measure) if model else change_query.measure
+        self._reads_other_times = model is not None and _reads_other_times(model, self._measure)
+        self._is_additive = kind in ADDITIVE or self._reads_other_times
+        # With several fact tables, `replication` may repeat a sum for each member.
+        self._checks_sums = self._reads_other_times or (model is not None and len(model._foreign_levels) > 1)
         self._is_estimated = kind in ESTIMATED
         bounds = MEMBERS_MAX if self._is_additive or self._is_estimated else COMPUTED_MAX
         self._members_max = bounds[bool(change_query.levels)]
@@ -151,6 +190,7 @@ class _Explainer:
         self._totals: tuple[Any, Any] = (None, None)
         self._explained: list[tuple[str, Counter[str]]] = []
         self.left_out: list[str] = []
+        self.unfit: list[str] = []  # the levels whose members do not make up the measure
         self.missing: list[Mapping[str, object]] = []
         self.versions: Mapping[str, int] = {}
 
@@ -159,7 +199,23 @@ class _Explainer:
         cells = await self._ask_both([])
         self.versions = cells.versions
         self._totals = cells.rows[0][0], cells.rows[0][1]
+        if self._reads_other_times:
+            await self._refuse_other_totals()
         return self._totals
+
+    async def _refuse_other_totals(self) -> None:
+        """Refuse a measure whose value in a period is not the one that the rows of this period alone have."""
+        change_query = self._change_query
+        for period, total in zip((change_query.before, change_query.after), self._totals, strict=True):
+            query = change_query.query_of(period) | {"levels": []}
+            query |= {"version": self.versions} if self.versions else {}
+            cells = await self._manager.query(self._cube, self._manager.read(self._cube, query))
+            if not _is_sum(total, [row[0] for row in cells.rows]):
+                text = (
+                    f"measure {change_query.measure!r} also depends on rows outside of the periods, as a running total"
+                    " does, so its change cannot be broken down. Explain the measure that it is computed from."
+                )
+                raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
 
     async def explain(self, level: str, may_name_periods: bool) -> dict[str, Any] | None:
         """Return the members of a level with the largest effects; None if it has too many, or only one.
@@ -167,12 +223,18 @@ class _Explainer:
         A level of time may just have other names for the periods, as the number of a month. That explains nothing. Nor
         does a level that has other names for the members of an earlier one, as the codes of airports.
         """
+        if self._is_foreign(level):
+            self.unfit.append(level)
+            return None
         cells = await self._ask_both([level])
         if len(cells) > self._members_max:
             self.left_out.append(level)
         if not 1 < len(cells) <= self._members_max:
             return None
         if may_name_periods and not any(row[3] and row[4] for row in cells.rows):
+            return None
+        if self._is_additive and self._checks_sums and not self._adds_up(cells):
+            self.unfit.append(level)
             return None
         if not self._change_query.levels and await self._renames(level, cells):
             return None
@@ -200,6 +262,17 @@ class _Explainer:
         else:
             rest = _difference(self._totals[0], *await self._without_change(level, members))
         return {"level": level, "members": listed, "rest": {"members": len(rows) - len(members), "change": rest}}
+
+    def _is_foreign(self, level: str) -> bool:
+        """Return whether a fact table behind the measure lacks a level."""
+        if self._model is None:
+            return False
+        foreign = ForeignLevels(self._model._foreign_levels, self._model.measures)
+        return bool(foreign.find(self._measure, self._model.find_levels(level), ()))
+
+    def _adds_up(self, cells: CellSet) -> bool:
+        """Return whether the values of the members add up to the totals of both periods."""
+        return all(_is_sum(total, [row[at] for row in cells.rows]) for at, total in enumerate(self._totals, start=1))
 
     def _estimate(self, rows: Sequence[Sequence[Any]]) -> Callable[[Sequence[Any]], float]:
         """Return the function that estimates the effect of a member, to choose those that are computed.
@@ -306,6 +379,16 @@ def _list_level_names(full_name: str) -> set[str]:
     """
     steps = full_name.split(".")
     return {".".join(steps[at:]) for at in range(len(steps))}
+
+
+def _is_sum(total: Any, values: Sequence[Any]) -> bool:
+    """Return whether values add up to a total, but for the rounding of doubles. No value counts as zero.
+
+    >>> _is_sum(0, [1e12, 0.1, -1e12, -0.1, None]), _is_sum(1e-12, [1e-12, 1e-12])
+    (True, False)
+    """
+    numbers = [float(value or 0) for value in values]
+    return abs(sum(numbers) - float(total or 0)) <= 1e-9 * sum(map(abs, numbers))
 
 
 def _difference(before: Any, after: Any) -> Any:

@@ -45,6 +45,8 @@ schemas:
           long: {sum: "amount * 1.0000000000000000000000000000001"}
           items: {count_distinct: item}
           first: {min: item}
+          stock: {closing: amount, level: month}
+          running: {cumulative: amount, level: month}
 """
 
 
@@ -67,6 +69,29 @@ def explain(client: Client, measure: str, **more: object) -> dict[str, Any]:
     assert answer.status_code == 200, answer.text
     document: dict[str, Any] = answer.json()
     return document
+
+
+def test_a_closing_value_is_explained_by_the_changes_of_its_members(client: Client) -> None:
+    stock, amount = (explain(client, measure, levels=["city"], limit=2) for measure in ("stock", "amount"))
+    assert stock["levels"] == amount["levels"]
+
+
+@pytest.mark.parametrize(
+    ("measure", "define", "reason"),
+    [
+        ("running", {}, "rows outside of the periods"),
+        ("own", {"own": {"formula": "running / 2"}}, "rows outside of the periods"),
+        ("own", {"own": {"total": "amount", "hierarchy": "Month", "ignore": ["Month"]}}, "rows outside of the periods"),
+        ("own", {"own": {"closing": "items", "level": "month"}}, "level 'city' do not make up"),
+    ],
+)
+def test_a_measure_is_refused_if_the_rows_of_the_periods_do_not_explain_it(
+    client: Client, measure: str, define: dict[str, Any], reason: str
+) -> None:
+    question = {"measure": measure, "from": {"month": 1}, "to": {"month": 2}, "levels": ["city"], "define": define}
+    answer = client.post("/cubes/sales/explain-change", json=question)
+    assert answer.status_code == 400
+    assert reason in answer.json()["detail"]
 
 
 def test_changes_of_decimals_have_all_their_digits(client: Client) -> None:
