@@ -73,6 +73,7 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         own |= {"measured": True} if level.measured else {}
         own |= {"many": True} if level.has_many else {}
         own |= {"joined": True} if keeps_keys and level.joins and not (level.measured or level.has_many) else {}
+        own |= {"several_tables": True} if len(model._foreign_levels) > 1 and not level.measured else {}
         own |= {"part": part} if (part := _find_part(dates, level)) else {}
         own |= {"unit": found.unit} if found else {}
         if found and not model._is_spare(level):

@@ -29,13 +29,14 @@ export class MemberSearch {
   // Returns the first members, or those whose text passes a condition of SQL.
   async #ask(condition = null, limit = MEMBERS_MAX + 1) {
     const { cube, field } = this;
-    // A constant needs no rows, so the node can read the members from their own table.
-    const constant = field.joined ? { "is listed": { formula: "1" } } : null;
+    // A constant needs no rows, so the node can read the members from their own table. With several fact tables,
+    // it has the members of all of them, while a measure has only those of its own.
+    const constant = field.joined || field.several_tables ? { "is listed": { formula: "1" } } : null;
     const measure = constant ? { name: "is listed" } : (cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0]);
     const text = `lower(CAST(${field.definition?.expression ?? quoted(field.name)} AS VARCHAR))`;
     const layout = condition ? { ...this.layout, where: { ...this.layout.where, "is searched": true } } : this.layout;
     const scope = scopeOf(layout, cube, { define: { ...constant, ...(condition && { "is searched": { expression: condition(text) } }) } });
-    const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: layout.rows, ...scope, limit })).json();
+    const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: layout.rows, ...scope, ...(limit ? { limit } : {}) })).json();
     return [...new Set(rows.map(([member]) => member))];
   }
 
@@ -48,13 +49,20 @@ export class MemberSearch {
     return (await this.first).length > MEMBERS_MAX && !this.field.measured;
   }
 
+  // Nor can it compute with those of a bridge table, so all of them are read once, and searched here.
+  async #listCandidates() {
+    if (!this.field.many || !(await this.#hasOthers())) return this.first;
+    this.all ??= this.#ask(null, null);
+    return this.all;
+  }
+
   // Returns {members, isCut}: the members that contain a text, and whether there are more.
   async find(text) {
     const words = text.trim().toLowerCase();
-    const first = await this.first;
-    const others = words && (await this.#hasOthers()) ? await this.#ask((member) => `contains(${member}, ${literal(words)})`) : null;
+    const first = await (words ? this.#listCandidates() : this.first);
+    const others = words && !this.field.many && (await this.#hasOthers()) ? await this.#ask((member) => `contains(${member}, ${literal(words)})`) : null;
     const members = [...new Set([...first.filter((member) => this.#textsOf(member).some((each) => each.includes(words))), ...(others ?? [])])];
-    return { members: members.slice(0, MEMBERS_MAX), isCut: (others ?? first).length > MEMBERS_MAX };
+    return { members: members.slice(0, MEMBERS_MAX), isCut: (others ?? (this.field.many ? members : first)).length > MEMBERS_MAX };
   }
 
   // Returns {members, missing}: the members with some names, whatever their case, and the names that none has.
@@ -64,12 +72,12 @@ export class MemberSearch {
     const wanted = new Set(names.map(keyOf));
     const parts = [[]];
     let chars = 0;
-    for (const name of (await this.#hasOthers()) ? wanted : []) {
+    for (const name of !this.field.many && (await this.#hasOthers()) ? wanted : []) {
       chars += name.length + 8;
       (parts[Math.floor(chars / CHARS_AT_ONCE)] ??= []).push(name);
     }
     const others = await Promise.all(parts.filter(({ length }) => length).map((part) => this.#ask((member) => `${member} IN (${part.map(literal).join(", ")})`, 2 * PASTED_MAX)));
-    const members = [...new Set([...(await this.first), ...others.flat()])].filter((member) => this.#textsOf(member).some((text) => wanted.has(text)));
+    const members = [...new Set([...(await this.#listCandidates()), ...others.flat()])].filter((member) => this.#textsOf(member).some((text) => wanted.has(text)));
     const found = new Set(members.flatMap((member) => this.#textsOf(member)));
     return { members, missing: names.filter((name) => !found.has(keyOf(name))) };
   }
