@@ -329,7 +329,8 @@ class Answer(Rows):
         """
         columns = [*((column.name, column.type) for column in self.columns), (GROUPING, "int64")]
         rows = [(*row, bits) for row, bits in zip(self.rows, self.grouping, strict=True)]
-        return to_arrow(columns, rows, {**self._metadata(), "partial": json.dumps(self.partial)})
+        hints = {"hints": json.dumps(self.hints)} if self.hints else {}
+        return to_arrow(columns, rows, {**self._metadata(), "partial": json.dumps(self.partial), **hints})
 
     def to_pandas(self, *, index: bool = False, exact: bool = False) -> pandas.DataFrame:
         """Return the answer as a pandas data frame. With totals, its last column is ``grouping``.

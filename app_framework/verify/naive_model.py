@@ -218,7 +218,7 @@ class NaiveModel:
 
     def _read_bridged_level(self, level: LevelDefinition, hierarchy: str, *, unique: bool) -> NaiveLevel:
         full = f"{hierarchy}.{level.name}"
-        reason = "a fact may have several of its members"
+        reason = "a fact may have several members of a level with `through`"
         return NaiveLevel(level.name if unique else full, full, hierarchy, "", reason=reason)
 
     def _level(self, level: LevelDefinition, hierarchy: str, *, unique: bool) -> NaiveLevel:

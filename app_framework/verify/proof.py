@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from io import BytesIO
@@ -118,18 +118,16 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
     if not is_cacheable(result):
         raise NoProofError("A partial answer cannot be proved: its `missing` says which data it lacks.")
     query = replace(query, define={name: part.declaration for name, part in split_formulas(query.definitions).items()})
-    raw = RawRows.of(cube)
     try:
-        for name, body in query.definitions.items():
-            if "expression" in body:
-                raw.model.define_level(name, str(body["expression"]))
-        levels = [raw.model.level(name) for name in query.levels]
-        cell, value = _find_cell(result, levels, coordinates)
-        return _build_proof(cube, raw, query, cell, value, result)
+        with closing(RawRows.of(cube)) as raw:
+            for name, body in query.definitions.items():
+                if "expression" in body:
+                    raw.model.define_level(name, str(body["expression"]))
+            levels = [raw.model.level(name) for name in query.levels]
+            cell, value = _find_cell(result, levels, coordinates)
+            return _build_proof(cube, raw, query, cell, value, result)
     except NotVerifiedError as reason:
         raise NoProofError(f"{query.measures[0]!r} cannot be proved: {reason}.") from None
-    finally:
-        raw.close()
 
 
 def _build_proof(

@@ -139,6 +139,9 @@ class RowGatherer:
                 mine = ", ".join(column.name for column in columns)
                 other = f"rows have other columns on node {node!r} ({theirs}) than on {came[0][0]!r} ({mine})"
                 text = f"{other}. List columns in `columns` that all nodes have."
+                if node == came[0][0]:
+                    other = f"the rows of this cell come from fact tables with different columns ({mine}; {theirs})"
+                    text = f"{other}. Ask the cube of one fact table, or list columns in `columns` that all have."
                 raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", text)])
             columns = wider
         parts = [row_set.cast(columns) for _, _, row_set in came]

@@ -120,6 +120,22 @@ def test_a_count_is_null_beside_a_level_of_another_part(node):
     assert [row[:2] for row in answer.rows] == [("edit", None), ("view", None), (None, 25)]
     assert "has no level 'kind'" in answer.hints[0]
     assert answer.hints[0] in repr(answer)
+    assert json.loads(answer.to_arrow().schema.metadata[b"hints"]) == list(answer.hints)
+
+
+def test_a_change_is_explained_only_by_levels_that_all_its_parts_have(ask):
+    question = {"measure": "per_user", "from": {"month": 1}, "to": {"month": 2}}
+    levels = {level["level"] for level in ask("staff", "/cubes/saas/explain-change", question).json()["levels"]}
+    assert "country" in levels
+    assert levels.isdisjoint({"plan", "kind", "tag"})
+    for more in ({"levels": ["plan"]}, {"levels": ["tag"]}, {"from": {"tag": "sso"}}):
+        assert len(ask("staff", "/cubes/saas/explain-change", question | more).json()["errors"]) == 1
+
+
+@pytest.mark.parametrize("user", TOKENS)
+def test_the_rows_of_the_whole_are_refused_with_the_way_to_them(ask, user):
+    assert "one fact table" in ask(user, "/cubes/saas/drillthrough", {}).json()["detail"]
+    assert "only a part" in ask(user, "/cubes/saas/prove", {"measures": ["billed"]}).json()["detail"]
 
 
 def test_a_segment_has_the_accounts_without_rows(ask):
