@@ -27,7 +27,7 @@ from app_framework.sql.waiting import spare_thread
 _logger = getLogger(__name__)
 
 CHECKS_PER_TIMEOUT = 20
-"""How often a waiting borrower looks at its deadline, and at the rules of the admission that depend on time."""
+"""The interval at which a waiting borrower checks its deadline, and the rules of admission that depend on time."""
 CHECK_S_MIN = 0.01
 CHECK_S_MAX = 1.0
 _TICKET = "app_framework.ticket"

@@ -146,7 +146,7 @@ class PartOf:
 
 @dataclass(frozen=True, slots=True)
 class WholeDefinition:
-    """What a cube with `parts` has beside them. Measures and dimensions are written as in YAML."""
+    """The definition of a cube with `parts`, without those. Measures and dimensions are written as in YAML."""
 
     name: str
     parts: tuple[str, ...]

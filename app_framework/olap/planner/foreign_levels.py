@@ -16,7 +16,7 @@ from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, Level,
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """What a cell shows and filters."""
+    """The levels that a cell shows and filters."""
 
     levels: tuple[Level, ...]
     conditions: tuple[Condition, ...]

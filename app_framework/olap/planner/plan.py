@@ -166,9 +166,9 @@ class QueryPlan:
     rewritten: tuple[AppliedRewrite, ...] = ()
     scans: Mapping[Cuboid, RowSource] | None = None
     array_bits: int = 0
-    hints: tuple[str, ...] = ()
     _roles: CalendarRoles | None = None  # those that it assumes, if they depend on rows
     _totals_plan: QueryPlan | None = None  # the plan of the totals, if rewrites have added filters for the details
+    hints: tuple[str, ...] = ()
 
     @property
     def common_conditions(self) -> tuple[Condition, ...]:
