@@ -35,6 +35,7 @@ def run_steps(js: Evaluate, level: str, measure: str) -> str:
     model = {
         "dimensions": [{"caption": "Team", "hierarchies": [{"id": "Team", "levels": levels}]}],
         "measures": [{"name": measure, "caption": "Points", "type": "int64", "additive": True}],
+        "aggregations": {"in_row_formulas": {}, "changed_by_repetition": []},
     }
     values = [measure, f"{measure}~total", f"{measure}~previous:{level}"]
     parts: dict[str, Any] = {"rows": [level], "values": values, "sort": {"by": measure, "descending": True}, "top": 3}

@@ -20,6 +20,7 @@ MODULES = [f"pivot/model/{name}" for name in ("derived", "fields", "filter", "fo
 MODULES += [*(f"pivot/query/{name}" for name in ("flat_query", "grid", "queries", "scope")), "charts/time_axis"]
 LEVELS = {"city": "string", "item": "string", "id": "int64", "day": "date", "version": "string"}
 CUBE = {
+    "aggregations": describe_aggregations(AGGREGATIONS, {"measures": []}),
     "dimensions": [
         {
             "caption": name,
@@ -115,13 +116,10 @@ def test_only_linear_formulas_of_sums_add_up(js: Evaluate, formula: str, adds_up
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_older_node", [False, True])
-def test_the_page_reads_formulas_with_the_aggregations_of_the_node(is_older_node: bool) -> None:
-    """An older node lists none, and has only the built-in ones."""
+def test_the_page_reads_formulas_with_the_aggregations_of_the_node() -> None:
     norm = replace(AGGREGATIONS["avg"], name="norm")
     cube = {**CUBE, "open_columns": [{"path": ["shops", "area"], "family": "integer"}]}
-    if not is_older_node:
-        cube["aggregations"] = describe_aggregations(AGGREGATIONS.plus(norm), {"measures": []})
+    cube["aggregations"] = describe_aggregations(AGGREGATIONS.plus(norm), {"measures": []})
     changed = ["sum(area)", "MEAN (area)", "median(area)", "count(area)", "norm(area)"]
     unchanged = ["max(area)", "count( DISTINCT area)", "count_distinct(area)"]
     code = """formulas.map((formula) => {
@@ -130,8 +128,7 @@ def test_the_page_reads_formulas_with_the_aggregations_of_the_node(is_older_node
     })"""
     with run_scripts("pivot/model/fields", "pivot/model/formula", "pivot/own/summaries") as js:
         found = js(code, model=cube, formulas=[*changed, *unchanged, "abs(area)", "constructor(area)"])
-    knows_norm = not is_older_node
-    assert found == [[True, True]] * 4 + [[knows_norm, knows_norm]] + [[True, False]] * 3 + [[False, False]] * 2
+    assert found == [[True, True]] * 5 + [[True, False]] * 3 + [[False, False]] * 2
 
 
 def test_a_query_defines_only_the_formulas_that_it_needs(js: Evaluate) -> None:

@@ -6,19 +6,6 @@
  * @property {string[]} changed_by_repetition the aggregations whose result may change if a row is repeated
  */
 
-/**
- * During an upgrade, a description may come from a node of 0.7, which has these and lists none. Add nothing here.
- * @type {Aggregations}
- */
-const OF_OLDER_NODES = {
-  in_row_formulas: {
-    ...Object.fromEntries(["sum", "avg", "min", "max", "median", "stddev", "variance", "count", "count_distinct"].map((name) => [name, name])),
-    average: "avg",
-    mean: "avg",
-  },
-  changed_by_repetition: ["sum", "avg", "median", "stddev", "variance", "count"],
-};
-
 /** @type {Map<string, string>} */
 const rowFunctions = new Map();
 /** @type {Set<string>} */
@@ -26,9 +13,9 @@ const changedByRepetition = new Set();
 
 /**
  * Adds the aggregations of a cube to those that the page knows.
- * @param {Aggregations} [aggregations]
+ * @param {Aggregations} aggregations
  */
-export const addAggregations = (aggregations = OF_OLDER_NODES) => {
+export const addAggregations = (aggregations) => {
   for (const [name, aggregation] of Object.entries(aggregations.in_row_formulas)) rowFunctions.set(name, aggregation);
   for (const aggregation of aggregations.changed_by_repetition) changedByRepetition.add(aggregation);
 };
