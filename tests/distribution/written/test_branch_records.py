@@ -55,6 +55,6 @@ def test_only_a_write_that_is_sent_to_all_nodes_changes_the_branch_of_a_whole_co
     with Database.open(tables=[rates], inline=True) as database:
         database.create_branch("offer").result()
         core_of(database).sources.compare_copies(SimpleNamespace(is_shared=lambda _: True))
-        with pytest.raises(ReadOnlyTableError, match="would reach only this node. Write through a cube"):
+        with pytest.raises(ReadOnlyTableError, match="Write through a cube that reads the table"):
             database.commit(changes, branch="offer")
         assert core_of(database).submit_write(changes, branch="offer", is_sent_to_all=True).result().rows == (1,)
