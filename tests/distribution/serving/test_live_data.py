@@ -14,10 +14,16 @@ from tests.olap.aggregates.live_model import MODEL
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_published", [True, False])
 def test_small_commits_read_no_table_again(
-    distribution: DistributionTestHelper, monkeypatch: pytest.MonkeyPatch
+    distribution: DistributionTestHelper, monkeypatch: pytest.MonkeyPatch, is_published: bool
 ) -> None:
-    settings = {**MODEL, "distribution": {"query-cubes": {"world": {"cubes": ["sales"]}}}}
+    published = {
+        "data-cubes": {"sales": {"application": "app"}},
+        "query-cubes": {"world": {"applications": {"app": {}}}},
+    }
+    own = {"query-cubes": {"world": {"cubes": ["sales"]}}}
+    settings = {**MODEL, "distribution": published if is_published else own}
     (node,) = distribution.cluster(Application("shop"), nodes={"a": settings})
 
     def write(table: str, **row: object) -> Any:
@@ -35,6 +41,8 @@ def test_small_commits_read_no_table_again(
     assert (read()["rows"], read()["versions"]) == ([[1]], {"a": version})
     write("shops", id=1, city="Oslo")
     write("sales", id=1, item="cup", shop=1)
+    if not is_published:  # the cubes of the own node list their members on request
+        monkeypatch.undo()
     for level, member in (("item", "cup"), ("city", "Oslo")):
         assert node.client.get("/cubes/world/members", params={"level": level}).json()["members"] == [member]
 
