@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,6 +19,7 @@ from app_framework.inference.opened.opened_files import OpenedFiles
 from app_framework.inference.opened.saved_files import SECTION
 
 SCHEMA = "Data"
+Sections = Mapping[str, Mapping[str, object]]
 
 
 class ApplicationExistsError(UserError):
@@ -69,12 +70,12 @@ def save_application(
     folder: Path,
     *,
     overwrite: bool = False,
-    views: Path | None = None,
+    settings: Sections | None = None,
     files: OpenedFiles | None = None,
 ) -> Path:
     """Write the application into a folder, which is created if it does not exist, and return the file.
 
-    It gets a copy of the file `views` with saved views, if there is one. With `files`, it reads the
+    It also gets the further `settings`. With `files`, it reads the
     folders and patterns in which they were found, and has warnings.
 
     Raises:
@@ -82,23 +83,18 @@ def save_application(
     """
     file = folder / FILE
     folder.mkdir(parents=True, exist_ok=True)
-    text = application_text(application, folder, files)
-    saved_views = views.read_bytes() if views is not None and views.exists() else None
-    if saved_views is not None:
-        if (folder / VIEWS_FILE).exists() and not overwrite:
-            raise ApplicationExistsError(file if file.exists() else folder / VIEWS_FILE)
-        text += configuration({"studio": {"views-file": VIEWS_FILE}}, {})
+    text = application_text(application, folder, files, settings)
     try:
         with file.open("w" if overwrite else "x", encoding="utf-8", newline="\n") as opened:
             opened.write(text)
     except FileExistsError:
         raise ApplicationExistsError(file) from None
-    if saved_views is not None:
-        (folder / VIEWS_FILE).write_bytes(saved_views)
     return file
 
 
-def application_text(application: InferredApplication, folder: Path, files: OpenedFiles | None = None) -> str:
+def application_text(
+    application: InferredApplication, folder: Path, files: OpenedFiles | None = None, settings: Sections | None = None
+) -> str:
     """Return the configuration, with the paths of the files relative to a folder."""
     cube = application.cube
     patterns = _list_patterns(application, files)
@@ -109,12 +105,14 @@ def application_text(application: InferredApplication, folder: Path, files: Open
             replace(table, columns={**table.columns, **texts}), folder, patterns.get(table.name, ())
         )
     references = {str(link.reference): link.reason for link in application.references}
-    document: dict[str, object] = {
+    document: dict[str, Mapping[str, object]] = {
         "app": {"name": cube.name},
         "database": {"tables": tables} | ({"references": list(references)} if references else {}),
         **({SECTION: _declare_opened(application, files, folder)} if files else {}),
         "schemas": {SCHEMA: {"base": cube.definition.base, "cubes": {cube.name: cube.document}}},
     }
+    for section, further in (settings or {}).items():
+        document[section] = {**document.get(section, {}), **further}
     place: KeyPath = ("schemas", SCHEMA, "cubes", cube.name)
     reasons = {(*place, *path): reason for path, reason in cube.reasons.items()}
     reasons |= {("database", "references", text): reason for text, reason in references.items()}

@@ -150,13 +150,20 @@ class OpenedCube(Cube):
             UserError: if one of the files exists, and `overwrite` is false.
         """
         model = self._node.model
+        remarks: list[str] = []
         try:
-            file = model.save(model.application, Path(folder).expanduser(), overwrite=overwrite, views=self._node.views)
+            file = model.save(
+                model.application,
+                Path(folder).expanduser(),
+                overwrite=overwrite,
+                views=self._node.views,
+                warn=remarks.append,
+            )
         except ApplicationExistsError as error:
             error.add_note("Choose another folder, or pass overwrite=True.")
             raise
-        if unsaved := model.describe_unsaved():
-            warnings.warn(unsaved, stacklevel=2)
+        for remark in remarks:
+            warnings.warn(remark, stacklevel=2)
         return file
 
     def close(self) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,7 +17,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.opened.opened_files import OpenedFiles
-from app_framework.inference.saved_application import FILE, VIEWS_FILE, ApplicationExistsError
+from app_framework.inference.saved_application import FILE, ApplicationExistsError
 from app_framework.notebook.inputs import declare_parquet
 from app_framework.studio.opened_model import OpenedModel
 
@@ -38,13 +38,21 @@ class ModelWithRows(OpenedModel):
         self._loaded = database.version
 
     @override
-    def save(self, application: InferredApplication, folder: Path, *, overwrite: bool, views: Path | None) -> Path:
+    def save(
+        self,
+        application: InferredApplication,
+        folder: Path,
+        *,
+        overwrite: bool,
+        views: Path | None,
+        warn: Callable[[str], None],
+    ) -> Path:
         files = {
             table.name: folder / DATA_FOLDER / f"{table.name}.parquet"
             for table in application.tables
             if table.name in self._frames or self._database.changes(table.name).last > self._loaded
         }
-        written = [folder / FILE, *files.values(), *([folder / VIEWS_FILE] if views and views.exists() else [])]
+        written = [folder / FILE, *files.values()]
         if not overwrite and (existing := next(filter(Path.exists, written), None)):
             raise ApplicationExistsError(existing)
         if files:
@@ -58,12 +66,9 @@ class ModelWithRows(OpenedModel):
             declare_parquet(table.name, files[table.name], table.key) if table.name in files else table
             for table in application.tables
         ]
-        return super().save(replace(application, tables=tables), folder, overwrite=overwrite, views=views)
-
-    @override
-    def describe_unsaved(self) -> str:
-        branches = ", ".join(self._database.branches)
-        return branches and f"Only master was saved. Create these branches again in the application: {branches}."
+        if branches := ", ".join(self._database.branches):
+            warn(f"Only master was saved. Create these branches again in the application: {branches}.")
+        return super().save(replace(application, tables=tables), folder, overwrite=overwrite, views=views, warn=warn)
 
     def _write(self, cursor: Cursor, tables: Sequence[str], folder: str) -> None:
         """Write one version of some tables to Parquet files that are named after them."""

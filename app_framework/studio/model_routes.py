@@ -133,10 +133,16 @@ def add_model_routes(
         from app_framework.inference.saved_application import folder_below
 
         folder = folder_below(context.environment.directory, wanted.folder)
+        remarks: list[str] = []
         file = await asyncio.to_thread(
             lambda: model.save(
-                model.extend(wanted.define, manager), folder, overwrite=wanted.overwrite, views=views_file
+                model.extend(wanted.define, manager),
+                folder,
+                overwrite=wanted.overwrite,
+                views=views_file,
+                warn=remarks.append,
             )
         )
-        warning = {"warning": text} if (text := model.describe_unsaved()) else {}
+        await model.store()  # the views of the application rely on today's names
+        warning = {"warning": " ".join(remarks)} if remarks else {}
         return json_page({"file": str(file), "folder": str(file.parent), **warning})

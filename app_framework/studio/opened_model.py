@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -28,6 +28,7 @@ from app_framework.inference.structure import change_references, declare_referen
 from app_framework.olap import Cube, CubeQuery, Manager, QueryError
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.studio.field_traits import find_traits
+from app_framework.studio.saved_views import ApplicationViews
 from app_framework.studio.saving import FIELDS_MAX, Correction, Corrections, OwnField
 
 if TYPE_CHECKING:
@@ -199,13 +200,26 @@ class OpenedModel:
         extended = add_own_fields(cube, own)[0]
         return replace(self.application, cube=replace(extended, measures=cube.measures | extended.measures))
 
-    def save(self, application: InferredApplication, folder: Path, *, overwrite: bool, views: Path | None) -> Path:
-        """Save this application, or one with further fields, as `save_application` does."""
-        return save_application(application, folder, overwrite=overwrite, views=views, files=self._files)
+    def save(
+        self,
+        application: InferredApplication,
+        folder: Path,
+        *,
+        overwrite: bool,
+        views: Path | None,
+        warn: Callable[[str], None],
+    ) -> Path:
+        """Save this application, or one with further fields, as `save_application` does.
 
-    def describe_unsaved(self) -> str:
-        """Return a warning about work that a saved application lacks, or an empty text."""
-        return ""
+        The views in the file `views` join those of the folder. `warn` receives a sentence about each piece of work that
+        the application lacks, or has under another name.
+        """
+        saved_views = ApplicationViews(folder, views)
+        file = save_application(
+            application, folder, overwrite=overwrite, settings=saved_views.settings, files=self._files
+        )
+        saved_views.add_opened(application.cube.name, warn)
+        return file
 
     def _find_cube(self, manager: Manager) -> Cube:
         running = manager.cube(self.application.cube.name)

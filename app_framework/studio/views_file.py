@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
 from fastapi import APIRouter
@@ -22,6 +22,7 @@ from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.pages import json_page
 
 VIEWS_MAX = 500
+NAME_CHARS_MAX = 200
 LAYOUT_CHARS_MAX = 200_000
 _DOCUMENTS = f"/databases/{VIEWS_DATABASE}/docs/views"
 """The address of views in a database. Its access rules also hold for the file."""
@@ -39,7 +40,7 @@ class ViewChange(RequestBody):
     """A view to save or to delete."""
 
     cube: str = Field(min_length=1, max_length=1_000)
-    name: str = Field(min_length=1, max_length=200)
+    name: str = Field(min_length=1, max_length=NAME_CHARS_MAX)
     layout: str | None = Field(max_length=LAYOUT_CHARS_MAX, description="The new layout; null deletes the view.")
     before: str | None = Field(None, description="The layout that it replaces; null if the view is new.")
     overwrite: bool = Field(default=False, description="Whether it replaces any view of this name.")
@@ -75,14 +76,20 @@ class ViewsFile:
                 if len(views) >= VIEWS_MAX:
                     raise HTTPException(413, f"A file has at most {VIEWS_MAX} views. Delete one first.")
                 views[change.cube, change.name] = SavedView(cube=change.cube, name=change.name, layout=change.layout)
-            text = json.dumps([views[key].model_dump() for key in sorted(views)], indent=2, ensure_ascii=False)
             try:
                 self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-                replace_file(self._path, f"{text}\n".encode())
+                replace_file(self._path, encode_views(views.values()))
             except OSError as error:
                 raise HTTPException(
                     500, f"{self._path} (studio.views-file) cannot be written: {error.strerror}"
                 ) from None
+
+
+def encode_views(views: Iterable[SavedView]) -> bytes:
+    """Return the content of a file with some views."""
+    ordered = sorted(views, key=lambda view: (view.cube, view.name))
+    text = json.dumps([view.model_dump() for view in ordered], indent=2, ensure_ascii=False)
+    return f"{text}\n".encode()
 
 
 def add_file_routes(router: APIRouter, path: Path | None, on_change: Callable[[], Awaitable[None]]) -> None:

@@ -40,7 +40,7 @@ EXAMPLE = "Examples: af open sales.csv    af open data/    af open orders.parque
     help='Join two tables, as in "orders.user_id -> customers.id". Can be repeated.',
 )
 @click.option("--save", metavar="DIR", type=_FOLDER, help="Save an application in DIR, to start with `af run`.")
-@click.option("--overwrite", is_flag=True, help="Replace the application in DIR.")
+@click.option("--overwrite", is_flag=True, help="Replace the application in DIR. Its views stay.")
 @click.option("--fresh", is_flag=True, help="Start afresh, without the corrections and views of the last time.")
 @click.option("--no-browser", is_flag=True, help="Do not open the browser.")
 @click.option(
@@ -147,8 +147,10 @@ def _announce_when_ready(
         if earlier := describe_earlier_work(state, model):
             lines += ["", earlier]
         if save is not None:
-            file = model.save(application, save, overwrite=overwrite, views=state.views)
-            lines += ["", f"Saved as {file}. Start it with: cd {join_command([str(save)])} && af run"]
+            remarks: list[str] = []
+            file = model.save(application, save, overwrite=overwrite, views=state.views, warn=remarks.append)
+            await model.store()  # the views of the application rely on today's names
+            lines += ["", f"Saved as {file}. Start it with: cd {join_command([str(save)])} && af run", *remarks]
         if changed := [file for file, size in _read_sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
         url = context.addresses.get("management", context.addresses["http"]) + overview_url(application.cube.name)

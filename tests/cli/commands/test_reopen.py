@@ -111,6 +111,19 @@ def test_corrections_and_new_files_meet_in_the_next_opening_and_in_the_saved_app
     assert "lacks columns of other files, so its rows have no value for note" in lacking
 
 
+def test_the_views_of_an_application_keep_their_cube_when_it_is_saved_with_more_files(
+    folder: Path, opened: Open
+) -> None:
+    write_month(folder / "data" / "2024-01.csv", 1)
+    opened("data", "--save", "shop")
+    with run_saved(folder / "shop") as client:
+        save_view(client)
+    write_month(folder / "data" / "2024-02.csv", 2)
+    opened("data", "--save", "shop", "--overwrite")
+    with run_saved(folder / "shop") as client:
+        assert [view["cube"] for view in client.get("/studio/views/file").json()] == [find_cube(client)]
+
+
 def test_files_of_unsupported_formats_are_named_until_their_rows_are_read(folder: Path, opened: Open) -> None:
     data = folder / "data [1]"
     write_month(data / "sales 2024-01.csv", 1)
