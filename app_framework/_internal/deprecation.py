@@ -39,17 +39,41 @@ def renamed_argument(former: str, *, to: str) -> Callable[[Callable[P, R]], Call
                 kwargs[to] = kwargs.pop(former)
             return function(*args, **kwargs)
 
-        # Tools that bind calls to the signature, such as `mock.create_autospec`, must accept the former name as well.
-        signature = inspect.signature(function)
-        parameters = [
-            parameter.replace(default=...) if parameter.name == to else parameter
-            for parameter in signature.parameters.values()
-        ]
-        parameters.append(inspect.Parameter("former_names", inspect.Parameter.VAR_KEYWORD, annotation=Any))
-        vars(forward)["__signature__"] = signature.replace(parameters=parameters)
+        vars(forward)["__signature__"] = _accept_former_names(function, to)
         return forward
 
     return mark
+
+
+def renamed_field(former: str, *, to: str) -> Callable[[type[R]], type[R]]:
+    """Let the constructor of a dataclass, and `dataclasses.replace`, take a field by its former name, too."""
+
+    def mark(cls: type[R]) -> type[R]:
+        initialize = cls.__init__
+
+        @functools.wraps(initialize)
+        def forward(self: R, *args: object, **kwargs: object) -> None:
+            if former in kwargs:
+                warn_deprecated(f"{cls.__name__}({former}=…)", f"{to}=…")
+                kwargs[to] = kwargs.pop(former)  # `replace` also passes the unchanged value, by its new name
+            initialize(self, *args, **kwargs)
+
+        vars(forward)["__signature__"] = _accept_former_names(initialize, to)
+        cls.__init__ = forward  # type: ignore[method-assign,assignment]
+        return cls
+
+    return mark
+
+
+def _accept_former_names(function: Callable[..., object], renamed: str) -> inspect.Signature:
+    """Return a signature that tools such as `mock.create_autospec` can also bind a former name to."""
+    signature = inspect.signature(function)
+    parameters = list(signature.parameters.values())
+    for position in range(list(signature.parameters).index(renamed), len(parameters)):
+        if parameters[position].default is inspect.Parameter.empty:
+            parameters[position] = parameters[position].replace(default=...)
+    parameters.append(inspect.Parameter("former_names", inspect.Parameter.VAR_KEYWORD, annotation=Any))
+    return signature.replace(parameters=parameters)
 
 
 def renamed_exports(get: Callable[[str], object], renamed: Mapping[str, str]) -> Callable[[str], object]:

@@ -36,8 +36,8 @@ class ClusterHealth(HealthIndicator):
             "store": view.place,
             "lag": view.lag,
         }
-        if view.trouble:
-            details["trouble"] = view.trouble
+        if view.storage_error:
+            details["trouble"] = view.storage_error
         if links := describe_links(view.broken_links):
             details["links"] = links
         if clocks := view._clocks.describe():
@@ -46,7 +46,9 @@ class ClusterHealth(HealthIndicator):
             details["serverErrors"] = errors
         reason = self._node.ready_reason()
         if reason is None:
-            warning = view.trouble if STOPPED_VOTER in view.trouble else self._node.conflicts() or links or clocks
+            warning = (
+                view.storage_error if STOPPED_VOTER in view.storage_error else self._node.conflicts() or links or clocks
+            )
             return Health.unknown(reason=warning, **details) if warning else Health.up(**details)
         if view.state == "PASSIVE" or view.has_quorum or view.is_electing:
             return Health.unknown(reason=reason, **details)

@@ -1,6 +1,6 @@
 """Cubes over several nodes: data cubes hold the rows, query cubes hold none and answer from the data cubes.
 
-model = FederatedModel.of("world", {"app": outline_of(cube.model, Concealment(measures=["cost"]))})
+model = FederatedModel.of("world", {"app": publish_model(cube.model, Concealment(measures=["cost"]))})
 plan_query(model.model, CubeQuery(measures=["revenue"], levels=["region"]))
 
 A query cube has a federated model: a model without rows, merged from the models that its data cubes publish. A query is
@@ -32,7 +32,10 @@ if TYPE_CHECKING:
     )
     from app_framework.distribution.limits import DistributionLimits as DistributionLimits
     from app_framework.distribution.model.federated_model import FederatedModel as FederatedModel
-    from app_framework.distribution.model.model_publisher import Concealment as Concealment, outline_of as outline_of
+    from app_framework.distribution.model.model_publisher import (
+        Concealment as Concealment,
+        publish_model as publish_model,
+    )
     from app_framework.distribution.model.published_model import PublishedModel as PublishedModel
     from app_framework.distribution.protocol.contribution import (
         Contribution as Contribution,
@@ -59,7 +62,7 @@ lazy_exports(
         ],
         "app_framework.distribution.limits": ["DistributionLimits"],
         "app_framework.distribution.model.federated_model": ["FederatedModel"],
-        "app_framework.distribution.model.model_publisher": ["Concealment", "outline_of"],
+        "app_framework.distribution.model.model_publisher": ["Concealment", "publish_model"],
         "app_framework.distribution.model.published_model": ["PublishedModel"],
         "app_framework.distribution.protocol.contribution": ["Contribution", "DataCubeId", "Refusal"],
         "app_framework.distribution.query_cube": ["QueryCube"],
@@ -70,4 +73,7 @@ lazy_exports(
 
 
 if not TYPE_CHECKING:
-    __getattr__ = renamed_exports(globals()["__getattr__"], {"Outline": "PublishedModel", "World": "FederatedModel"})
+    __getattr__ = renamed_exports(
+        globals()["__getattr__"],
+        {"Outline": "PublishedModel", "World": "FederatedModel", "outline_of": "publish_model"},
+    )

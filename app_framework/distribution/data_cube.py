@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal
 from uuid import uuid4
 
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.deprecation import deprecated
 from app_framework.database.database import core_of
 from app_framework.database.errors import (
     IncompleteTableError,
@@ -27,7 +28,7 @@ from app_framework.distribution.model.model_publisher import (
     Concealment,
     add_calendars,
     list_merged_measures,
-    outline_of,
+    publish_model,
 )
 from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.distribution.placement.editions import FollowedSource, find_edition
@@ -88,8 +89,8 @@ class DataCube:
     Attributes:
         id: its node and its name.
         state: ``closed``, ``joined`` or ``stopped``.
-        outline: its published model.
-        trouble: the reason why query cubes do not know its current members. Empty if they do.
+        published_model: the parts of its model that query cubes see.
+        error: the reason why query cubes do not know its current members. Empty if they do.
 
     Raises:
         ModelError: several nodes cannot serve this cube. The error has every reason.
@@ -125,10 +126,10 @@ class DataCube:
         self.limits = limits or DistributionLimits()
         self._beacon = Beacon[str](messenger, self.limits.heartbeat_s, self.limits.suspect_s)
         self.state: DataCubeState = "closed"
-        self.trouble = ""
+        self.error = ""
         self._failure: UserError | FrameworkError | None = None
-        self.outline = outline_of(cube.model, concealed)
-        self._outlined = cube.model
+        self.published_model = publish_model(cube.model, concealed)
+        self._published_from = cube.model
         self._concealed = concealed.of(cube.model)
         for name, reason in self._concealed.revealing.items():
             if cube.model.definition and cube.model.definition._part_of:
@@ -143,9 +144,9 @@ class DataCube:
             raise ModelError(problems)
         self._tables: dict[str, TableRole] = {name: "local" if name in local_tables else "joined" for name in joined}
         self._tables[cube.model.joins.base.name] = "facts"
-        self._merged_measures = list_merged_measures(cube.model, self.outline)
+        self._merged_measures = list_merged_measures(cube.model, self.published_model)
         # The node adds the tables that its query cubes look up.
-        self._looked_up = list_looked_up(cube.model.measures[name] for name in self.outline.merged_measures)
+        self._looked_up = list_looked_up(cube.model.measures[name] for name in self.published_model.merged_measures)
         self._sources = tuple(sorted({followed[table] for table in (tables | self._looked_up) & followed.keys()}))
         database.published |= tables
         # Over a placed table: the tables that follow a source. Each node reads them at its own moment.
@@ -319,7 +320,7 @@ class DataCube:
         return replace(record, application=self.application, state="joined", turn=record.turn + 1)
 
     def _typed(self, record: CubeRecord) -> dict[str, frozenset[object]]:
-        return typed_masks(record.masks, self.outline)
+        return typed_masks(record.masks, self.published_model)
 
     async def _join(self) -> None:
         """Answer queries and send announcements. Everything is ready before the first announcement."""
@@ -329,14 +330,14 @@ class DataCube:
         contribution = Contribution(
             self.id,
             self.application,
-            self.outline,
+            self.published_model,
             self._incarnation,
             0,
             priority=self.priority,
             sources=self._sources,
             edition=find_edition(self.cube.model, self._followed),
             tables=dict(sorted((dict.fromkeys(self._looked_up, JOINED) | self._tables).items())),
-            unused_columns=tuple(name for name in self.outline.columns or () if ((), name) in unused),
+            unused_columns=tuple(name for name in self.published_model.columns or () if ((), name) in unused),
         )
         self._publisher = Publisher(
             contribution,
@@ -344,7 +345,7 @@ class DataCube:
             self._database,
             hidden=self._concealed.branches,
             uncompared=self._followed,
-            read_outline=self._read_outline,
+            read_published_model=self._read_published_model,
             on_request=() if self._publishes_all else _list_rarely_needed(visible),
             limits=self.limits,
         )
@@ -438,7 +439,7 @@ class DataCube:
                 await self._read_and_announce()
 
     async def _send_heartbeat(self) -> None:
-        if self.trouble and not isinstance(self._failure, TooManyMembersError):
+        if self.error and not isinstance(self._failure, TooManyMembersError):
             await self._read()
         await self._announce()
 
@@ -453,28 +454,28 @@ class DataCube:
             try:
                 self._check_caught_up()
                 await self._publisher.read(self._record.turn, self._masks, self._record.masks_version)
-                self.trouble = ""
+                self.error = ""
                 self._failure = None
             except (UserError, FrameworkError) as error:
                 if not isinstance(error, ServiceUnavailableError):
-                    if str(error) != self.trouble:
+                    if str(error) != self.error:
                         _logger.error("the members of data cube '%s' cannot be read: %s", self.id, error)
-                elif not self.trouble:
+                elif not self.error:
                     _logger.info("data cube '%s' is not published yet: %s", self.id, error)
-                self.trouble = str(error)
+                self.error = str(error)
                 self._failure = error
 
-    async def _read_outline(self) -> PublishedModel:
+    async def _read_published_model(self) -> PublishedModel:
         """Return the published model with the calendars of the newest rows."""
         if survey := self.cube._models.update(MASTER, None):
             await survey.wait()
-        if (model := self.cube._models.get()) is not self._outlined:
-            levels = [level for level in model.levels if level.full_name in self.outline.levels]
-            self.outline = add_calendars(self.outline, levels)
-            self._outlined = model
+        if (model := self.cube._models.get()) is not self._published_from:
+            levels = [level for level in model.levels if level.full_name in self.published_model.levels]
+            self.published_model = add_calendars(self.published_model, levels)
+            self._published_from = model
         if self._service is not None:
             self._service.use_calendars(model)
-        return self.outline
+        return self.published_model
 
     def _check_caught_up(self) -> None:
         """Refuse to offer parts before the sources were read, because the disk of this node may be of any age."""
@@ -504,7 +505,7 @@ class DataCube:
             stamp.incarnation,
             stamp.version,
             stamp.state,
-            self.trouble,
+            self.error,
             unchanged_since=published.contribution.unchanged_since if published else 0,
             stored=self._read_stored(),
         )
@@ -512,6 +513,18 @@ class DataCube:
 
     def __repr__(self) -> str:
         return f"<DataCube '{self.id}' of application {self.application!r}, {self.state}>"
+
+    @property
+    @deprecated("published_model")
+    def outline(self) -> PublishedModel:
+        """The former name of `published_model`."""
+        return self.published_model
+
+    @property
+    @deprecated("error")
+    def trouble(self) -> str:
+        """The former name of `error`."""
+        return self.error
 
 
 def _check_local_tables(names: Sequence[str], joined: set[str], path: tuple[str | int, ...]) -> Iterator[ModelProblem]:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, cast
 from typing_extensions import override
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.deprecation import deprecated
 from app_framework._internal.features import ClusterFeatures
 from app_framework._internal.installation import STARTER, install_command
 from app_framework.database.database import core_of
@@ -197,13 +198,13 @@ class Distribution(CubeSource):
             }
         if isinstance(cube, PlacedCube):
             description["placement"] = cube.copies.describe()
-        error = self.troubles.get(name)
+        error = self.errors.get(name)
         return {**description, "trouble": error} if error else description
 
     @property
-    def troubles(self) -> Mapping[str, str]:
+    def errors(self) -> Mapping[str, str]:
         """By cube, the reason why it cannot take part, or why query cubes do not know its members."""
-        return {**{name: cube.trouble for name, cube in self._data_cubes.items() if cube.trouble}, **self._errors}
+        return {**{name: cube.error for name, cube in self._data_cubes.items() if cube.error}, **self._errors}
 
     @property
     def waiting(self) -> frozenset[str]:
@@ -715,6 +716,12 @@ class Distribution(CubeSource):
 
     def __repr__(self) -> str:
         return f"<Distribution of {', '.join(self) or 'nothing'}>"
+
+    @property
+    @deprecated("errors")
+    def troubles(self) -> Mapping[str, str]:
+        """The former name of `errors`."""
+        return self.errors
 
 
 def _describe_node(node: DataNode) -> dict[str, object]:

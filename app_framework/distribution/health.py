@@ -52,8 +52,8 @@ class DistributionHealth(HealthIndicator):
             details = {"cubes": details["queryCubes"]}
         placement = distribution._placement
         details |= placement.describe()
-        errors = [f"{name}: {reason}" for name, reason in sorted(distribution.troubles.items())]
-        if distribution.troubles.keys() - distribution.waiting:
+        errors = [f"{name}: {reason}" for name, reason in sorted(distribution.errors.items())]
+        if distribution.errors.keys() - distribution.waiting:
             return Health.down("; ".join(errors), **details)
         if unserved := placement.list_unserved():
             return Health.down(" ".join(unserved), **details)

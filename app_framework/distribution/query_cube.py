@@ -249,7 +249,7 @@ class QueryCube(FrameworkCube):
     @property
     def published(self) -> tuple[PublishedModel, ...]:
         """The published models of the data cubes."""
-        return tuple(entry.contribution.outline for entry in self._started.registry.view.published.values())
+        return tuple(entry.contribution.published_model for entry in self._started.registry.view.published.values())
 
     @property
     def sources(self) -> frozenset[str]:
@@ -283,7 +283,9 @@ class QueryCube(FrameworkCube):
             return self.state
         view = self._registry.view
         parts = [self._settings_digest]
-        parts += [f"{name} {outline.digest}" for name, outline in view.topology.outlines.items()]
+        parts += [
+            f"{name} {published_model.digest}" for name, published_model in view.topology.published_models.items()
+        ]
         parts += [f"{id_} {published.turn} {published.masks_version}" for id_, published in view.published.items()]
         return blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
 
@@ -593,7 +595,7 @@ class QueryCube(FrameworkCube):
         for published in registry.view.newest.published.values():
             cube = published.contribution
             if cube.tables.get(table) == "facts":
-                shown.append(set(cube.outline.columns or ()) - set(cube.unused_columns))
+                shown.append(set(cube.published_model.columns or ()) - set(cube.unused_columns))
             elif table in cube.tables:  # data cubes publish only the columns of their facts
                 shown.append(set())
         return set.intersection(*shown) if shown else None
@@ -653,7 +655,10 @@ class QueryCube(FrameworkCube):
         def make_model(changed: Topology) -> FederatedModel:
             # The model of its own parts is complete from the start, and need not be built again as each one joins.
             current = registry.view.federated
-            digests = [_list_digests(outlines) for outlines in (current.applications, self._list_outlines(changed))]
+            digests = [
+                _list_digests(published_models)
+                for published_models in (current.applications, self._list_published_models(changed))
+            ]
             return current if self._has_own_parts and digests[0] == digests[1] else self._federated_model(changed)
 
         registry = DataCubeRegistry(context, topology, federated, make_model=make_model, required=self.required_nodes)
@@ -668,11 +673,11 @@ class QueryCube(FrameworkCube):
         from app_framework.distribution.model.federated_model import FederatedModel
 
         own = self._own
-        outlines = self._list_outlines(topology)
-        inherited = own.list_measures(outlines) if own else []
+        published_models = self._list_published_models(topology)
+        inherited = own.list_measures(published_models) if own else []
         return FederatedModel.of(
             self.name,
-            outlines,
+            published_models,
             measures=self.measures,
             dimensions=self.dimensions,
             path=self._declared_whole.path if self._declared_whole else (),
@@ -687,12 +692,14 @@ class QueryCube(FrameworkCube):
             rules=self._rules.by_cube.get(self.name, ()) if topology.is_complete or self._has_own_parts else (),
         )
 
-    def _list_outlines(self, topology: Topology) -> dict[str, PublishedModel]:
+    def _list_published_models(self, topology: Topology) -> dict[str, PublishedModel]:
         """Return the published model of each application that counts."""
         if self._own and (self._is_copied or self._has_own_parts) and not topology.is_complete:
             # Its own parts are about to join, and other copies answer while they are loading.
-            return {cube.application: cube.outline for cube in self._own.list_cubes()} | dict(topology.outlines)
-        return dict(topology.outlines)
+            return {cube.application: cube.published_model for cube in self._own.list_cubes()} | dict(
+                topology.published_models
+            )
+        return dict(topology.published_models)
 
     async def _store_state(self, decide: Callable[[str], str]) -> str:
         """Store whether this query cube takes part on this node, and return the stored state.
@@ -818,8 +825,8 @@ class ReadableQueryCube(QueryCube):
         return without_members(description)
 
 
-def _list_digests(outlines: Mapping[str, PublishedModel]) -> dict[str, str]:
-    return {application: outline.digest for application, outline in outlines.items()}
+def _list_digests(published_models: Mapping[str, PublishedModel]) -> dict[str, str]:
+    return {application: published_model.digest for application, published_model in published_models.items()}
 
 
 def _start_unless_stopped(state: str) -> str:

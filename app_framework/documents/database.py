@@ -148,7 +148,7 @@ class DocumentDatabase:
         return self.record.logs.get(self.node) == self.file.log
 
     @property
-    def trouble(self) -> str:
+    def storage_error(self) -> str:
         """The reason why the disk does not accept changes; empty if it does."""
         return self._failure[0] if self._failure else ""
 
@@ -536,7 +536,7 @@ class DocumentDatabase:
         self.indexes.release()
         if self.file.end != self._marked_end:
             self._marked_end = self.file.end
-            self.file.renew_mark()
+            self.file.renew_sentinel()
         if self.file.changes_after(self._tidied_end) > TIDY_AFTER:
             while await self._queue.run(self.file.clean_log):
                 pass
@@ -547,7 +547,7 @@ class DocumentDatabase:
         await self._queue.close()
         await self._updates.close()
         if self.file.end != self._marked_end and not self.file.soundness.damage:
-            self.file.renew_mark()
+            self.file.renew_sentinel()
             with suppress(DatabaseWriteError, DamagedFileError):  # then a copy that is made now counts as the newest
                 await self.in_transaction(lambda: None)
         await self._queue.close()
@@ -572,3 +572,9 @@ class DocumentDatabase:
 
     def __repr__(self) -> str:
         return f"<DocumentDatabase {self.name!r} on {self.node!r}>"
+
+    @property
+    @deprecated("storage_error")
+    def trouble(self) -> str:
+        """The former name of `storage_error`."""
+        return self.storage_error

@@ -26,7 +26,7 @@ def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = (
     losses = [f"database {name!r} is lost: {loss}" for name, loss in sorted(databases.local.lost.items())]
     if losses := losses + [loss for storage in others if (loss := storage._describe_loss())]:
         return Health.down("; ".join(losses), databases=len(databases))
-    if broken := {name: database.trouble for name, database in databases.items() if database.trouble}:
+    if broken := {name: database.storage_error for name, database in databases.items() if database.storage_error}:
         failures = "; ".join(f"{name}: {failure}" for name, failure in sorted(broken.items()))
         return Health.down(f"the disk does not accept changes of databases: {failures}", databases=len(databases))
     ours = [record.name for record in databases.records.values() if record.member(databases.node) is not None]

@@ -37,7 +37,7 @@ class Denial:
 
 def describe_denials(bus: object) -> str:
     """Return the permissions that a bus lacks, or an empty string. Only some kinds of bus have permissions."""
-    return str(getattr(bus, "trouble", ""))
+    return str(getattr(bus, "denials", ""))
 
 
 class Denials:

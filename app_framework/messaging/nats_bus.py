@@ -16,6 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from app_framework._internal.backoff import backoff
+from app_framework._internal.deprecation import deprecated
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.messaging import defaults
 from app_framework.messaging.base_bus import LAST_FLUSH_S, PENDING_BYTES_MAX, BaseBus
@@ -104,7 +105,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         return "" if self.connected else self._last_error
 
     @property
-    def trouble(self) -> str:
+    def denials(self) -> str:
         """The permissions that the servers deny to this connection. It is empty if none is known."""
         return self._denials.describe()
 
@@ -389,6 +390,12 @@ class NatsBus(BaseBus["NatsSubscription"]):
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+    @property
+    @deprecated("denials")
+    def trouble(self) -> str:
+        """The former name of `denials`."""
+        return self.denials
 
 
 class NatsSubscription:

@@ -40,7 +40,7 @@ class FolderAge:
         node: the name of the node.
         folder: the folder.
         content: what is in it: ``databases`` or ``tables``.
-        marks: the pattern of the sentinels beside its files; see `FileMark`.
+        marks: the pattern of the sentinels beside its files; see `FileSentinel`.
         store: returns the consensus store.
     """
 
@@ -50,7 +50,7 @@ class FolderAge:
         self.is_ahead: bool | None = None
         """Whether the consensus store was an earlier copy itself at the start, so that it has lost cluster metadata."""
         self._folder = folder
-        self._marks = marks
+        self._sentinels = marks
         self._key = f"{PREFIX}.{content}.{node.encode().hex()}"
         self._store = store
 
@@ -105,9 +105,9 @@ class FolderAge:
             age = int(path.read_bytes())
         except (FileNotFoundError, ValueError):  # without proof of its age, the folder counts as an earlier copy
             age = 0
-        marks = list(self._folder.glob(self._marks)) if age < known else []
-        for mark in marks:
-            mark.unlink(missing_ok=True)
-        if marks:
+        sentinels = list(self._folder.glob(self._sentinels)) if age < known else []
+        for sentinel in sentinels:
+            sentinel.unlink(missing_ok=True)
+        if sentinels:
             _logger.warning("%s is an earlier copy of itself, such as a snapshot of a disk", self._folder)
-        return age, bool(marks)
+        return age, bool(sentinels)

@@ -21,7 +21,7 @@ from app_framework._internal.system.durability import SQLITE_FULL_SYNC, set_sync
 from app_framework._internal.text.json_text import parse
 from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
 from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
-from app_framework.storage.file_mark import FileMark, new_text
+from app_framework.storage.file_sentinel import FileSentinel, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release, release_space
 from app_framework.storage.soundness import Soundness
 from app_framework.tables.log import RECENT_MAX, SCHEMA, ChangeLog
@@ -102,18 +102,18 @@ class TableFile:
         """The id of this file. A file that is made anew has another one."""
         self.numbers_after = time.time_ns() // 1_000 if "mark" in meta else 0
         """The number after which new changes come at least, see `number_gaps`. A new file begins with 1."""
-        self._mark = FileMark(path, is_durable=is_durable)
-        self.is_restored = "mark" in meta and not self._mark.accepts(meta["mark"])
+        self._sentinel = FileSentinel(path, is_durable=is_durable)
+        self.is_restored = "mark" in meta and not self._sentinel.accepts(meta["mark"])
         """Whether this is an older copy of the file, which lacks changes that it had acknowledged."""
         if not self.is_restored:
-            self.renew_mark(meta.get("mark", ""))
+            self.renew_sentinel(meta.get("mark", ""))
 
-    def renew_mark(self, former: str) -> None:
+    def renew_sentinel(self, former: str) -> None:
         """Give the file and its sentinel a new text, so that copies which were made before are recognised."""
         text = new_text()
-        self._mark.write([former, text])
+        self._sentinel.write([former, text])
         self._writer.execute("INSERT OR REPLACE INTO meta VALUES('mark', ?)", (text,))
-        self._mark.write([text])
+        self._sentinel.write([text])
 
     def remove_mark(self) -> None:
         """Treat this file as a new one at its next opening. Call it inside a transaction."""
@@ -121,7 +121,7 @@ class TableFile:
 
     def mark_as_older(self) -> None:
         """Treat this file as an older copy from the next start on."""
-        self._mark.remove()
+        self._sentinel.remove()
 
     def begin_again(self, id_: str, retained: Mapping[int, PartitionRecord]) -> None:
         """Make an older copy of the file a new one, which copies its rows from other nodes.
@@ -145,7 +145,7 @@ class TableFile:
                     rows.clear()
                 self.save(number, state.restored(record))
         self.is_restored = False
-        self.renew_mark("")
+        self.renew_sentinel("")
 
     def _begin_expiring(self) -> None:
         """Add the list of entries that expire to a file that was made before there was one."""

@@ -32,7 +32,7 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
         raise NotVerifiedError("it has several applications")
     published = cube.published
     definition = cube.definition
-    outline = published[0]
+    published_model = published[0]
 
     def dimension(declared: DimensionDefinition) -> DimensionDefinition:
         return replace(
@@ -57,7 +57,7 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
         return texts.pop() if len(texts) == 1 else quote(level)
 
     def measure(declared: MeasureDefinition) -> MeasureDefinition:
-        known = outline.measure.get(declared.name)
+        known = published_model.measure.get(declared.name)
         return replace(declared, argument=known.argument, options=known.options) if known and known.types else declared
 
     return replace(

@@ -9,7 +9,7 @@ import pyarrow as pa
 
 from app_framework.database import Database, Table
 from app_framework.database.engine.engine_pool import EnginePool
-from app_framework.distribution import Concealment, Contribution, DataCubeId, PublishedModel, outline_of
+from app_framework.distribution import Concealment, Contribution, DataCubeId, PublishedModel, publish_model
 from app_framework.distribution.protocol.contribution import path_levels
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.partial.paths import Paths
@@ -63,7 +63,7 @@ def an_outline(
     """What a small cube publishes."""
     definition = CubeDefinition.of("sales", base="sales", dimensions=dimensions, measures=measures)
     with ENGINES.used(), Database.open(tables=[Table("sales", columns=dict(columns))], inline=True) as database:
-        return outline_of(Cube.of(definition, database).model, concealment)
+        return publish_model(Cube.of(definition, database).model, concealment)
 
 
 def a_contribution(

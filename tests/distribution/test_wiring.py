@@ -253,14 +253,14 @@ def test_cubes_take_part_as_soon_as_it_can_be_decided() -> None:
                 limits=DistributionLimits(),
             )
             await distribution.open("Cluster")
-            assert "no majority" in distribution.troubles["world"]
+            assert "no majority" in distribution.errors["world"]
             assert (await DistributionHealth(distribution).health()).status.value == "UNKNOWN"
             with pytest.raises(ServiceUnavailableError, match="does not answer yet") as refused:
                 await distribution.query_cubes["world"].query(BY_REGION)
             assert refused.value.retryable
             lost = False
             await until(lambda: distribution.query_cubes["world"].state == "started")
-            await until(lambda: not distribution.troubles)
+            await until(lambda: not distribution.errors)
             await distribution.close()
             await store.close()
 
@@ -286,7 +286,7 @@ def test_a_cube_that_cannot_take_part_later_says_why() -> None:
             lost = False
             await store.create(SubjectNames("Cluster").query_cube("a", "world"), b"{}")
             await until(lambda: not distribution.waiting)
-            assert "the record of a query cube" in distribution.troubles["world"]
+            assert "the record of a query cube" in distribution.errors["world"]
             assert (await DistributionHealth(distribution).health()).status.value == "DOWN"
             await distribution.close()
             await store.close()
@@ -303,11 +303,11 @@ def test_a_data_cube_without_all_rows_waits_for_them(tmp_path: Path) -> None:
             database, distribution = context[Database], context[Distribution]
             database.refuse_reads("sales", "the rows are being copied")
             await asyncio.to_thread(database.commit, [delete_where(database.tables["sales"], {})])
-            await until(lambda: "sales" in distribution.troubles)
+            await until(lambda: "sales" in distribution.errors)
             health = await DistributionHealth(distribution).health()
             assert (health.status.value, "are being copied" in str(health.details["reason"])) == ("UNKNOWN", True)
             database.allow_reads("sales")
-            await until(lambda: not distribution.troubles)
+            await until(lambda: not distribution.errors)
             assert (await DistributionHealth(distribution).health()).status.value == "UP"
 
     asyncio.run(scenario())

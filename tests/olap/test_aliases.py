@@ -8,7 +8,7 @@ import pytest
 
 from app_framework.database import Database, Table
 from app_framework.database.errors import ModelError
-from app_framework.distribution.model.model_publisher import outline_of
+from app_framework.distribution.model.model_publisher import publish_model
 from app_framework.olap import Cube
 from app_framework.olap.model.definition import read_cube
 
@@ -43,4 +43,4 @@ def test_a_time_zone_changes_the_model_and_cannot_be_distributed(database: Datab
     )
     assert plain.fingerprint != zoned.fingerprint
     with pytest.raises(ModelError, match="no time zone of its own"):
-        outline_of(zoned.model)
+        publish_model(zoned.model)

@@ -39,7 +39,7 @@ def verdict(view: ClusterView, lost_copies: Sequence[str] = ()) -> Verdict:
     if not view.enabled:
         return Verdict("none", f"{view.node_id} runs without a cluster.")
     if view.reason.startswith(DIVERGED):
-        return Verdict("no-quorum", f"{view.trouble}.")
+        return Verdict("no-quorum", f"{view.storage_error}.")
     if view.state == "PASSIVE":
         why = f": {view.reason}." if view.reason else ". Register its URL at one of the members to add it."
         return Verdict("degraded", f"{view.node_id} is not a member of a cluster{why}")
@@ -112,9 +112,9 @@ def _describe_obstacles(view: ClusterView) -> str:
         absent += f"{describe_links(view.broken_links)} "
     if clocks := view._clocks.describe():
         absent += f"{clocks} "
-    is_full = not all(why.startswith(STOPPED_VOTER) for why in view.troubles.values())
+    is_full = not all(why.startswith(STOPPED_VOTER) for why in view.storage_errors.values())
     advice = "Free up disk space there, and it recovers automatically. " if is_full else ""
-    return absent + (f"{view.trouble}. {advice}" if view.troubles else "")
+    return absent + (f"{view.storage_error}. {advice}" if view.storage_errors else "")
 
 
 def _explain_missing_leader(obstacles: str, view: ClusterView) -> str:

@@ -522,7 +522,7 @@ class ClusterAgent:
         if view.is_electing:
             return session.election.error or "a leader election is in progress"
         if view.leader_id is None:
-            return session.election.error or view.trouble or NO_LEADER
+            return session.election.error or view.storage_error or NO_LEADER
         return "the cluster has not seen this node yet"
 
     # -- for users -----------------------------------------------------------------------------------------------------
@@ -617,7 +617,7 @@ class ClusterAgent:
         identity = self._me.identity
         session = self._session
         if session is not None and session.status.divergence:
-            raise UserError(session.status.view().trouble)
+            raise UserError(session.status.view().storage_error)
         if session is not None and identity.cluster_uid == cluster_uid and session.registry_store.is_member:
             return
         if self._cluster_id and self._cluster_id != cluster_id:

@@ -101,7 +101,7 @@ class NodeCalls:
             keeper = f"node {identity.founder!r}, which keeps the decisions of two nodes, does not answer"
             return NoQuorumError(keeper, "It recovers automatically when that node is back")
         if isinstance(error, NotLeaderError):
-            reason = status.view().trouble
+            reason = status.view().storage_error
             return NoQuorumError(reason) if reason else status.no_majority() or NoQuorumError(NO_LEADER)
         return UnstableError(f"the leader {self._election.state.holder or ''} does not answer".replace("  ", " "))
 

@@ -192,7 +192,7 @@ class ClusterStatus:
             reason=self.divergence or self.election.error,
             quorum=quorum,
             is_electing=leader_id is None and self.is_electing(quorum),
-            troubles=storage_errors,
+            storage_errors=storage_errors,
             broken_links=self.links.broken,
             _clocks=self.compare_clocks(),
         )
@@ -324,9 +324,9 @@ def _advice(view: ClusterView, registry: Registry) -> str:
     quorum = view.quorum
     urls = {node.id: f"{node.id} ({node.url})" for node in view.nodes}
     _, names_to_start = quorum.to_start()
-    if diverged := {node for node, why in view.troubles.items() if why.startswith(DIVERGED)}:
+    if diverged := {node for node, why in view.storage_errors.items() if why.startswith(DIVERGED)}:
         stopped = " and ".join(urls[node] for node in names_to_start if diverged.isdisjoint((node, me)))
-        return f"Start {stopped}. {view.trouble}." if stopped else f"{view.trouble}."
+        return f"Start {stopped}. {view.storage_error}." if stopped else f"{view.storage_error}."
     if quorum.is_lost:
         gone = sorted(quorum.emptied & quorum.votes.keys())
         names = " and ".join(urls[node] for node in gone)

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Literal
 
+from app_framework._internal.deprecation import deprecated, renamed_field
 from app_framework.cluster.state.clocks import ClockComparison
 from app_framework.cluster.state.quorum import UNKNOWN, Quorum
 
@@ -68,6 +69,7 @@ class NodeDocument:
         }
 
 
+@renamed_field("troubles", to="storage_errors")
 @dataclass(frozen=True, slots=True)
 class ClusterView:
     """The cluster as one node sees it.
@@ -92,7 +94,7 @@ class ClusterView:
         reason: why this node is not a member, or does not lead although it may; empty if that is not known.
         quorum: the votes, and the silent nodes.
         is_electing: whether a majority of the voting nodes is there and will soon have a leader.
-        troubles: why nodes cannot store metadata, with their disks, by node.
+        storage_errors: why nodes cannot store metadata, with their disks, by node.
         advice: what restores the majority, in sentences; empty if nothing is known to be missing.
         broken_links: the pairs of running nodes in which the second one receives nothing from the first.
     """
@@ -114,7 +116,7 @@ class ClusterView:
     reason: str = ""
     quorum: Quorum = UNKNOWN
     is_electing: bool = False
-    troubles: Mapping[str, str] = field(default_factory=dict)
+    storage_errors: Mapping[str, str] = field(default_factory=dict)
     advice: str = ""
     broken_links: tuple[tuple[str, str], ...] = ()
     _clocks: ClockComparison = field(default_factory=ClockComparison, compare=False, repr=False)
@@ -130,9 +132,9 @@ class ClusterView:
         return self.leader_id is not None
 
     @property
-    def trouble(self) -> str:
+    def storage_error(self) -> str:
         """The nodes that cannot store metadata, each with the reason; empty if all can."""
-        return "; ".join(f"{node} cannot store decisions, because {why}" for node, why in self.troubles.items())
+        return "; ".join(f"{node} cannot store decisions, because {why}" for node, why in self.storage_errors.items())
 
     def nodes_to_start(self) -> str:
         """Return the silent nodes to start for a majority, by name and URL; empty if they are not known."""
@@ -161,6 +163,18 @@ class ClusterView:
             **({"brokenLinks": links} if links else {}),
             **({"clockOffsets": offsets} if offsets else {}),
         }
+
+    @property
+    @deprecated("storage_error")
+    def trouble(self) -> str:
+        """The former name of `storage_error`."""
+        return self.storage_error
+
+    @property
+    @deprecated("storage_errors")
+    def troubles(self) -> Mapping[str, str]:
+        """The former name of `storage_errors`."""
+        return self.storage_errors
 
 
 @dataclass(frozen=True, slots=True)

@@ -217,13 +217,13 @@ class AnswerCheck:
 
 def _list_shared(cube: Contribution, reads: Reads) -> list[PartialCuboid]:
     """Return the cuboids of other applications to which a data cube would add, if it were admitted."""
-    outline = cube.outline
+    published_model = cube.published_model
     cuboids = (cuboid for several in reads.values() for cuboid in several)
     return [
         cuboid
         for cuboid in cuboids
-        if any(cell.measure in outline.measure for cell in cuboid.cells)
-        or (not cuboid.cells and outline.levels.keys() >= {*cuboid.levels})
+        if any(cell.measure in published_model.measure for cell in cuboid.cells)
+        or (not cuboid.cells and published_model.levels.keys() >= {*cuboid.levels})
     ]
 
 

@@ -86,8 +86,8 @@ class _ReplicaPair:
         """Return the members that differ now, unless one replica has reached a state that the other one had."""
         a, b = (view.published[id_].contribution for id_ in self.ids)
         # During a change of the model, one has more columns.
-        columns = sorted({*(a.outline.columns or ())} & {*(b.outline.columns or ())})
-        kind = DataType.parse(view.topology.outlines[a.application].levels[self.level].type)
+        columns = sorted({*(a.published_model.columns or ())} & {*(b.published_model.columns or ())})
+        kind = DataType.parse(view.topology.published_models[a.application].levels[self.level].type)
         self._seen.append(await all_of(self._read(replica, kind, columns) for replica in (a, b)))
         found = {}
         for member in self.members:

@@ -147,7 +147,9 @@ class UncountedRows:
         """Return the number and the digest of the facts of each member that has some."""
         request = request_digest(FACTS, levels=(level,) if level else (), where=_restrict(level, members))
         table = await self.reader.read(cube, request)
-        found = read_members(table["member"], DataType.parse(cube.outline.levels[level].type if level else "int32"))
+        found = read_members(
+            table["member"], DataType.parse(cube.published_model.levels[level].type if level else "int32")
+        )
         return dict(zip(found, zip(table["n"].to_pylist(), table["digest"].to_pylist(), strict=True), strict=True))
 
     async def _is_subset(self, cube: Contribution, owner: Contribution, where: Sequence[Restriction]) -> bool:
@@ -161,4 +163,6 @@ def _restrict(level: str, members: Members) -> list[Restriction]:
 
 
 def _find_family(cube: Contribution, level: str) -> str:
-    return DataType.parse(cube.outline.levels[level].type).family if level in cube.outline.levels else ""
+    return (
+        DataType.parse(cube.published_model.levels[level].type).family if level in cube.published_model.levels else ""
+    )

@@ -356,7 +356,7 @@ def _is_assembling(cube: QueryCube) -> bool:
     view = registry.view.newest
     return any(
         data_cube.is_waiting
-        or not (data_cube.trouble or str(data_cube.id) in view.published or str(data_cube.id) in view.refused)
+        or not (data_cube.error or str(data_cube.id) in view.published or str(data_cube.id) in view.refused)
         for data_cube in cube._own.list_cubes()
     )
 

@@ -783,7 +783,7 @@ class Admission:
             ModelError: the applications cannot be merged to one cube.
         """
         before = self._registry.view.topology
-        same = topology.outlines == before.outlines and topology.differences == before.differences
+        same = topology.published_models == before.published_models and topology.differences == before.differences
         if same and _compute_digests(topology) == _compute_digests(before):
             return self._registry.view.federated
         return self._make_model(topology)
@@ -972,7 +972,7 @@ class Admission:
             contribution.version,
             self._list_recorded_members(contribution, labels),
             labels,
-            tuple(sorted({*contribution.outline.measure, *contribution.outline.levels})),
+            tuple(sorted({*contribution.published_model.measure, *contribution.published_model.levels})),
         )
 
     def _list_recorded_members(
@@ -1014,4 +1014,4 @@ def _is_older(published: Published | None, other: Published | None) -> bool:
 
 def _compute_digests(topology: Topology) -> list[str]:
     """Return digests of the published models. They include captions and formats, which equality ignores."""
-    return [outline.digest for outline in topology.outlines.values()]
+    return [published_model.digest for published_model in topology.published_models.values()]

@@ -101,7 +101,7 @@ class ReadableRegistry:
                 check_discovered(view.undiscovered)
                 raise RulesUnfitError(self._whole.context.name) from error
             federated = copy(view.federated)
-            columns = {name: outline.columns for name, outline in federated.applications.items()}
+            columns = {name: published_model.columns for name, published_model in federated.applications.items()}
             if self._part.hide:
                 part = ReadablePart(ALL_ROWS, self._hidden(federated))
                 # The reasons why names are unavailable may contain hidden ones.
@@ -119,7 +119,7 @@ class ReadableRegistry:
         levels |= {
             one.full_name for name in hide for hierarchy in model.find_hierarchies(name) for one in hierarchy.levels
         }
-        known = [pair for outline in federated.applications.values() for pair in outline.alike.items()]
+        known = [pair for published_model in federated.applications.values() for pair in published_model.alike.items()]
         return hide | {name for name, others in known if not (hide | levels).isdisjoint(others)}
 
 
@@ -158,7 +158,7 @@ class _ReadableClient:
         if condition is None:
             return ()
         for level in levels_of(condition):
-            if level.full_name not in contribution.outline.levels:
+            if level.full_name not in contribution.published_model.levels:
                 raise ServiceUnavailableError(
                     f"The rules of this cube filter by {level.name!r}, which application {contribution.application!r}"
                     " does not have. Your access to its rows therefore cannot be determined."

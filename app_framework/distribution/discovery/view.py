@@ -14,6 +14,7 @@ from itertools import product
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework._internal.deprecation import deprecated
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.required_data_cubes import RequirementRecord
@@ -124,10 +125,14 @@ class View:
     def condition(self) -> str:
         """A digest of all that may change a result or its warnings on nodes that the query does not read."""
         cubes = self.topology.contributions.values()
-        outlines = self.topology.outlines.values()
+        published_models = self.topology.published_models.values()
         # Default members, and those along which values repeat, come from all nodes.
-        has_default = any(one.slicing and one.default is None for outline in outlines for one in outline.hierarchies)
-        watched = [*self.refused.values(), *cubes] if self.refused or has_default or len(outlines) > 1 else []
+        has_default = any(
+            one.slicing and one.default is None
+            for published_model in published_models
+            for one in published_model.hierarchies
+        )
+        watched = [*self.refused.values(), *cubes] if self.refused or has_default or len(published_models) > 1 else []
         parts: list[object] = [
             sorted((str(cube.id), cube.unchanged_since or cube.version, *cube.branches.values()) for cube in watched)
         ]
@@ -220,7 +225,10 @@ class View:
         listed = {holder.id for holder in holders}
         holders += [
             _build_undiscovered_holder(
-                record, levels, known.outline if known and branch == MASTER else None, self.masks.get(record.id, {})
+                record,
+                levels,
+                known.published_model if known and branch == MASTER else None,
+                self.masks.get(record.id, {}),
             )
             for record in self.required.values()
             if record.application == application and record.id not in listed
@@ -246,7 +254,7 @@ class View:
         application = self.topology.applications.get(record.application)
         if application is None:
             return record.may_know(name)
-        return name in application.outline.measure or name in application.outline.levels
+        return name in application.published_model.measure or name in application.published_model.levels
 
     def undiscovered_with(self, measures: Set[str], hierarchies: Set[str]) -> list[MissingDataCube]:
         """Return the required data cubes without a contribution that a query needs and no routing table contains.
@@ -258,7 +266,7 @@ class View:
         found = []
         for record in self.undiscovered:
             application = self.topology.applications.get(record.application)
-            known = None if application is None else application.outline.hierarchy
+            known = None if application is None else application.published_model.hierarchy
             asked = known is None and (not measures or any(map(record.may_know, measures)))
             if asked or any(
                 record.may_have(hierarchy) if known is None else hierarchy in known for hierarchy in hierarchies
@@ -282,7 +290,7 @@ def distributing_levels(application: ApplicationCubes, labels: Sequence[str]) ->
     """Return the distributing levels of an application, labelled as in the configuration."""
     found = []
     for name, label in zip(application.levels, labels, strict=True):
-        hierarchy = application.outline.hierarchy_of(name)
+        hierarchy = application.published_model.hierarchy_of(name)
         ordinal = [full for full, _ in hierarchy.full_names()].index(name)
         found.append(DistributingLevel(name, hierarchy.full_name, ordinal, label))
     return tuple(found)
@@ -322,17 +330,17 @@ def _label_members(record: RequirementRecord) -> dict[str, Members]:
 def _build_undiscovered_holder(
     record: RequirementRecord,
     levels: Sequence[DistributingLevel],
-    outline: PublishedModel | None,
+    published_model: PublishedModel | None,
     masks: Mapping[str, Sequence[object]],
 ) -> Holder:
     """Return a data cube without a contribution, with the members that it had when it was admitted."""
-    if record.members is None or outline is None or any(level.name not in record.members for level in levels):
+    if record.members is None or published_model is None or any(level.name not in record.members for level in levels):
         return Holder(record.id, record.node, None)
     try:
         members, masked = (
             {
                 level.name: frozenset(
-                    _parse_members(listed[level.name], DataType.parse(outline.levels[level.name].type))
+                    _parse_members(listed[level.name], DataType.parse(published_model.levels[level.name].type))
                 )
                 for level in levels
                 if level.name in listed
@@ -359,13 +367,13 @@ class ApplicationCubes:
     @cached_property
     def shared(self) -> SharedModel:
         """The model that all of its data cubes share."""
-        models = {str(cube.id): cube.outline for cube in self.cubes}
+        models = {str(cube.id): cube.published_model for cube in self.cubes}
         return SharedModel.of(self.name, models, is_placed=any(cube.edition for cube in self.cubes))
 
     @property
-    def outline(self) -> PublishedModel:
+    def published_model(self) -> PublishedModel:
         """The published model that all of its data cubes share."""
-        return self.shared.outline
+        return self.shared.published_model
 
     def __repr__(self) -> str:
         return f"<ApplicationCubes {self.name!r} of {', '.join(str(cube.id) for cube in self.cubes)}>"
@@ -451,8 +459,11 @@ class Topology:
         """The applications that have a data cube, in the order in which the query cube lists them."""
         found = {}
         known = [*self.contributions.values()]
-        outlines = in_common_types([contribution.outline for contribution in known])
-        known = [contribution.cast(outline) for contribution, outline in zip(known, outlines, strict=True)]
+        published_models = in_common_types([contribution.published_model for contribution in known])
+        known = [
+            contribution.cast(published_model)
+            for contribution, published_model in zip(known, published_models, strict=True)
+        ]
         for name in self.gate.applications:
             cubes = tuple(contribution for contribution in known if contribution.application == name)
             if cubes:
@@ -465,9 +476,9 @@ class Topology:
         return self.applications.keys() == self.gate.applications.keys()
 
     @cached_property
-    def outlines(self) -> Mapping[str, PublishedModel]:
+    def published_models(self) -> Mapping[str, PublishedModel]:
         """The published model of each application. While it stays the same, so does the federated model."""
-        return {name: application.outline for name, application in self.applications.items()}
+        return {name: application.published_model for name, application in self.applications.items()}
 
     @cached_property
     def differences(self) -> Mapping[str, str]:
@@ -505,7 +516,9 @@ class Topology:
 
         if hierarchy not in self._together:
             having = [
-                outline.hierarchy[hierarchy] for outline in self.outlines.values() if hierarchy in outline.hierarchy
+                published_model.hierarchy[hierarchy]
+                for published_model in self.published_models.values()
+                if hierarchy in published_model.hierarchy
             ]
             known = [[full for full, _ in found_hierarchy.full_names()] for found_hierarchy in having]
             self._together[hierarchy] = together(self._paths(max(known, key=len)[-1]))
@@ -517,19 +530,33 @@ class Topology:
 
     def _paths(self, level: str) -> list[Paths]:
         """Return the paths with a level in each data cube, except those with a masked member."""
-        having = [application for application in self.applications.values() if level in application.outline.levels]
+        having = [
+            application for application in self.applications.values() if level in application.published_model.levels
+        ]
         return [
-            cube.members[application.outline.hierarchy_of(level).full_name].without(cube.masks, application.levels)
+            cube.members[application.published_model.hierarchy_of(level).full_name].without(
+                cube.masks, application.levels
+            )
             for application in having
             for cube in application.cubes
         ]
 
     def _unchanged(self, before: Contribution, now: Contribution) -> bool:
         """Return whether everything that the admission depends on is the same as before."""
-        if (before.application, before.outline, before.masks) != (now.application, now.outline, now.masks):
+        if (before.application, before.published_model, before.masks) != (
+            now.application,
+            now.published_model,
+            now.masks,
+        ):
             return False
-        hierarchies = {now.outline.hierarchy_of(level).full_name for level in self.gate.levels(now)}
+        hierarchies = {now.published_model.hierarchy_of(level).full_name for level in self.gate.levels(now)}
         return all(before.members[name] is now.members[name] for name in hierarchies)
 
     def __repr__(self) -> str:
         return f"<Topology of {self.gate.query_cube!r}: {', '.join(map(str, self.contributions)) or 'no data cubes'}>"
+
+    @property
+    @deprecated("published_models")
+    def outlines(self) -> Mapping[str, PublishedModel]:
+        """The former name of `published_models`."""
+        return self.published_models

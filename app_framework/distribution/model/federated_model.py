@@ -70,7 +70,7 @@ class FederatedModel:
         self.database = database
         self.applications = MappingProxyType(dict(applications))
         self.problems = problems
-        columns = {name: outline.columns for name, outline in applications.items()}
+        columns = {name: published_model.columns for name, published_model in applications.items()}
         self.defined = DefinedMeasures(model, database, columns=columns)
 
     @staticmethod
@@ -138,8 +138,10 @@ class FederatedModel:
             raise
         problems += _find_rule_problems(model, rules)
         foreign = {
-            application: ApplicationModel(frozenset(outline.levels), frozenset(), replication).list_foreign(model)
-            for application, outline in applications.items()
+            application: ApplicationModel(frozenset(published_model.levels), frozenset(), replication).list_foreign(
+                model
+            )
+            for application, published_model in applications.items()
         }
         model = replace(_complete_model(model, cube.merged, applications), _foreign_levels=foreign)
         return FederatedModel(model, database, applications, tuple(problems))
@@ -147,7 +149,11 @@ class FederatedModel:
     def discovery(self) -> dict[str, object]:
         """Describe dimensions, hierarchies, levels and measures, with the applications that have them."""
         described = describe_model(self.model)
-        texts = {full: level.text for outline in self.applications.values() for full, level in outline.levels.items()}
+        texts = {
+            full: level.text
+            for published_model in self.applications.values()
+            for full, level in published_model.levels.items()
+        }
         for dimension in _get_dicts(described, "dimensions"):
             for hierarchy in _get_dicts(dimension, "hierarchies"):
                 hierarchy["applications"] = list(self.knowing(f"{dimension['name']}.{hierarchy['name']}"))
@@ -165,8 +171,8 @@ class FederatedModel:
         """Return the applications that have a hierarchy, a level or a measure, given by its full name."""
         return tuple(
             application
-            for application, outline in self.applications.items()
-            if name in outline.hierarchy or name in outline.levels or name in outline.measure
+            for application, published_model in self.applications.items()
+            if name in published_model.hierarchy or name in published_model.levels or name in published_model.measure
         )
 
     def __repr__(self) -> str:
@@ -266,12 +272,12 @@ def _complete_model(model: CubeModel, merged: MergedModel, applications: Mapping
     levels = {level.full_name for level in model.levels}
 
     def defined(measure: Measure) -> Measure:
-        outline = merged.measures.get(find_owner(measure.name))
-        if outline is None or not isinstance(measure, AggregateMeasure):
+        published = merged.measures.get(find_owner(measure.name))
+        if published is None or not isinstance(measure, AggregateMeasure):
             return measure
-        having = frozenset(name for name, known in applications.items() if outline.name in known.measure)
+        having = frozenset(name for name, known in applications.items() if published.name in known.measure)
         lacks = frozenset().union(*(levels - applications[name].levels.keys() for name in having))
-        return replace(measure, text=outline.text, applications=having, lacks=lacks)
+        return replace(measure, text=published.text, applications=having, lacks=lacks)
 
     return replace(
         model, measures=MappingProxyType({name: defined(measure) for name, measure in model.measures.items()})
@@ -300,7 +306,7 @@ class MergedModel:
     periods: Mapping[str, PeriodTraits]
 
     @staticmethod
-    def of(outlines: Iterable[PublishedModel]) -> MergedModel:
+    def of(published_models: Iterable[PublishedModel]) -> MergedModel:
         """Return the union of published models whose equal names have the same definition.
 
         Captions and formats are those of the first model that has a name. The hierarchy with the most levels wins.
@@ -309,22 +315,37 @@ class MergedModel:
         hierarchies: dict[str, PublishedHierarchy] = {}
         measures: dict[str, PublishedMeasure] = {}
         concealed: set[str] = set()
-        outlines = tuple(outlines)
-        for outline in outlines:
+        published_models = tuple(published_models)
+        for published_model in published_models:
             dimensions |= {
-                dimension.name: dimension for dimension in outline.dimensions if dimension.name not in dimensions
+                dimension.name: dimension
+                for dimension in published_model.dimensions
+                if dimension.name not in dimensions
             }
-            for name, hierarchy in outline.hierarchy.items():
+            for name, hierarchy in published_model.hierarchy.items():
                 hierarchies[name] = max(hierarchies.get(name, hierarchy), hierarchy, key=lambda one: len(one.levels))
-            measures |= {measure.name: measure for measure in outline.measures if measure.name not in measures}
-            concealed |= {*outline.concealed_measures, *outline.concealed_hierarchies}
+            measures |= {measure.name: measure for measure in published_model.measures if measure.name not in measures}
+            concealed |= {*published_model.concealed_measures, *published_model.concealed_hierarchies}
             concealed |= {
-                f"{name}.{level}" for name, levels in outline.concealed_hierarchies.items() for level in levels
+                f"{name}.{level}" for name, levels in published_model.concealed_hierarchies.items() for level in levels
             }
-        calendars = {level: date for outline in reversed(outlines) for level, date in outline.calendars.items()}
-        listed = frozenset(level for outline in outlines for level in outline.levels if outline.is_listed(level))
-        columns = widen_columns(outlines)
-        periods = {level: traits for outline in reversed(outlines) for level, traits in outline.periods.items()}
+        calendars = {
+            level: date
+            for published_model in reversed(published_models)
+            for level, date in published_model.calendars.items()
+        }
+        listed = frozenset(
+            level
+            for published_model in published_models
+            for level in published_model.levels
+            if published_model.is_listed(level)
+        )
+        columns = widen_columns(published_models)
+        periods = {
+            level: traits
+            for published_model in reversed(published_models)
+            for level, traits in published_model.periods.items()
+        }
         return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed, periods)
 
     def without(self, measure: str) -> MergedModel:

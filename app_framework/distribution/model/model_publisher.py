@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     )
 
 
-def outline_of(model: CubeModel, concealment: Concealment | None = None) -> PublishedModel:
+def publish_model(model: CubeModel, concealment: Concealment | None = None) -> PublishedModel:
     """Return the published model of a cube.
 
     Raises:
@@ -78,15 +78,15 @@ def outline_of(model: CubeModel, concealment: Concealment | None = None) -> Publ
     if problems := list(_find_undistributable(model, model.definition, concealed)):
         raise ModelError(problems)
     concealed = conceal_parts(concealed)
-    outline = _ModelPublisher(model, model.definition, concealed).outline()
+    published_model = _ModelPublisher(model, model.definition, concealed).publish()
     merged = (measure for measure in model.definition.measures if measure.name in concealed.measures - named.measures)
-    return replace(outline, merged_measures={measure.name: _compute_digest(measure) for measure in merged})
+    return replace(published_model, merged_measures={measure.name: _compute_digest(measure) for measure in merged})
 
 
-def add_calendars(outline: PublishedModel, levels: list[Level]) -> PublishedModel:
+def add_calendars(published_model: PublishedModel, levels: list[Level]) -> PublishedModel:
     """Return a published model with the places of its levels in calendars."""
     listed = tuple(level.full_name for level in levels if level.role == "listed")
-    return replace(outline, calendars=list_calendars(levels), listed=listed, periods=list_traits(levels))
+    return replace(published_model, calendars=list_calendars(levels), listed=listed, periods=list_traits(levels))
 
 
 def conceal_parts(concealed: Concealed) -> Concealed:
@@ -94,14 +94,16 @@ def conceal_parts(concealed: Concealed) -> Concealed:
     return replace(concealed, hierarchies=concealed.hierarchies | {PART_HIERARCHY})
 
 
-def list_merged_measures(model: CubeModel, outline: PublishedModel) -> list[MeasureDefinition]:
+def list_merged_measures(model: CubeModel, published_model: PublishedModel) -> list[MeasureDefinition]:
     """Return the measures that a query cube on the same node computes after the merge, with full names of levels."""
     assert model.definition is not None, "every model that was built has its definition"
-    publisher = _ModelPublisher(model, model.definition, Concealment(tuple(outline.concealed_hierarchies)).of(model))
+    publisher = _ModelPublisher(
+        model, model.definition, Concealment(tuple(published_model.concealed_hierarchies)).of(model)
+    )
     return [
         replace(measure, options=publisher.name_options(measure, model.measures[measure.name]))
         for measure in model.definition.measures
-        if measure.name in outline.merged_measures
+        if measure.name in published_model.merged_measures
     ]
 
 
@@ -127,14 +129,14 @@ class _ModelPublisher:
         self._concealed = concealed
         self._measures = {measure.name: measure for measure in definition.measures}
 
-    def outline(self) -> PublishedModel:
+    def publish(self) -> PublishedModel:
         visible = self._concealed.visible(self._model)
         hierarchies = {
             f"{dimension.name}.{hierarchy.name}": hierarchy
             for dimension in self._definition.dimensions
             for hierarchy in dimension.hierarchies
         }
-        outline = PublishedModel(
+        published_model = PublishedModel(
             tuple(_publish_dimension(dimension) for dimension in visible.dimensions),
             tuple(_hierarchy(hierarchy, hierarchies[hierarchy.full_name]) for hierarchy in visible.hierarchies),
             tuple(self._measure(self._measures[name], visible.measures[name]) for name in visible.measure_names),
@@ -147,7 +149,7 @@ class _ModelPublisher:
             {name: _type(column.type) for name, column in self._columns.items() if column.type.family != "other"},
             alike(visible),
         )
-        return add_calendars(outline, [*visible.levels])
+        return add_calendars(published_model, [*visible.levels])
 
     @property
     def _columns(self) -> Mapping[str, Column]:

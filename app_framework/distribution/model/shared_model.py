@@ -23,7 +23,7 @@ DATA_CUBES_SHOWN_MAX = 5
 class SharedModel:
     """The published model that the data cubes of an application share."""
 
-    outline: PublishedModel
+    published_model: PublishedModel
     # The names that the data cubes do not define in the same way, each with the reason. Concealed names are not listed.
     differences: Mapping[str, str] = field(default_factory=dict)
 

@@ -15,7 +15,7 @@ from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Table
 from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.federated_model import FederatedModel
-from app_framework.distribution.model.model_publisher import outline_of
+from app_framework.distribution.model.model_publisher import publish_model
 from app_framework.distribution.placement.copies import UNKNOWN, Copies, find_faults
 from app_framework.distribution.placement.division import Division
 from app_framework.distribution.placement.editions import FollowedSource, find_edition
@@ -110,7 +110,7 @@ def _federate(
 ) -> FederatedModel:
     """Return the model for merged cells. It has the levels and measures that single nodes cannot compute."""
     definition = model.definition
-    outline = outline_of(model)
+    published_model = publish_model(model)
     assert definition is not None, "every model that was built has its definition"
     dimensions = [
         replace(dimension, hierarchies=hierarchies)
@@ -118,19 +118,19 @@ def _federate(
         if dimension.name != PART
         if (
             hierarchies := tuple(
-                h for h in dimension.hierarchies if f"{dimension.name}.{h.name}" not in outline.hierarchy
+                h for h in dimension.hierarchies if f"{dimension.name}.{h.name}" not in published_model.hierarchy
             )
         )
     ]
     federated = FederatedModel.of(
         model.name,
-        topology.outlines or {model.name: outline},
+        topology.published_models or {model.name: published_model},
         path=definition.path,
         limits=database.limits,
         aggregations=aggregations,
         differences=topology.differences,
         rules=rules,
-        inherited=[measure for measure in definition.measures if measure.name not in outline.measure],
+        inherited=[measure for measure in definition.measures if measure.name not in published_model.measure],
         inherited_dimensions=dimensions,
         tables=[
             Table(name, columns={column.name: column.type.sql for column in database.tables[name].columns.values()})

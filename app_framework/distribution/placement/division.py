@@ -36,9 +36,13 @@ class Division:
         self._columns = {level.full_name: by_sql[level.sql] for level in levels}
         self._texts = {level.full_name: level.expression.text for level in levels}
 
-    def describes(self, outline: PublishedModel) -> bool:
+    def describes(self, published_model: PublishedModel) -> bool:
         """Return whether these levels show the same columns in the model of another node."""
-        return all(outline.levels[name].text == text for name, text in self._texts.items() if name in outline.levels)
+        return all(
+            published_model.levels[name].text == text
+            for name, text in self._texts.items()
+            if name in published_model.levels
+        )
 
     def has_whole_cells(self, levels: Iterable[str]) -> bool:
         """Return whether all rows with the same members of some levels are in one part."""

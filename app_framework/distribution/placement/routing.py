@@ -50,7 +50,7 @@ class Placement:
             cube.edition is not None
             and cube.edition.layout == own.layout
             and (cube.edition.digest == own.digest or cube.edition.rows == own.rows != "")
-            and self.division.describes(cube.outline)
+            and self.division.describes(cube.published_model)
             for cube in cubes
         )
 

@@ -13,6 +13,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
+from app_framework._internal.deprecation import deprecated, renamed_argument, renamed_field
 from app_framework._internal.result_warnings import LeftOut
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.parts import Layout
@@ -87,13 +88,14 @@ class Edition:
 TableRole = Literal["facts", "joined", "local"]
 
 
+@renamed_field("outline", to="published_model")
 @dataclass(frozen=True, slots=True)
 class Contribution:
     """A data cube as a query cube knows it."""
 
     id: DataCubeId
     application: str  # the application that it belongs to
-    outline: PublishedModel  # its published model
+    published_model: PublishedModel
     incarnation: str  # an id that changes with each start of its node
     version: int  # the version of the data that `members` belong to
     # the branches that query cubes may query, with their versions
@@ -128,27 +130,28 @@ class Contribution:
         """Return the same contribution with the members of another version."""
         return replace(self, members=members, version=version)
 
-    def cast(self, outline: PublishedModel) -> Contribution:
+    @renamed_argument("outline", to="published_model")
+    def cast(self, published_model: PublishedModel) -> Contribution:
         """Return the contribution with a published model that differs only in types, and with members of these."""
-        if outline is self.outline:
+        if published_model is self.published_model:
             return self
-        levels = {name: path_levels(hierarchy) for name, hierarchy in outline.hierarchy.items()}
+        levels = {name: path_levels(hierarchy) for name, hierarchy in published_model.hierarchy.items()}
         members = {name: paths.cast(levels[name]) for name, paths in self.members.items()}
-        return replace(self, outline=outline, members=members)
+        return replace(self, published_model=published_model, members=members)
 
     def held(self, level: str) -> frozenset[object]:
         """Return the members of a level, given by its full name."""
-        return self.members[self.outline.hierarchy_of(level).full_name].held(level)
+        return self.members[self.published_model.hierarchy_of(level).full_name].held(level)
 
     def answered(self, level: str, levels: Iterable[str]) -> frozenset[object]:
         """Return the members of a distributing level that the data cube serves: those that are not masked.
 
         `levels` are the full names of all distributing levels. Masks of others are not used.
         """
-        if level not in self.outline.levels:
+        if level not in self.published_model.levels:
             return frozenset()
         masks = {name: self.masks[name] for name in levels if name in self.masks}
-        return self.members[self.outline.hierarchy_of(level).full_name].unmasked(level, masks)
+        return self.members[self.published_model.hierarchy_of(level).full_name].unmasked(level, masks)
 
     def _masks_at_most(self, masks: Mapping[str, frozenset[object]]) -> bool:
         """Return whether all masked members are among some others."""
@@ -161,7 +164,7 @@ class Contribution:
             "node": self.id.node,
             "cube": self.id.cube,
             "application": self.application,
-            "outline": self.outline.to_json(),
+            "outline": self.published_model.to_json(),
             "incarnation": self.incarnation,
             "version": self.version,
             "branches": dict(self.branches),
@@ -193,6 +196,12 @@ class Contribution:
     def __repr__(self) -> str:
         return f"<Contribution of {self.id} to {self.application!r}, version {self.version}>"
 
+    @property
+    @deprecated("published_model")
+    def outline(self) -> PublishedModel:
+        """The former name of `published_model`."""
+        return self.published_model
+
 
 def masks_json(masks: Mapping[str, frozenset[object]]) -> dict[str, object]:
     """Return masked members by level for a JSON document."""
@@ -222,7 +231,7 @@ class ContributionDocument:
     node: Text
     cube: Text
     application: Text
-    outline: PublishedModel
+    outline: PublishedModel  # the name of the published model in messages
     incarnation: Text
     version: Whole
     branches: Mapping[str, Whole]
@@ -268,15 +277,15 @@ class ContributionDocument:
         )
 
 
-def typed_masks(masks: Mapping[str, Iterable[object]], outline: PublishedModel) -> dict[str, frozenset[object]]:
+def typed_masks(masks: Mapping[str, Iterable[object]], published_model: PublishedModel) -> dict[str, frozenset[object]]:
     """Return masked members, by level, with the types of their levels. Levels that are not published are left out.
 
     Raises:
         InvalidContributionError: a value cannot be a member of its level.
     """
     found: dict[str, frozenset[object]] = {}
-    for name in masks.keys() & outline.levels.keys():
-        kind = DataType.parse(outline.levels[name].type)
+    for name in masks.keys() & published_model.levels.keys():
+        kind = DataType.parse(published_model.levels[name].type)
         try:
             found[name] = frozenset(None if member is None else parse_member(member, kind) for member in masks[name])
         except MemberError as error:
@@ -335,7 +344,7 @@ class ContributionValidator:
     def levels(self, contribution: Contribution) -> tuple[str, ...]:
         """Return the full names of the distributing levels of an admitted data cube."""
         names = self.applications[contribution.application]
-        return tuple(contribution.outline.find_levels(name)[0] for name in names)
+        return tuple(contribution.published_model.find_levels(name)[0] for name in names)
 
     def duplicate(self, newcomer: Contribution, known: DataCubeId, level: str, members: frozenset[object]) -> Refusal:
         """Return the refusal of a data cube with members of another one."""
@@ -357,8 +366,10 @@ class ContributionValidator:
         A `required` data cube was admitted before, and queries need its rows. If it changes the definition of a name,
         only that name cannot be queried until the others have the same.
         """
-        outlines = in_common_types([newcomer.outline, known.outline])
-        newcomer, known = (replace(cube, outline=o) for cube, o in zip((newcomer, known), outlines, strict=True))
+        published_models = in_common_types([newcomer.published_model, known.published_model])
+        newcomer, known = (
+            replace(cube, published_model=o) for cube, o in zip((newcomer, known), published_models, strict=True)
+        )
         if newcomer.application != known.application:
             return self._other_meaning(newcomer, known) or self._case(newcomer, known)
         if self.placement is not None:
@@ -367,10 +378,10 @@ class ContributionValidator:
 
     def _wrong_level(self, newcomer: Contribution, name: str) -> Refusal | None:
         """Return the refusal of a data cube in which a distributing level is unknown, concealed or ambiguous."""
-        outline = newcomer.outline
+        published_model = newcomer.published_model
         application = newcomer.application
-        found = outline.find_levels(name)
-        if len(found) == 1 and outline.hierarchy_of(found[0]).has_many:
+        found = published_model.find_levels(name)
+        if len(found) == 1 and published_model.hierarchy_of(found[0]).has_many:
             reason = f"a fact may have several members of level {name!r}, so that level cannot distribute the rows."
             return self._refuse(newcomer, "UNKNOWN_LEVEL", reason, "Choose another one for `distributing-levels`.")
         if len(found) == 1:
@@ -378,12 +389,12 @@ class ContributionValidator:
         if found:
             reason = f"distributing level {name!r} of application {application!r} may be {' or '.join(found)}."
             return self._refuse(newcomer, "UNKNOWN_LEVEL", reason, "Write its full name.")
-        if outline.conceals_level(name):
+        if published_model.conceals_level(name):
             reason = f"it conceals {name!r}, the level that distributes the rows of application {application!r}."
             action = f"Remove its hierarchy from `concealed-hierarchies` on node {newcomer.id.node!r}."
             return self._refuse(newcomer, "CONCEALED_LEVEL", reason, action)
         suggestion = did_you_mean(
-            near_matches(name, [*outline.levels, *(level.name for level in outline.levels.values())])
+            near_matches(name, [*published_model.levels, *(level.name for level in published_model.levels.values())])
         )
         reason = f"it has no level {name!r}, which distributes the rows of application {application!r}."
         return self._refuse(
@@ -395,8 +406,8 @@ class ContributionValidator:
 
         Names that only one of them has are no contradiction: queries cannot use them.
         """
-        a = newcomer.outline
-        b = known.outline
+        a = newcomer.published_model
+        b = known.published_model
         levels = [(a.levels[name], b.levels.get(name)) for name in self.levels(newcomer)]
         if all(mine == theirs for mine, theirs in levels) and _are_compatible(a, b, required=required):
             return None
@@ -410,8 +421,8 @@ class ContributionValidator:
 
     def _other_meaning(self, newcomer: Contribution, known: Contribution) -> Refusal | None:
         """Return the refusal of a data cube whose names have another definition in another application."""
-        a = newcomer.outline
-        b = known.outline
+        a = newcomer.published_model
+        b = known.published_model
         both = [(hierarchy, b.hierarchy[name]) for name, hierarchy in a.hierarchy.items() if name in b.hierarchy]
         hierarchies = [one.full_name for one, other in both if not (one.begins_with(other) or other.begins_with(one))]
         measures = _find_differing_names(a.measure, b.measure, a.measure.keys() ^ b.measure.keys())
@@ -433,11 +444,13 @@ class ContributionValidator:
             *(_measure_line(newcomer, known, name) for name in measures),
         ]
         code, part, action = about
-        a = newcomer.outline.levels
-        b = known.outline.levels
+        a = newcomer.published_model.levels
+        b = known.published_model.levels
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()):
             action += " A level has one type: convert it in one of the models, as `CAST(sold_at AS DATE)` does."
-        typed = [{(one.name, str(one)): one.types for one in cube.outline.measures} for cube in (newcomer, known)]
+        typed = [
+            {(one.name, str(one)): one.types for one in cube.published_model.measures} for cube in (newcomer, known)
+        ]
         if any(a[name].type != b[name].type for name in a.keys() & b.keys()) or any(
             typed[0][name] != typed[1][name] for name in typed[0].keys() & typed[1].keys()
         ):
@@ -447,9 +460,9 @@ class ContributionValidator:
     def _case(self, newcomer: Contribution, known: Contribution) -> Refusal | None:
         """Return the refusal of a data cube if SQL would confuse one of its names with one of another application."""
         for mine, theirs in ((newcomer, known), (known, newcomer)):
-            levels = {level.name.casefold(): level.name for level in mine.outline.levels.values()}
-            measures = {name.casefold(): name for name in mine.outline.measure}
-            for name in theirs.outline.measure:
+            levels = {level.name.casefold(): level.name for level in mine.published_model.levels.values()}
+            measures = {name.casefold(): name for name in mine.published_model.measure}
+            for name in theirs.published_model.measure:
                 same = measures.get(name.casefold(), name)
                 what, other = ("level", levels[name.casefold()]) if name.casefold() in levels else ("measure", same)
                 if what == "level" or other != name:
@@ -488,7 +501,10 @@ def _are_compatible(a: PublishedModel, b: PublishedModel, *, required: bool) -> 
     A slicing hierarchy is the same everywhere: where it is unknown, its members would be added up. Other definitions
     may differ if both data cubes are `required`. If they have no measure in common, they are different cubes.
     """
-    slicing = [{n: (h.default, h.levels[0]) for n, h in outline.hierarchy.items() if h.slicing} for outline in (a, b)]
+    slicing = [
+        {n: (h.default, h.levels[0]) for n, h in published_model.hierarchy.items() if h.slicing}
+        for published_model in (a, b)
+    ]
     both = a.measure.keys() & b.measure.keys()
     if slicing[0] != slicing[1] or required:
         return slicing[0] == slicing[1]
@@ -503,13 +519,13 @@ def _are_compatible(a: PublishedModel, b: PublishedModel, *, required: bool) -> 
 
 
 def _describe_hierarchy_difference(mine: Contribution, theirs: Contribution, name: str) -> str:
-    own, other = (cube.outline.hierarchy.get(name, "none") for cube in (mine, theirs))
+    own, other = (cube.published_model.hierarchy.get(name, "none") for cube in (mine, theirs))
     return f"hierarchy {name!r}: '{mine.id}' has {own}, '{theirs.id}' has {other}"
 
 
 def _measure_line(mine: Contribution, theirs: Contribution, name: str) -> str:
-    a = mine.outline.measure.get(name)
-    b = theirs.outline.measure.get(name)
+    a = mine.published_model.measure.get(name)
+    b = theirs.published_model.measure.get(name)
     alike = a is not None and b is not None and str(a) == str(b)
     own, other = (measure.typed if measure and alike else measure or "none" for measure in (a, b))
     return f"measure {name!r}: '{mine.id}' has {own}, '{theirs.id}' has {other}"

@@ -208,7 +208,7 @@ class DataCubeClient:
         held = {}
         try:
             for level, table in zip(levels, response.tables, strict=True):
-                known = path_levels(contribution.outline.hierarchy_of(level))
+                known = path_levels(contribution.published_model.hierarchy_of(level))
                 own = [path_level for path_level in known if path_level.name == level]
                 held[level] = Paths.read(own, [table]).held(level)
         except (ValueError, WrongPathsError) as error:

@@ -50,7 +50,7 @@ class MemberFinder:
         pinned = await self.gatherer.read_pinned(view, query, deadline_s)
         found = []
         for name, application in applications.items():
-            if level in application.outline.levels:
+            if level in application.published_model.levels:
                 table = view.table_for(name, query.branch, pinned, (requested_versions(query), query.min_version))
                 found += await _MemberSearch(self.gatherer, view, application, table, level, query, deadline_s).run()
         return found
@@ -71,7 +71,7 @@ class _MemberSearch:
 
     def __post_init__(self) -> None:
         self._cubes = {str(cube.id): cube for cube in self.application.cubes}
-        self._hierarchy = self.application.outline.hierarchy_of(self.level)
+        self._hierarchy = self.application.published_model.hierarchy_of(self.level)
         self._published = {id_ for id_, cube in self._cubes.items() if self._is_published(cube)}
 
     async def run(self) -> list[tuple[str, Paths]]:

@@ -89,14 +89,14 @@ class OwnNode:
                 tasks.start(follow(stack.enter_context(self.database.listen())), "commits")
             yield
 
-    def list_measures(self, outlines: Mapping[str, PublishedModel]) -> list[MeasureDefinition]:
+    def list_measures(self, published_models: Mapping[str, PublishedModel]) -> list[MeasureDefinition]:
         """Return the measures of its data cubes that follow the merge, if all nodes define them in the same way."""
         return [
             measure
             for cube in self.list_cubes()
-            if (shared := outlines.get(cube.application))
+            if (shared := published_models.get(cube.application))
             for measure in cube._merged_measures
-            if shared.merged_measures.get(measure.name) == cube.outline.merged_measures[measure.name]
+            if shared.merged_measures.get(measure.name) == cube.published_model.merged_measures[measure.name]
         ]
 
     def define_tables(self, tables: Collection[str]) -> list[TableDefinition]:

@@ -111,7 +111,9 @@ class QueryPlanner:
         is_whole = len(application.cubes) == 1 or not (keys.isdisjoint(application.levels) or plan.time_zone)
         if placement := view.topology.gate.placement:
             is_whole = placement.division.has_whole_cells(keys) and placement.is_divided_alike(application.cubes)
-        return push_limit(found, has_whole_cells=is_whole) if keys <= application.outline.levels.keys() else found
+        return (
+            push_limit(found, has_whole_cells=is_whole) if keys <= application.published_model.levels.keys() else found
+        )
 
     async def with_defaults(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> QueryPlan:
         """Return a plan with the default members of slicing hierarchies: the first ones over all nodes."""

@@ -229,7 +229,7 @@ class QueryRunner:
         self, view: View, plan: QueryPlan, query: CubeQuery, ids: Iterable[str], deadline_s: float
     ) -> QueryPlan:
         """Return a plan after checking its trees in the data cubes that answer it, and looking up their nodes."""
-        if not any(outline.trees for outline in view.topology.outlines.values()):
+        if not any(published_model.trees for published_model in view.topology.published_models.values()):
             return plan
         return await self.trees.resolve(self.registry, view, plan, query, ids, deadline_s)
 
@@ -293,8 +293,10 @@ class QueryRunner:
 
         async def work(view: View, deadline_s: float) -> list[ResultWarning]:
             reads = {
-                name: [PartialCuboid(tuple(outline.levels), cells=tuple(map(PartialCell, outline.measure)))]
-                for name, outline in view.topology.outlines.items()
+                name: [
+                    PartialCuboid(tuple(published_model.levels), cells=tuple(map(PartialCell, published_model.measure)))
+                ]
+                for name, published_model in view.topology.published_models.items()
             }
             check = await self._check(view, query, reads, self.registry.usable, deadline_s)
             await self._copy_lookups(check, list_looked_up(view.federated.model.measures.values()), query)

@@ -116,9 +116,9 @@ class RowGatherer:
     async def _request(self, view: View, share: Share, drillthrough: Drillthrough, deadline_s: float) -> NodeRows:
         contribution = view.published[share.data_cube.id].contribution
         query = drillthrough.query
-        shared = view.topology.outlines[contribution.application]
+        shared = view.topology.published_models[contribution.application]
         rows_query = RowsQuery(
-            fitted(share.restricted, shared, contribution.outline).where,
+            fitted(share.restricted, shared, contribution.published_model).where,
             tuple(drillthrough.columns),
             query.limit,
             view.branch_of(share.data_cube.id, query.branch),

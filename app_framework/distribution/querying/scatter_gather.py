@@ -171,9 +171,9 @@ class ScatterGather:
     def write_request(self, view: View, id_: str, shares: Sequence[Share], query: CubeQuery) -> PartialQuery:
         """Return the partial query for the shares of one data cube."""
         contribution = view.published[id_].contribution
-        shared = view.topology.outlines[contribution.application]
+        shared = view.topology.published_models[contribution.application]
         return PartialQuery(
-            tuple(fitted(share.restricted, shared, contribution.outline) for share in shares),
+            tuple(fitted(share.restricted, shared, contribution.published_model) for share in shares),
             view.branch_of(id_, query.branch),
             requested_versions(query).get(contribution.id.node, view.version_of(id_, query.branch)),
             dictionaries=self.dictionaries.lengths(),
@@ -198,10 +198,10 @@ class ScatterGather:
         query: CubeQuery,
         pinned: Mapping[str, MembersByLevel],
     ) -> ApplicationPlan:
-        outline = view.topology.outlines[application]
+        published_model = view.topology.published_models[application]
         defined = {measure.name for measure in split.plan.aggregates if application in measure.applications}
-        measures = frozenset(outline.measure) | defined
-        application_model = ApplicationModel(frozenset(outline.levels), measures, self.replication, application)
+        measures = frozenset(published_model.measure) | defined
+        application_model = ApplicationModel(frozenset(published_model.levels), measures, self.replication, application)
         cuboids = project(split, view.federated.model, application_model, lambda hierarchy: default_of(view, hierarchy))
         table = view.table_for(application, query.branch, pinned, (requested_versions(query), query.min_version))
         if query.branch != MASTER or pinned:
@@ -215,7 +215,7 @@ class ScatterGather:
         for number, cuboid in enumerate(cuboids):
             if cuboid is None:
                 continue
-            where = _find_routing_conditions(self.registry.routed_by(cuboid.where), table, outline, query)
+            where = _find_routing_conditions(self.registry.routed_by(cuboid.where), table, published_model, query)
             routes = table.route(where, usable - behind, self._client.loads, self._turn)
             if behind and routes.missing:  # no replica can take their place
                 routes = table.route(where, usable, self._client.loads, self._turn)
@@ -438,8 +438,12 @@ def undiscovered_data_cubes(view: View, split: Split, plans: Sequence[Applicatio
     measures = {find_owner(cell.measure) for cuboid in split.asked for cell in cuboid.cells}
     if measures - view.federated.model.measures.keys():  # the query defines one, and their rows may have its column
         measures = set()
-    outlines = [view.topology.outlines[plan.application] for plan in plans if any(plan.cuboids)]
-    repeated = {name for outline in outlines for name in _collect_hierarchies(split) - outline.hierarchy.keys()}
+    published_models = [view.topology.published_models[plan.application] for plan in plans if any(plan.cuboids)]
+    repeated = {
+        name
+        for published_model in published_models
+        for name in _collect_hierarchies(split) - published_model.hierarchy.keys()
+    }
     return view.undiscovered_with(measures, repeated)
 
 
@@ -536,7 +540,7 @@ def _check_once(
 
 
 def _find_routing_conditions(
-    where: Sequence[Restriction], table: RoutingTable, outline: PublishedModel, query: CubeQuery
+    where: Sequence[Restriction], table: RoutingTable, published_model: PublishedModel, query: CubeQuery
 ) -> Sequence[Restriction]:
     """Return the conditions by which data cubes can be left out.
 
@@ -551,8 +555,8 @@ def _find_routing_conditions(
         level.name
         for level in table.levels
         if level.name != PART_LEVEL  # the part of a row is stored with it
-        if not outline.levels[level.name].text.replace("_", "").replace(".", "").isalnum()
-        or "TIME ZONE" in outline.levels[level.name].type
+        if not published_model.levels[level.name].text.replace("_", "").replace(".", "").isalnum()
+        or "TIME ZONE" in published_model.levels[level.name].type
     }
     if computed and (table.overlap or any(holder.masked for holder in table.holders.values())):
         name = min(computed)

@@ -112,17 +112,17 @@ class Publisher:
         hidden: frozenset[str] = frozenset(),
         uncompared: Collection[str] = (),
         limits: DistributionLimits,
-        read_outline: Callable[[], Awaitable[PublishedModel]] | None = None,
+        read_published_model: Callable[[], Awaitable[PublishedModel]] | None = None,
         on_request: Collection[str] = (),
     ) -> None:
-        self._read_outline = read_outline  # commits to a calendar table may change the published model
+        self._read_published_model = read_published_model  # commits to a calendar table may change the published model
         self.contribution = contribution
         self.current: Published | None = None
         self._database = database
         self._model = model
         self._levels = {
             name: path_levels(hierarchy)
-            for name, hierarchy in contribution.outline.hierarchy.items()
+            for name, hierarchy in contribution.published_model.hierarchy.items()
             if name not in on_request
         }
         self._counts = MemberCounts(model, database, self._levels, limits.members_max, limits.discovery_timeout_s)
@@ -149,8 +149,11 @@ class Publisher:
         sources = core_of(self._database).sources
         version, members = await self._members()
         joined = await self.digests.describe(version)
-        if self._read_outline and (outline := await self._read_outline()) is not self.contribution.outline:
-            self.contribution = replace(self.contribution, outline=outline)
+        if (
+            self._read_published_model
+            and (published_model := await self._read_published_model()) is not self.contribution.published_model
+        ):
+            self.contribution = replace(self.contribution, published_model=published_model)
         if before is None:
             self._changes_since = self._members_version = version
         elif members != before.members:
@@ -175,7 +178,7 @@ class Publisher:
             contribution, joined=joined, behind=behind, unchanged_since=since, followed=followed, _left_out=left_out
         )
         parts += [behind, repr(left_out), following, followed, [table.changed for table in joined.values()]]
-        text = json.dumps([*parts, contribution.outline.digest, contribution.application])
+        text = json.dumps([*parts, contribution.published_model.digest, contribution.application])
         state = blake2b(text.encode(), digest_size=12).hexdigest()
         self.current = Published(contribution, turn, state, masks_version)
         return self.current
@@ -212,7 +215,9 @@ class Publisher:
                 for name, delta in change.deltas.items()
                 for part, table in ((LEFT, delta.left), (CAME, delta.came))
             ]
-        with_many = {hierarchy.full_name for hierarchy in contribution.outline.hierarchies if hierarchy.has_many}
+        with_many = {
+            hierarchy.full_name for hierarchy in contribution.published_model.hierarchies if hierarchy.has_many
+        }
         bridged = [table for table in tables if table[0] in with_many]
         tables = [table for table in tables if table[0] not in with_many]
         header: dict[str, object] = {
@@ -328,7 +333,7 @@ def _read_tables(names: Sequence[tuple[str, str]], data: bytes) -> list[tuple[st
 def _members(
     contribution: Contribution, base: Mapping[str, Paths], tables: Iterable[tuple[str, str, Table]]
 ) -> dict[str, Paths]:
-    levels = {hierarchy.full_name: path_levels(hierarchy) for hierarchy in contribution.outline.hierarchies}
+    levels = {hierarchy.full_name: path_levels(hierarchy) for hierarchy in contribution.published_model.hierarchies}
     members = {name: paths for name, paths in base.items() if name in levels}
     if contribution.edition:  # it publishes none, and no routing depends on them
         members = {name: Paths.read(own, ()) for name, own in levels.items()} | members

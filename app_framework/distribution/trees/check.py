@@ -58,7 +58,7 @@ class TreeCheck:
         filters = list_node_filters(plan)
         depths = {}
         for tree in sorted(_list_trees(plan, rule)):
-            having = [id_ for id_, entry in view.published.items() if tree in entry.contribution.outline.trees]
+            having = [id_ for id_, entry in view.published.items() if tree in entry.contribution.published_model.trees]
             asked = sorted({*ids} & {*having})
             own = [node_filter for node_filter in filters if node_filter.hierarchy == tree]
             if len(asked) < 2 and not own:
@@ -86,7 +86,7 @@ class TreeCheck:
         ids = [
             id_
             for id_, contribution in known.items()
-            if tree in contribution.outline.trees and contribution.id.node in requested_versions(query)
+            if tree in contribution.published_model.trees and contribution.id.node in requested_versions(query)
         ]
         return await TreeReader(self._shapes, registry, view, query, until_s).list_all(ids, tree)
 

@@ -67,7 +67,7 @@ class TreeReader:
         (table,) = (await self._ask(id_, request_shape(tree, known[0] if known and branch == MASTER else None))).tables
         if known is not None and UNCHANGED in table.column_names:
             return self._cache.keep(key, (version, known[1]))[1]
-        kind = DataType.parse(contribution.outline.hierarchy[tree].levels[0].type)
+        kind = DataType.parse(contribution.published_model.hierarchy[tree].levels[0].type)
         shape = await run_off_loop(lambda: TreeShape.read(table, kind), if_long=table.num_rows > LONG_NODES)
         return self._cache.keep(key, (version, shape))[1]
 

@@ -231,7 +231,7 @@ class CubeWriter:
         One data cube usually suffices. Another one may have wider types, or the joined rows with their members.
         """
         application = view.topology.applications[targets[0].application]
-        kinds = {name: DataType.parse(application.outline.levels[name].type) for name in application.levels}
+        kinds = {name: DataType.parse(application.published_model.levels[name].type) for name in application.levels}
         errors: list[Exception] = []
         tables: list[Table] = []
         for target in sorted(targets, key=lambda target: target.id.node != self.registry.context.node):

@@ -44,6 +44,6 @@ class DatabasesSection(StudioSection):
             StudioItem(
                 "Conflicts", "/studio/conflicts", "Some need to be resolved" if conflicts else "None on this node"
             ),
-            StudioItem("Replication", "/studio/replication", "Has trouble" if failing else "Between the nodes"),
+            StudioItem("Replication", "/studio/replication", "Interrupted" if failing else "Between the nodes"),
             StudioItem("Keyed tables", "/studio/tables", "Which node has which entries"),
         ]

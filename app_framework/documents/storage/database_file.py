@@ -58,7 +58,7 @@ from app_framework.documents.storage.attachments import (
 )
 from app_framework.documents.storage.number_gaps import NumberGaps
 from app_framework.errors import UserError
-from app_framework.storage.file_mark import FileMark, new_text
+from app_framework.storage.file_sentinel import FileSentinel, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release
 from app_framework.storage.soundness import Soundness
 
@@ -322,9 +322,9 @@ class DatabaseFile:
         """Returns whether the next numbers may be left out. While another replica may know lost changes of this file,
         it would seem that the file knows them, too."""
         self._must_skip = True  # the file may be an older copy, whose next numbers were used already
-        self._mark = FileMark(path, is_durable=is_durable)
+        self._sentinel = FileSentinel(path, is_durable=is_durable)
         self._must_mark = True
-        self.is_restored = not self._mark.accepts(self._meta["mark"])
+        self.is_restored = not self._sentinel.accepts(self._meta["mark"])
         """Whether the file is an older copy. It needs a new log id before it serves anybody, see `adopt`."""
         self.unconfirmed: int | None = int(self._meta["unconfirmed"] or self.end)
         """The last change that this file surely numbered itself. Later ones may have numbers that others know from a
@@ -357,7 +357,7 @@ class DatabaseFile:
             values |= {"mark": new_text(), "unconfirmed": "", "gaps": ""}
             connection.executemany("INSERT INTO meta VALUES(?, ?)", values.items())
             connection.execute("COMMIT")
-        FileMark(path, is_durable=is_durable).write([values["mark"]])
+        FileSentinel(path, is_durable=is_durable).write([values["mark"]])
         new.replace(path)
         return cls._with_new_log(path, is_durable)
 
@@ -399,7 +399,7 @@ class DatabaseFile:
             connection.executemany("INSERT OR REPLACE INTO meta VALUES(?, ?)", changed.items())
             connection.execute("COMMIT")
             connection.execute("PRAGMA journal_mode=WAL")
-        FileMark(path, is_durable=is_durable).write([changed["mark"]])
+        FileSentinel(path, is_durable=is_durable).write([changed["mark"]])
         copy.replace(path)
         return cls._with_new_log(path, is_durable)
 
@@ -447,16 +447,16 @@ class DatabaseFile:
             self._must_skip = False
         if is_marking:
             with suppress(OSError):  # everything is written already; the next transaction renews the sentinel again
-                self._mark.write([self._meta["mark"]])
+                self._sentinel.write([self._meta["mark"]])
                 self._must_mark = False
 
     def _begin_new_mark(self) -> None:
         """Store a new sentinel. Until the commit, the old one is accepted too, because either may survive a crash."""
         text = new_text()
-        self._mark.write([self._meta["mark"], text])
+        self._sentinel.write([self._meta["mark"], text])
         self._set_meta("mark", text)
 
-    def renew_mark(self) -> None:
+    def renew_sentinel(self) -> None:
         """Change the sentinel with the next transaction, so that copies which were made before count as older ones."""
         self._must_mark = True
 
@@ -505,7 +505,7 @@ class DatabaseFile:
     def mark_as_older(self) -> None:
         """Treat this file as an older copy from now on, also after the next start."""
         self.is_restored = True
-        self._mark.remove()
+        self._sentinel.remove()
 
     @contextmanager
     def savepoint(self) -> Iterator[None]:

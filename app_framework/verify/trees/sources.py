@@ -45,9 +45,9 @@ def find_trees(cube: Queryable, definition: CubeDefinition) -> Iterator[NaiveTre
 def _count_levels(cube: Queryable, tree: str) -> int:
     if not isinstance(cube, Cube):
         return max(
-            len(outline.hierarchy[tree].levels)
-            for outline in cast("QueryCube", cube).published
-            if tree in outline.trees
+            len(published_model.hierarchy[tree].levels)
+            for published_model in cast("QueryCube", cube).published
+            if tree in published_model.trees
         )
     (path,) = cube.model.find_hierarchies(tree)[0].levels[0].joins
     flat = cube.model.joins.joins[path].flat

@@ -22,7 +22,7 @@ def test_the_cluster_decides_again_soon_after_there_is_room(full: str, tmp_path:
             await nodes.trio()
             await nodes.until(lambda: max(view.tolerates for view in nodes.views()) == 1)
             nodes.hub.full_disks |= set(full)
-            await nodes.until(lambda: all(view.troubles.keys() == set(full) for view in nodes.views()))
+            await nodes.until(lambda: all(view.storage_errors.keys() == set(full) for view in nodes.views()))
             decides = len(full) == 1
             await nodes.until(lambda: all(view.has_quorum == decides for view in nodes.views()))
             for view in nodes.views():
@@ -31,7 +31,7 @@ def test_the_cluster_decides_again_soon_after_there_is_room(full: str, tmp_path:
                 assert all(f"{node} cannot store decisions, because its disk is full" in said.summary for node in full)
                 assert view.tolerates == 0
             nodes.hub.full_disks.clear()
-            await nodes.until(lambda: nodes.agree(3) and not any(view.troubles for view in nodes.views()))
+            await nodes.until(lambda: nodes.agree(3) and not any(view.storage_errors for view in nodes.views()))
             await nodes.until(lambda: max(view.tolerates for view in nodes.views()) == 1)
 
     run_virtually(scenario)

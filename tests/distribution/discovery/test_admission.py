@@ -69,8 +69,8 @@ def test_a_query_cube_sees_the_union_of_its_applications(outline: PublishedModel
         a_contribution("a", outline, {"Geo.Geo": NORTH, "Item.Item": [("tea",)]}),
         a_contribution("s", stock, {"Item.Item": [("tea",), ("salt",)]}, application="stock"),
     )
-    assert set(topology.outlines["app"].hierarchy) == {"Geo.Geo", "Item.Item"}
-    assert set(topology.outlines["stock"].hierarchy) == {"Store.Store", "Item.Item"}
+    assert set(topology.published_models["app"].hierarchy) == {"Geo.Geo", "Item.Item"}
+    assert set(topology.published_models["stock"].hierarchy) == {"Store.Store", "Item.Item"}
     assert topology.members("Item.Item.item") == ("salt", "tea")
 
 
@@ -81,8 +81,8 @@ def test_what_one_data_cube_conceals_is_absent_for_its_application(outline: Publ
         a_contribution("a", outline, {"Geo.Geo": NORTH, "Item.Item": [("tea",)]}),
         a_contribution("b", shy, {"Geo.Geo": SOUTH}),
     )
-    assert set(topology.outlines["app"].hierarchy) == {"Geo.Geo"}
-    assert set(topology.outlines["app"].measure) == {"revenue"}
+    assert set(topology.published_models["app"].hierarchy) == {"Geo.Geo"}
+    assert set(topology.published_models["app"].measure) == {"revenue"}
     assert topology.members("Item.Item.item") == ()
     assert topology.left(DataCubeId("b", "sales")).members("Item.Item.item") == ("tea",)
 
@@ -183,7 +183,7 @@ def test_the_order_of_joining_makes_no_difference(
     one, other = topology_of(*contributions), topology_of(*shuffled)
     assert one == other
     assert list(one.contributions) == list(other.contributions)
-    assert one.outlines == other.outlines
+    assert one.published_models == other.published_models
     assert one.members("Geo.Geo.region") == other.members("Geo.Geo.region")
     if contributions:
         last = contributions[-1]

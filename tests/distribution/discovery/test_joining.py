@@ -237,14 +237,14 @@ def test_more_members_than_are_taken_are_refused_with_what_to_do(
         world = distribution.query_node("world", {"app": ["region"]})
         a.add("sales", [{"region": "w", "revenue": 1}], wait=False)
         distribution.advance(1)
-        assert "concealed-hierarchies" in a.distributed.trouble
+        assert "concealed-hierarchies" in a.distributed.error
         assert "concealed-hierarchies" in str(world.nodes["a"].refused)
         assert world.query(["count"]).value == 3
         distribution.advance(5)
         assert sum("cannot be read" in each.getMessage() for each in caplog.records) == 1
         a.delete("sales", {"region": "w"}, wait=False)
         distribution.advance(1)
-        assert (a.distributed.trouble, world.nodes["a"].refused) == ("", None)
+        assert (a.distributed.error, world.nodes["a"].refused) == ("", None)
 
 
 def test_more_members_than_a_query_cube_accepts_are_fetched_once(distribution: DistributionTestHelper) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 
-from app_framework.distribution import Concealment, FederatedModel, PublishedModel, outline_of
+from app_framework.distribution import Concealment, FederatedModel, PublishedModel, publish_model
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.olap import AGGREGATIONS, Cube, CubeQuery
 from app_framework.olap.model.cube_model import CubeModel
@@ -59,7 +59,7 @@ def models() -> Iterator[tuple[CubeModel, FederatedModel]]:
     """The model of all nodes, and that of the query cube, which knows it by its outline."""
     with plain.database({}) as database:
         model = Cube.of(calculations.WITH_CALCULATIONS, database).model
-    outline = PublishedModel.parse(json.loads(json.dumps(outline_of(model).to_json())))
+    outline = PublishedModel.parse(json.loads(json.dumps(publish_model(model).to_json())))
     with closing(FederatedModel.of(model.name, {"app": outline})) as world:
         yield model, world
 
@@ -107,7 +107,7 @@ def test_measures_with_an_aggregation_of_the_application_are_merged_if_the_query
         databases = [opened.enter_context(own.opened(share)) for share in (rows, rows[::2], rows[1::2])]
         whole, *cubes = map(own.cube_of, databases)
         concealed = Concealment(measures=["usual"])
-        outlines = [json.loads(json.dumps(outline_of(cube.model, concealed).to_json())) for cube in cubes]
+        outlines = [json.loads(json.dumps(publish_model(cube.model, concealed).to_json())) for cube in cubes]
         assert outlines[0] == outlines[1]  # although the rows differ
         with pytest.raises(InvalidContributionError, match="has the kind 'norm', which only its own node can compute"):
             PublishedModel.parse(outlines[0])

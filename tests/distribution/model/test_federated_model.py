@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from app_framework.database import Database, Table
-from app_framework.distribution import FederatedModel, PublishedModel, outline_of
+from app_framework.distribution import FederatedModel, PublishedModel, publish_model
 from app_framework.olap import Cube, CubeDefinition, CubeModel, CubeQuery, QueryError, QueryProblem
 from app_framework.olap.planner.plan import plan_query
 from app_framework.testing import GoldenFiles
@@ -49,7 +49,7 @@ def stock() -> CubeModel:
 
 def test_the_world_has_the_names_types_and_captions_of_its_data_cubes(sales: CubeModel) -> None:
     """Whoever asks the query cube sees the same columns as whoever asks the data cube."""
-    with world_of({"app": outline_of(sales)}) as world:
+    with world_of({"app": publish_model(sales)}) as world:
         model = world.model
         assert [each.full_name for each in model.hierarchies] == [each.full_name for each in sales.hierarchies]
         for ours, theirs in zip(model.levels, sales.levels, strict=True):
@@ -62,7 +62,7 @@ def test_the_world_has_the_names_types_and_captions_of_its_data_cubes(sales: Cub
 
 def test_slicing_hierarchies_keep_their_default(sales: CubeModel) -> None:
     """A query that does not name one is planned with its default member, as at a data cube."""
-    with world_of({"app": outline_of(sales)}) as world:
+    with world_of({"app": publish_model(sales)}) as world:
         asked = CubeQuery(measures=["revenue"])
         assert repr(plan_query(world.model, asked).conditions) != "()"
         assert len(plan_query(world.model, asked).conditions) == len(plan_query(sales, asked).conditions)
@@ -74,7 +74,7 @@ def test_a_level_with_a_sort_key_has_one_in_the_world() -> None:
         "Geo": {"levels": {"region": {"column": "region", "order": {"by": "place", "descending": True}}}}
     }
     definition = CubeDefinition.of("sales", base="sales", dimensions=dimensions, measures={"n": {"count": "*"}})
-    outline = outline_of(Cube.of(definition, Database.open(tables=[SALES])).model)
+    outline = publish_model(Cube.of(definition, Database.open(tables=[SALES])).model)
     with world_of({"app": outline}) as world:
         (level,) = world.model.levels
         assert level.order.key
@@ -85,7 +85,7 @@ def test_a_level_with_a_sort_key_has_one_in_the_world() -> None:
 
 def test_applications_are_one_model(sales: CubeModel, stock: CubeModel) -> None:
     """The topology of a query cube is the union of those of its applications."""
-    with world_of({"shop": outline_of(sales), "store": outline_of(stock)}) as world:
+    with world_of({"shop": publish_model(sales), "store": publish_model(stock)}) as world:
         assert [each.full_name for each in world.model.hierarchies][:4] == [
             "Geo.Place", "Geo.Rank", "Geo.Store", "Day.Day",
         ]  # fmt: skip
@@ -98,7 +98,10 @@ def test_short_names_that_another_application_makes_ambiguous_stay_what_they_wer
     """A measure along the level `date` of its application is not confused by another `date`."""
     table = Table("t", columns={"date": "date", "n": "int"})
     other = CubeDefinition.of("t", base="t", dimensions={"When": ["date"]}, measures={"n": {"sum": "n"}})
-    outlines = {"shop": outline_of(sales), "other": outline_of(Cube.of(other, Database.open(tables=[table])).model)}
+    outlines = {
+        "shop": publish_model(sales),
+        "other": publish_model(Cube.of(other, Database.open(tables=[table])).model),
+    }
     with world_of(outlines) as world:
         assert "Day.Day.date" in world.model.measures["before"].text
 
@@ -109,7 +112,7 @@ def test_levels_and_measures_that_differ_in_case_only_have_columns_each() -> Non
     definition = CubeDefinition.of(
         "t", base="t", dimensions={"D": [{"x": "a"}, {"X": "b"}]}, measures={"n": {"count": "*"}}
     )
-    with world_of({"app": outline_of(Cube.of(definition, Database.open(tables=[table])).model)}) as world:
+    with world_of({"app": publish_model(Cube.of(definition, Database.open(tables=[table])).model)}) as world:
         assert {level.name: level.type.name for level in world.model.levels} == {"x": "string", "X": "int32"}
 
 
@@ -122,7 +125,7 @@ def test_the_federated_model_finds_the_errors_that_a_data_cube_would(sales: Cube
         "totals": "all",
         "order": [{"by": "cost"}],
     })  # fmt: skip
-    with world_of({"app": outline_of(sales)}) as world:
+    with world_of({"app": publish_model(sales)}) as world:
         found = [problems_of(model, asked) for model in (sales, world.model)]
     assert len(found[0]) >= 4
     assert [str(each).replace("'sales'", "'world'") for each in found[0]] == [str(each) for each in found[1]]
@@ -140,7 +143,7 @@ def problems_of(model: CubeModel, query: CubeQuery) -> tuple[QueryProblem, ...]:
 def test_a_query_cube_has_measures_of_its_own(sales: CubeModel, stock: CubeModel) -> None:
     """A formula over measures of several applications is computed from what is merged of each."""
     formula = {"formula": "revenue / pieces", "format": "0.0"}
-    with world_of({"shop": outline_of(sales), "store": outline_of(stock)}, per_piece=formula) as world:
+    with world_of({"shop": publish_model(sales), "store": publish_model(stock)}, per_piece=formula) as world:
         assert world.model.measures["per_piece"].format == "0.0"
         assert world.problems == ()
         plan = plan_query(world.model, CubeQuery(measures=["per_piece"], levels=["region"]))
@@ -160,14 +163,14 @@ def test_wrong_measures_of_a_query_cube_are_reported_and_left_out(stock: CubeMod
         "circle": {"formula": "circle + 1"},
         "ranked": {"rank": "pieces", "hierarchy": "Stor"},
     }
-    with world_of({"store": outline_of(stock)}, **measures) as world:
+    with world_of({"store": publish_model(stock)}, **measures) as world:
         assert set(world.model.measures) == {"pieces", "value", "double"}
         golden("measures-of-a-query-cube.txt", "\n".join(map(str, world.problems)) + "\n")
 
 
 def test_discovery_shows_what_the_data_cubes_compute(stock: CubeModel) -> None:
     """Expressions are those of the data cubes; the table without rows is nobody's business."""
-    with world_of({"store": outline_of(stock)}) as world:
+    with world_of({"store": publish_model(stock)}) as world:
         described = world.discovery()
         text = json.dumps(described)
         assert '"expression": "n * price"' in text

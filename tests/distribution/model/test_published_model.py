@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import Database, Table
 from app_framework.database.errors import ModelError
-from app_framework.distribution import Concealment, PublishedModel, outline_of
+from app_framework.distribution import Concealment, PublishedModel, publish_model
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.olap import Cube, CubeDefinition
 from tests.distribution.published import SALES, a_cube
@@ -25,7 +25,7 @@ def cube() -> Cube:
 
 def test_an_outline_travels_as_json_and_arrives_equal(cube: Cube) -> None:
     """What one node publishes the other reads, captions and formats too."""
-    outline = outline_of(cube.model)
+    outline = publish_model(cube.model)
     arrived = PublishedModel.parse(travelled(cube))
     assert arrived == outline
     assert arrived.digest == outline.digest
@@ -34,7 +34,7 @@ def test_an_outline_travels_as_json_and_arrives_equal(cube: Cube) -> None:
 
 def test_definitions_name_levels_in_full(cube: Cube) -> None:
     """In the cube of another application a short name could mean something else, so none travels."""
-    measures = outline_of(cube.model).measure
+    measures = publish_model(cube.model).measure
     assert measures["before"].options == {"level": "Day.Day.date", "by": "P1M"}
     assert measures["place_rank"].options == {"hierarchy": "Geo.Place"}
     assert measures["per_city"].options == {"per": ["Geo.Place.city"], "aggregate": "avg"}
@@ -47,11 +47,11 @@ def test_definitions_name_levels_in_full(cube: Cube) -> None:
 def test_equal_outlines_mean_the_same_however_they_look(cube: Cube) -> None:
     """Captions, formats and spaces are no part of a definition; what is aggregated, and of which type, is."""
     again = {"sum": "  amount", "caption": "Umsatz"}
-    same = outline_of(a_cube(revenue=again).model)
-    assert same == outline_of(cube.model)
-    assert same.digest != outline_of(cube.model).digest
+    same = publish_model(a_cube(revenue=again).model)
+    assert same == publish_model(cube.model)
+    assert same.digest != publish_model(cube.model).digest
     wider = Table("sales", columns={**SALES.columns, "amount": "decimal(18,2)"})
-    changed = outline_of(a_cube(wider, revenue=again).model)
+    changed = publish_model(a_cube(wider, revenue=again).model)
     assert changed.measure["revenue"] != same.measure["revenue"]
     assert changed.measure["margin"] == same.measure["margin"]
 
@@ -59,7 +59,7 @@ def test_equal_outlines_mean_the_same_however_they_look(cube: Cube) -> None:
 def test_what_is_concealed_is_not_published(cube: Cube) -> None:
     """Of a concealed hierarchy or measure only its name is reported, so that others know why it is missing."""
     concealment = Concealment(hierarchies=["Rank"], measures=["cost", "margin"])
-    outline = outline_of(cube.model, concealment)
+    outline = publish_model(cube.model, concealment)
     assert "Geo.Rank" not in outline.hierarchy
     assert "cost" not in outline.measure
     assert outline.concealed_hierarchies == {"Geo.Rank": ("ranked",)}
@@ -88,7 +88,7 @@ def test_the_visible_model_is_near_to_nothing_concealed(cube: Cube) -> None:
 def test_what_cannot_be_concealed_is_refused(cube: Cube, concealment: Concealment, code: str, said: str) -> None:
     """Names that mean nothing are reported before the node answers."""
     with pytest.raises(ModelError) as refused:
-        outline_of(cube.model, concealment)
+        publish_model(cube.model, concealment)
     problem = refused.value.problems[0]
     assert problem.code == code
     assert said in str(problem)
@@ -132,7 +132,7 @@ def test_measures_that_would_reveal_what_is_concealed_are_concealed_too(
     """Whatever is built on it, names it or has its values; not what only reads the same rows."""
     harmless: dict[str, object] = {"cities": {"count_distinct": "city"}, "part": {"share": "revenue"}}
     cube = a_cube(**more, **harmless)
-    outline = outline_of(cube.model, concealment)
+    outline = publish_model(cube.model, concealment)
     assert outline.concealed_measures == {*concealment.measures, *revealing}
     assert set(outline.measure) == set(cube.model.measures) - outline.concealed_measures
     published = json.dumps([measure["argument"] for measure in outline.to_json()["measures"]])  # type: ignore[index, attr-defined]
@@ -148,13 +148,13 @@ def test_a_lookup_is_left_to_the_query_cube_unless_concealed() -> None:
     }
     definition = CubeDefinition.of("sales", base="sales", dimensions={"Geo": ["region"]}, measures=measures)
     model = Cube.of(definition, Database.open(tables=[SALES, table])).model
-    outline = outline_of(model)
+    outline = publish_model(model)
     assert ([*outline.measure], [*outline.merged_measures], outline.concealed_measures) == (
         ["revenue"],
         ["rate"],
         {"rate"},
     )
-    assert not outline_of(model, Concealment(measures=["rate"])).merged_measures
+    assert not publish_model(model, Concealment(measures=["rate"])).merged_measures
 
 
 HIERARCHY: dict[str, object] = {
@@ -173,7 +173,7 @@ MEASURE: dict[str, object] = {
 
 def travelled(cube: Cube) -> dict[str, object]:
     """What arrives of a cube's outline."""
-    arrived: dict[str, object] = json.loads(json.dumps(outline_of(cube.model).to_json()))
+    arrived: dict[str, object] = json.loads(json.dumps(publish_model(cube.model).to_json()))
     return arrived
 
 

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, Table
-from app_framework.distribution import PublishedModel, Topology, outline_of
+from app_framework.distribution import PublishedModel, Topology, publish_model
 from app_framework.distribution.protocol.contribution import path_levels
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.partial.executor import PartialExecutor
@@ -77,7 +77,7 @@ def levels_of(outline: PublishedModel) -> Iterator[tuple[str, PathLevel]]:
 @pytest.fixture(scope="module")
 def published(cube: Cube) -> dict[str, tuple[PathLevel, Paths]]:
     """Each level of the cube with its members as they are published."""
-    outline = outline_of(cube.model)
+    outline = publish_model(cube.model)
     paths = read_paths(cube, outline)
     return {level.name: (level, paths[name]) for name, level in levels_of(outline)}
 

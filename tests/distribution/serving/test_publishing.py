@@ -13,7 +13,7 @@ from app_framework.database import Database, Insert, Table
 from app_framework.database.model.changes import Change
 from app_framework.distribution.errors import StaleDeltaError, TooManyMembersError
 from app_framework.distribution.limits import DistributionLimits
-from app_framework.distribution.model.model_publisher import outline_of
+from app_framework.distribution.model.model_publisher import publish_model
 from app_framework.distribution.protocol.contribution import Contribution, DataCubeId
 from app_framework.distribution.serving.contribution_publisher import Published, Publisher, read_published
 from app_framework.olap import Cube, CubeDefinition
@@ -38,7 +38,7 @@ class Held:
         cube = Cube.of(definition, database)
         self.database = database
         self.make: Callable[[], Publisher] = lambda: Publisher(
-            Contribution(DataCubeId("a", "sales"), "app", outline_of(cube.model), "run", 0),
+            Contribution(DataCubeId("a", "sales"), "app", publish_model(cube.model), "run", 0),
             cube.model,
             database,
             limits=DistributionLimits(members_max=members_max, deltas_kept=deltas_kept),
@@ -177,7 +177,7 @@ def test_the_members_of_a_bridge_are_sent_where_nodes_of_0_8_do_not_look() -> No
     with Database.open(tables=[*TABLES, tags], references=references) as database:
         database.commit([sale("i1", "Oslo"), Insert("tags", [{"item": "i1", "tag": "new"}])])
         model = Cube.of(definition, database).model
-        contribution = Contribution(DataCubeId("a", "sales"), "app", outline_of(model), "run", 0)
+        contribution = Contribution(DataCubeId("a", "sales"), "app", publish_model(model), "run", 0)
         publisher = Publisher(contribution, model, database, limits=DistributionLimits())
         asyncio.run(publisher.read(1, {}, 0))
         pieces = list(publisher.pieces(None))

@@ -17,7 +17,7 @@ from app_framework.documents.storage.batch import changes_of
 from app_framework.documents.storage.commit_queue import CommitQueue
 from app_framework.documents.storage.database_file import Change, ChangedDocument, DatabaseFile, Page, new_log_id
 from app_framework.documents.storage.document import change_of
-from app_framework.storage.file_mark import FileMark
+from app_framework.storage.file_sentinel import FileSentinel
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.file import TableFile
 from tests.database.commits.full_disk import full_disk
@@ -39,15 +39,15 @@ def test_a_written_transaction_counts_although_the_sentinel_beside_the_file_cann
     file: DatabaseFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise, the next change gets the number of the last one, and every further write fails."""
-    real, calls = FileMark.write, []
+    real, calls = FileSentinel.write, []
 
-    def fail_once(mark: FileMark, texts: list[str]) -> None:
+    def fail_once(mark: FileSentinel, texts: list[str]) -> None:
         calls.append(texts)
         if len(calls) == 2:
             raise OSError(28, "No space left on device")
         real(mark, texts)
 
-    monkeypatch.setattr(FileMark, "write", fail_once)
+    monkeypatch.setattr(FileSentinel, "write", fail_once)
     write(file, ADA)
     write(file, BEA)
     assert file.counts() == {"Users": 2}

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from app_framework.database import Insert
-from app_framework.distribution.model.model_publisher import outline_of
+from app_framework.distribution.model.model_publisher import publish_model
 from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import CubeQuery, QueryError, build_cubes
 from app_framework.olap.restricted_cube import ReadableCube
@@ -243,7 +243,7 @@ def test_a_kept_level_has_its_own_days(daily: CubeTester, word: Any, values: lis
 
 
 def test_a_measure_with_keep_is_published_and_read_in_the_form_of_the_previous_release(daily: CubeTester) -> None:
-    published = outline_of(daily.cube.model)
+    published = publish_model(daily.cube.model)
     sent: Any = published.to_json()
     assert PublishedModel.parse(sent) == published
     position = [each["name"] for each in sent["measures"]].index("weekends")

@@ -14,11 +14,11 @@ from pathlib import Path
 
 from app_framework._internal.system.durability import sync_descriptor
 
-MARK_BYTES = 33
+SENTINEL_BYTES = 33
 """The length of two texts with a space."""
 
 
-class FileMark:
+class FileSentinel:
     """The sentinel of one file.
 
     Args:
@@ -33,7 +33,7 @@ class FileMark:
     def accepts(self, text: str) -> bool:
         """Return whether a file with this text is the newest one."""
         try:
-            return bool(text) and text.encode() in self.path.read_bytes()[:MARK_BYTES].split()
+            return bool(text) and text.encode() in self.path.read_bytes()[:SENTINEL_BYTES].split()
         except FileNotFoundError:
             return False
 
@@ -44,7 +44,7 @@ class FileMark:
         would count as an older copy.
         """
         with os.fdopen(os.open(self.path, os.O_WRONLY | os.O_CREAT, 0o644), "wb") as file:
-            file.write(" ".join(texts).ljust(MARK_BYTES).encode())
+            file.write(" ".join(texts).ljust(SENTINEL_BYTES).encode())
             file.flush()
             if self._is_durable:
                 sync_descriptor(file.fileno())
