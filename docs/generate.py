@@ -318,7 +318,7 @@ def _operation(method: str, path: str, operation: Mapping[str, Any], common: set
         parts.append(f"Body: {_media(operation['requestBody'])}.")
         if body := operation["requestBody"]["content"].get("application/json"):
             parts.append(_body(schemas.resolve(body["schema"]), schemas))
-    parts.append(f"Answers: {_media(_success(operation['responses']))}.")
+    parts.append(f"Response: {_media(_success(operation['responses']))}.")
     own = [code for code in _codes(operation) if code not in common]
     if own:
         parts.append(f"Problems: {', '.join(f'{CODES[code][0]} `{code}`' for code in own)}.")

@@ -125,7 +125,7 @@ def describe_warning(warning: ResultWarning, show: Callable[[object], str] = str
         return f"{table} on {node} " + (
             f"has been behind since {warning['since']}" if "since" in warning else "is behind"
         )
-    return f"{node} does not answer{which}"
+    return f"{node} does not respond{which}"
 
 
 def write_warnings(missing: Sequence[ResultWarning]) -> dict[str, object]:

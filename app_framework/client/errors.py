@@ -127,8 +127,10 @@ class UnreachableError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         if len(self.tried) == 1:
-            return f"no node answers at {self.tried[0][0]}: {self.tried[0][1]}"
-        return f"none of {len(self.tried)} nodes answers: {'; '.join(f'{url}: {reason}' for url, reason in self.tried)}"
+            return f"no node responds at {self.tried[0][0]}: {self.tried[0][1]}"
+        return (
+            f"none of {len(self.tried)} nodes responds: {'; '.join(f'{url}: {reason}' for url, reason in self.tried)}"
+        )
 
 
 class AnswerLostError(ServiceUnavailableError):

@@ -317,7 +317,7 @@ class FailoverClient:
         try:
             while not (await asyncio.wait({sending}, timeout=next(delays)))[0]:
                 if await self._probe(attempt.url, attempt.silence_s) is None and not sending.done():
-                    raise NodeFailedError("it does not answer", is_sent=True, is_silent=True)
+                    raise NodeFailedError("it does not respond", is_sent=True, is_silent=True)
             return await sending
         finally:
             sending.cancel()
@@ -488,9 +488,9 @@ def failure_of(error: httpx.HTTPError | TimeoutError, timeout_s: float, *, is_si
         is_silent: whether the node gets more time later, if nobody has accepted the connection.
     """
     if isinstance(error, httpx.ConnectTimeout | httpx.PoolTimeout):
-        return NodeFailedError("it does not answer in time", is_silent=is_silent)
+        return NodeFailedError("it does not respond in time", is_silent=is_silent)
     if isinstance(error, TimeoutError | httpx.TimeoutException):
-        return NodeFailedError(f"it did not answer within {timeout_s:.3g} s", is_sent=True)
+        return NodeFailedError(f"it did not respond within {timeout_s:.3g} s", is_sent=True)
     return NodeFailedError(reason_of(error), is_sent=not isinstance(error, httpx.ConnectError))
 
 
@@ -498,7 +498,7 @@ def reason_of(error: httpx.HTTPError) -> str:
     """Return why there is no response, as text for users."""
     text = str(error)
     if isinstance(error, httpx.TimeoutException):
-        return "it does not answer in time"
+        return "it does not respond in time"
     if isinstance(error, httpx.ConnectError):
         if refusal := describe_certificate_error(error):
             return refusal

@@ -146,7 +146,7 @@ def missing_text(missing: Sequence[Mapping[str, Any]]) -> str:
     """Return what is missing in a partial answer.
 
     >>> missing_text([{"node": "c", "members": {"origin": ["LGA", None]}}])
-    'Partial result: node c does not answer for origin LGA, N/A.'
+    'Partial result: node c does not respond for origin LGA, N/A.'
     """
     return one_line(describe_warnings(missing, cell_text))
 

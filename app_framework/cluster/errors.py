@@ -244,7 +244,7 @@ class UnreachableNodeError(UserError):
     @property
     def fact(self) -> str:
         """The message without the advice, for callers that did not register a node."""
-        return f"no node answers at {self.url}: {self.reason}"
+        return f"no node responds at {self.url}: {self.reason}"
 
     def __str__(self) -> str:
         return f"{self.fact}. {self.action}"

@@ -47,7 +47,7 @@ class InstallationRecord(ClusterInstallation):
             async with asyncio.timeout(STORE_TIMEOUT_S):
                 entry = await change_record(self._store, KEY, lambda found: found.value if found else record)
         except TimeoutError:
-            raise NoQuorumError(f"the voting nodes did not answer within {STORE_TIMEOUT_S:g} s") from None
+            raise NoQuorumError(f"the voting nodes did not respond within {STORE_TIMEOUT_S:g} s") from None
         assert entry is not None
         return entry.value
 

@@ -159,7 +159,7 @@ class DistributedCubes(Lifecycle):
             nodes = sorted({node.node for node in cube.nodes if node.required and node.application in unlisted})
             _logger.info(
                 "query cube %r requires the nodes that have joined so far: %s; list all of them in `required-nodes`, "
-                "so that it does not answer before they have joined",
+                "so that it does not respond before they have joined",
                 cube.name,
                 ", ".join(nodes) or "none",
             )

@@ -7,7 +7,7 @@ ServiceUnavailableError
 ├── PartlyWrittenError         PARTLY_WRITTEN  some nodes may have a write, and others not
 ├── UnclearWriteError          MAYBE_WRITTEN   a write to a table with a log has no known outcome
 ├── OtherIncarnationError      a data cube was started again since its contribution was fetched
-├── DistributionStoppedError   a query cube is stopped and does not answer
+├── DistributionStoppedError   a query cube is stopped and does not respond
 ├── RulesMissingError          a query cube without cube rules queries a data cube with rules
 └── RulesUnfitError            the rules of a query cube filter by a level that its data cubes do not have
 
@@ -123,7 +123,7 @@ class DataNodeUnavailableError(ServiceUnavailableError):
         verb = "does" if len(self.missing) == 1 else "do"
         reason = f" ({self.reason})" if self.reason else ""
         return (
-            f"This needs {needed}, which {verb} not answer now{reason}. Try again later, or request a partial answer."
+            f"This needs {needed}, which {verb} not respond now{reason}. Try again later, or request a partial answer."
         )
 
 
@@ -175,7 +175,7 @@ class DistributionStoppedError(ServiceUnavailableError):
     def __str__(self) -> str:
         if self.stopped:
             return f"Query cube {self.cube!r} is stopped. Start it with `start_distribution()`."
-        return f"Query cube {self.cube!r} does not answer yet: the required data cubes could not be read so far."
+        return f"Query cube {self.cube!r} does not respond yet: the required data cubes could not be read so far."
 
 
 @dataclass(eq=False)

@@ -469,7 +469,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
             if self._messenger is None or not member.exists or member.node == self.node:
                 continue
             if (found := await self._known_on(member.node, database.record)) is None:
-                raise DatabaseUnavailableError(database.name, f"its copy on {member.node} does not answer")
+                raise DatabaseUnavailableError(database.name, f"its copy on {member.node} does not respond")
             known.append(found)
         return known
 
@@ -483,7 +483,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         nodes = [member.node for member in record.members if member.exists]
         known = await asyncio.gather(*(self._known_on(node, record) for node in nodes))
         if needs_all and None in known:
-            raise DatabaseUnavailableError(name, f"its copy on {nodes[known.index(None)]} does not answer")
+            raise DatabaseUnavailableError(name, f"its copy on {nodes[known.index(None)]} does not respond")
         return [vector for vector in known if vector is not None]
 
     async def _known_on(self, node: str, record: DatabaseRecord) -> ChangeVector | None:

@@ -154,7 +154,7 @@ class ClickHouse(CellEngine):
         """Check that the engine responds."""
         with self._errors() as client:
             if not client.ping(PING_S):
-                raise OperationalError("no answer to a ping")
+                raise OperationalError("no response to a ping")
 
     def close(self) -> None:
         """Close all connections."""

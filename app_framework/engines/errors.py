@@ -25,7 +25,7 @@ class EngineAwayError(EngineUnavailableError):
     """Raised when an engine does not respond."""
 
     def __init__(self, engine: str, reason: str) -> None:
-        super().__init__(f"engine {engine!r} does not answer: {reason}")
+        super().__init__(f"engine {engine!r} does not respond: {reason}")
 
 
 class RowsReadError(UserError):

@@ -326,7 +326,7 @@ class NatsAutoConfiguration:
         """Explain the server's response, and where the credentials are configured."""
         if error.messenger != "nats":
             return None
-        reason = error.reason or "no server answers"
+        reason = error.reason or "no server responds"
         if not environment.contains("nats.servers"):
             return FailureAnalysis(
                 f"The messenger could not connect to the node's own nats-server: {reason}.",

@@ -136,12 +136,12 @@ async def server_info(url: str, timeout_s: float = 5.0, *, login: NatsConnection
                 _check_refusal(url, await reader.readline())
             return info
     except TimeoutError:
-        raise NatsServerError(url, f"no server answers there within {timeout_s:g} s{hint}") from None
+        raise NatsServerError(url, f"no server responds there within {timeout_s:g} s{hint}") from None
     except ssl.SSLError as error:
         reason = describe_certificate_error(error) or f"TLS fails: {error}"
         raise DisconnectedError("nats", f"{url}: {reason}") from error
     except OSError as error:
-        raise NatsServerError(url, f"no server answers there: {error.strerror or error}") from error
+        raise NatsServerError(url, f"no server responds there: {error.strerror or error}") from error
     except ValueError as error:  # the line is too long
         raise NatsServerError(url, _NO_SERVER) from error
 

@@ -45,7 +45,7 @@ class NoRespondersError(MessengerError):
     subject: str  # the subject of the request
 
     def __str__(self) -> str:
-        return f"no service answers on {self.subject!r}"
+        return f"no service responds on {self.subject!r}"
 
 
 @dataclass(eq=False)
@@ -57,7 +57,7 @@ class DeadlineExceededError(MessengerError):
     timeout_s: float  # the time that the caller waited
 
     def __str__(self) -> str:
-        return f"no answer on {self.subject!r} within {self.timeout_s:g} s"
+        return f"no response on {self.subject!r} within {self.timeout_s:g} s"
 
 
 @dataclass(eq=False)

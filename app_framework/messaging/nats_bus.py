@@ -250,7 +250,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
             waited: set[asyncio.Future[Any]] = {attempt, refused}
             await asyncio.wait(waited, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
             if not attempt.done():
-                reason = refused.result() if refused.done() else self._last_error or "no server answered"
+                reason = refused.result() if refused.done() else self._last_error or "no server responded"
                 raise DisconnectedError(self.protocol, f"{', '.join(connection.servers)}: {reason}")
             attempt.result()
             if self._closed:

@@ -153,7 +153,7 @@ class PartitionUnavailableError(ServiceUnavailableError):
     table: str  # the name of the table
     partition: int  # the number of the partition
     node: str  # the node that owns it
-    reason: str = "does not answer"  # what the node does instead
+    reason: str = "does not respond"  # what the node does instead
 
     def __str__(self) -> str:
         return f"partition {self.partition} of table {self.table!r} is on node {self.node!r}, which {self.reason}"
@@ -196,6 +196,6 @@ class UnclearOutcomeError(ServiceUnavailableError):
 
     def __str__(self) -> str:
         return (
-            f"partition {self.partition} of table {self.table!r} did not answer in time; the change may have been "
+            f"partition {self.partition} of table {self.table!r} did not respond in time; the change may have been "
             "made, so read the entry before you send it again"
         )

@@ -108,7 +108,7 @@ class KeyedTableFeed(FieldTableFeed):
                 async for batch in changes:
                     quiet.cancel()
                     if isinstance(batch, SilentOwners):
-                        obstacle = f"no answer from {', '.join(batch.nodes)}" if batch.nodes else ""
+                        obstacle = f"no response from {', '.join(batch.nodes)}" if batch.nodes else ""
                     else:
                         with self._reading():
                             await self._take(batch)

@@ -110,7 +110,7 @@ class ForwardingEngine(TableEngine):
 
     def reason(self, record: TableRecord, number: int, node: str) -> str:
         """Return why a node does not run operations on a partition."""
-        return "does not answer"
+        return "does not respond"
 
     async def read_copy(self, record: TableRecord, key: str) -> Any:
         """Return the result of ``get``, for which it waits only a short time."""

@@ -243,7 +243,7 @@ class RequestTimeoutError(FrameworkError):
     timeout_s: float  # the time limit
 
     def __str__(self) -> str:
-        return f"no answer began within {self.timeout_s:g} s (server.request-timeout)"
+        return f"no response began within {self.timeout_s:g} s (server.request-timeout)"
 
 
 class StoppingError(ServiceUnavailableError):

@@ -5,7 +5,7 @@ groups:
       - alert: NodeDown
         expr: up{job="store"} == 0
         for: 1m
-        annotations: {summary: "{{ $labels.instance }} does not answer"}
+        annotations: {summary: "{{ $labels.instance }} does not respond"}
       - alert: NoNodeScraped
         expr: absent(up{job="store"})
         for: 5m

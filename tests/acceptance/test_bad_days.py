@@ -231,7 +231,7 @@ def test_a_peer_that_is_unreachable_for_ever_does_not_hold_up_the_start(tmp_path
         node = nodes.start("node1", *peers, HEALTH).ready()
         assert (node.view()["state"], node.get("/actuator/health/readiness").status_code) == ("PASSIVE", 200)
         reason = (
-            f"no member could be reached to join: no node answers at http://127.0.0.1:{later}: nothing is "
+            f"no member could be reached to join: no node responds at http://127.0.0.1:{later}: nothing is "
             "listening there"
         )
         assert f"the node serves what it can alone: {reason}; retrying" in node.log()
@@ -240,7 +240,7 @@ def test_a_peer_that_is_unreachable_for_ever_does_not_hold_up_the_start(tmp_path
         assert (status.code, reason in status.out) == (1, True), status.out
         gone = af(tmp_path, "cluster", "status", "--url", f"http://127.0.0.1:{later}")
         assert gone.code == 3
-        assert f"no node answers at http://127.0.0.1:{later}: nothing is listening there." in gone.err
+        assert f"no node responds at http://127.0.0.1:{later}: nothing is listening there." in gone.err
         founder = nodes.nodes["founder"] = ClusterNode(tmp_path, "founder")
         founder.port = later
         founder.start().ready()
@@ -260,7 +260,7 @@ def test_external_servers_that_cannot_carry_a_cluster_are_refused_at_start(tmp_p
         return refusal.description, refusal.action
 
     description, action = start("nobody", "nats://127.0.0.1:1")
-    assert "no server answers there" in description
+    assert "no server responds there" in description
     assert "(nats.servers, command line)" in description
     assert action.startswith("Start that server, or correct nats.servers")
     with greeting("SSH-2.0-OpenSSH_9.6") as url:
@@ -338,7 +338,7 @@ def test_two_nodes_decide_nothing_without_the_founder_and_go_on_when_it_is_back(
         nodes.until_agreed(2)
         assert status_code_of(second) == 0
         founder.kill_machine()
-        assert_no_quorum(second, words="node 'a', which keeps the decisions of two nodes, does not answer")
+        assert_no_quorum(second, words="node 'a', which keeps the decisions of two nodes, does not respond")
         until(lambda: second.view().get("leaderId") is None, "no leader", nodes.describe)
         assert_no_quorum(second)
         assert status_code_of(second) == 2

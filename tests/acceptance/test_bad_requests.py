@@ -63,8 +63,8 @@ def test_a_url_that_is_no_node_is_refused_with_what_is_there_instead(node: Clust
         began = time.monotonic()
         detail = str(problem(node.post("/api/cluster/register", {"url": url}), 400, "INVALID_REQUEST")["detail"])
         assert time.monotonic() - began < ANSWER_S
-        assert detail.startswith(f"no node answers at {url}: ")
-        return detail.removeprefix(f"no node answers at {url}: ")
+        assert detail.startswith(f"no node responds at {url}: ")
+        return detail.removeprefix(f"no node responds at {url}: ")
 
     assert refused("http://127.0.0.1:1") == "nothing is listening there. Start it first, then register its URL"
     assert refused("http://no-such-host.invalid:80").startswith("its host is unknown. Correct the URL")
@@ -72,11 +72,11 @@ def test_a_url_that_is_no_node_is_refused_with_what_is_there_instead(node: Clust
     nats = remembered_ports(node)["messenger.client"]
     assert refused(f"http://127.0.0.1:{nats}").startswith("the server there is not a node. Correct the URL")
     with web_server() as url:
-        assert refused(url).startswith("something else answers there (200). Correct the URL")
+        assert refused(url).startswith("something else responds there (200). Correct the URL")
     with taken(0) as (silent,):
-        assert refused(f"http://127.0.0.1:{silent}").startswith("it does not answer in time. Check the URL")
+        assert refused(f"http://127.0.0.1:{silent}").startswith("it does not respond in time. Check the URL")
     with dripping() as url:
-        assert refused(url).startswith("it does not answer in time. Check the URL")
+        assert refused(url).startswith("it does not respond in time. Check the URL")
 
 
 @acceptance
@@ -86,11 +86,11 @@ def test_through_a_follower_the_words_are_the_same(tmp_path: Path) -> None:
         first = nodes.start("a").ready()
         second = nodes.start("b", "--peer", first.url).ready()
         nodes.until_agreed(2)
-        for port, words in ((1, "nothing is listening there"), (silent, "it does not answer in time")):
+        for port, words in ((1, "nothing is listening there"), (silent, "it does not respond in time")):
             answer = problem(
                 second.post("/api/cluster/register", {"url": f"http://127.0.0.1:{port}"}), 400, "INVALID_REQUEST"
             )
-            assert f"no node answers at http://127.0.0.1:{port}: {words}" in str(answer["detail"])
+            assert f"no node responds at http://127.0.0.1:{port}: {words}" in str(answer["detail"])
         unknown = problem(second.post("/api/cluster/stop", {"node": "c"}), 404, "NOT_FOUND")
         assert unknown["detail"] == "the cluster has no node 'c'; its members are a, b"
 

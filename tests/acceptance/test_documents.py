@@ -220,7 +220,7 @@ def test_every_copy_follows_each_other_one_and_shows_which_does_not_respond(trio
         others = {other.name: False for other in trio.alive if other is not node}
         until(lambda node=node, others=others: interrupted(node) == others, "the first connections", trio.describe)
     c.pause(servers=False)
-    until(lambda: interrupted(a) == {"node2": False, "node3": True}, "node3 does not answer", trio.describe)
+    until(lambda: interrupted(a) == {"node2": False, "node3": True}, "node3 does not respond", trio.describe)
     assert put(a, "Mesh/users/1", {}, **{"X-Wait-Replicas": "1"}).is_success
     assert put(b, "Mesh/users/2", {}, **{"X-Wait-Replicas": "1"}).is_success
     c.resume(servers=False)

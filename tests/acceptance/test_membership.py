@@ -145,7 +145,7 @@ def test_a_follower_forwards_or_names_the_leader_and_bad_bodies_are_refused(tmp_
         assert (missing.status_code, "Missing URL" in missing.json()["detail"]) == (400, True)
         nobody = follower.post("/api/cluster/register", {"url": "http://127.0.0.1:9"})
         assert nobody.status_code == 400
-        assert "no node answers at http://127.0.0.1:9" in nobody.json()["detail"]
+        assert "no node responds at http://127.0.0.1:9" in nobody.json()["detail"]
 
 
 @acceptance

@@ -49,7 +49,7 @@ def test_three_nodes_of_the_sample_answer_as_one_and_say_what_is_missing(tmp_pat
         refused, part = af(tmp_path, *asked), af(tmp_path, *asked, "--partial")
         assert (refused.code, part.code) == (1, 0)
         assert "--partial to query without its data" in refused.err
-        assert f"Partial result: node {victim.name} does not answer for origin {victim.name.upper()}" in part.err
+        assert f"Partial result: node {victim.name} does not respond for origin {victim.name.upper()}" in part.err
         victim.start().ready()
         for node in nodes.alive:
             until(lambda node=node: whole(node), f"{node.name} answers for all again", nodes.describe)

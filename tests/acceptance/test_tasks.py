@@ -102,7 +102,7 @@ def test_external_replication_continues_when_its_node_or_its_destination_is_kill
             until(lambda: count() > reached + 50, "more documents arrive", nodes.describe)
             restart(nodes, owner)
             far.kill_machine()
-            until(lambda: "does not answer" in (task(left, "offsite").get("reason") or ""), "it waits", nodes.describe)
+            until(lambda: "does not respond" in (task(left, "offsite").get("reason") or ""), "it waits", nodes.describe)
             far.start().ready()
             reached = count()
             until(lambda: count() > reached + 50, "it continues", nodes.describe)

@@ -408,11 +408,11 @@ def test_a_component_that_reports_a_timeout_itself_is_quoted() -> None:
     @bean
     def disk() -> Iterator[Database]:
         yield Database()
-        raise TimeoutError("the disk did not answer")
+        raise TimeoutError("the disk did not respond")
 
     with ContextRunner(sources=[disk]).run() as context:
         pass
-    assert [str(failure.error) for failure in context.stop_failures] == ["the disk did not answer"]
+    assert [str(failure.error) for failure in context.stop_failures] == ["the disk did not respond"]
 
 
 def test_a_stop_that_is_requested_before_the_start_is_kept() -> None:

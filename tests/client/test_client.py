@@ -212,7 +212,7 @@ def test_nobody_responds(client_of: Connect, network: Network) -> None:
     client = client_of()
     network.dead.update(URLS)
     with pytest.raises(
-        UnreachableError, match=r"none of 3 nodes answers: http://127\.0\.0\.1:8080: nothing is listening there; "
+        UnreachableError, match=r"none of 3 nodes responds: http://127\.0\.0\.1:8080: nothing is listening there; "
     ):
         client.get_federated_nodes()
 

@@ -317,12 +317,12 @@ def cells(rows: list[list[Any]], *types: str, **more: Any) -> Answer:
 def test_a_partial_answer_says_so_wherever_it_is_shown() -> None:
     missing = [{"node": "d2", "members": {"a": ["<i>", None]}}]
     answer = cells([["x", 1]], "int64", partial=True, missing=missing)
-    note = "Partial result: node d2 does not answer for a <i>, N/A."
+    note = "Partial result: node d2 does not respond for a <i>, N/A."
     assert answer.note == note
     assert repr(answer).splitlines()[-1] == note
-    assert "d2 does not answer for a &lt;i&gt;, N/A." in answer._repr_html_()
+    assert "d2 does not respond for a &lt;i&gt;, N/A." in answer._repr_html_()
     for convert in (answer.to_pandas, answer.to_polars, lambda: answer.pivot("a")):
-        with pytest.warns(AnswerWarning, match="d2 does not answer") as caught:
+        with pytest.warns(AnswerWarning, match="d2 does not respond") as caught:
             convert()
         assert [each.filename for each in caught] == [__file__]
 

@@ -255,7 +255,7 @@ def test_cubes_take_part_as_soon_as_it_can_be_decided() -> None:
             await distribution.open("Cluster")
             assert "no majority" in distribution.errors["world"]
             assert (await DistributionHealth(distribution).health()).status.value == "UNKNOWN"
-            with pytest.raises(ServiceUnavailableError, match="does not answer yet") as refused:
+            with pytest.raises(ServiceUnavailableError, match="does not respond yet") as refused:
                 await distribution.query_cubes["world"].query(BY_REGION)
             assert refused.value.retryable
             lost = False

@@ -154,7 +154,7 @@ def test_an_engine_that_is_away_is_reported_until_it_returns(
     with monkeypatch.context() as away:
         for name in ("query_arrow", "ping"):
             away.setattr(clickhouse[CellEngine]._client, name, refuse)  # type: ignore[attr-defined]
-        with pytest.raises(EngineUnavailableError, match="engine 'warehouse' does not answer: Connection refused"):
+        with pytest.raises(EngineUnavailableError, match="engine 'warehouse' does not respond: Connection refused"):
             clickhouse[Manager].query_sync("flights", question)
         assert clickhouse.call(clickhouse[EngineHealth].health()).status == Status.DOWN
     assert clickhouse.call(clickhouse[EngineHealth].health()).status == Status.UP

@@ -60,10 +60,10 @@ def test_a_node_needs_no_restart_when_its_engine_returns(
     with node.run() as context:
         assert (total(context), health(context)) == (7, Status.UP)
         server.kill()
-        with pytest.raises(EngineUnavailableError, match="engine 'warehouse' does not answer: Connection refused"):
+        with pytest.raises(EngineUnavailableError, match="engine 'warehouse' does not respond: Connection refused"):
             total(context)
         assert health(context) == Status.DOWN
-    assert "its database does not answer" in str(over(server).fails().analysis)
+    assert "its database does not respond" in str(over(server).fails().analysis)
     with node.run() as context:  # it knows the columns from its first start
         assert health(context) == Status.DOWN
         with pytest.raises(EngineUnavailableError):

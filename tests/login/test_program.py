@@ -106,7 +106,7 @@ def test_a_wrong_address_is_said_at_once(tmp_path: Path, monkeypatch: pytest.Mon
         closed.bind(("127.0.0.1", 0))
         threading.Thread(target=other.serve_forever, daemon=True).start()
         for url, sentence in (
-            (f"http://127.0.0.1:{closed.getsockname()[1]}", "no node answers"),
+            (f"http://127.0.0.1:{closed.getsockname()[1]}", "no node responds"),
             (plain.addresses["http"], "there is no login at"),
             (f"http://127.0.0.1:{other.server_port}", "there is no login at"),
         ):

@@ -372,7 +372,7 @@ def test_a_server_that_does_not_respond_is_named_with_its_line() -> None:
         closed.bind(("127.0.0.1", 0))  # nobody listens on it, and nobody else takes it
         url = f"nats://127.0.0.1:{closed.getsockname()[1]}"
         failure = RUNNER.yaml(f"messaging: {{type: nats}}\nnats:\n  servers: ['{url}']").fails()
-    assert failure.description.startswith(f"The nats-server '{url}' is not running: no server answers there: ")
+    assert failure.description.startswith(f"The nats-server '{url}' is not running: no server responds there: ")
     assert failure.description.endswith("(nats.servers, <inline>:3:12).")
     assert failure.action.startswith("Start that server, or correct nats.servers")
 
@@ -468,7 +468,7 @@ def test_one_of_several_servers_is_enough(tmp_path: Path, caplog: pytest.LogCapt
             assert (info.name, info.jetstream, info.message_bytes_max) == ("theirs", False, 1 << 20)
             both = replace(server.connection(), servers=(f"nats://127.0.0.1:{free_port()}", server.client_url))
             assert await ExternalNats(both, timeout_s=30).connection() == both
-            assert "no server answers there" in caplog.text
+            assert "no server responds there" in caplog.text
 
     asyncio.run(story())
 

@@ -51,7 +51,7 @@ def test_many_requests_at_once_find_their_own_responses(wire: Wire) -> None:
 
 def test_a_subject_that_nobody_serves_is_reported_at_once(wire: Wire) -> None:
     async def talk(a: Messenger, b: Messenger) -> None:
-        with pytest.raises(NoRespondersError, match=r"no service answers on 'nobody\.here'"):
+        with pytest.raises(NoRespondersError, match=r"no service responds on 'nobody\.here'"):
             await a.request("nobody.here", timeout_s=60)
 
     wire.run(talk)
@@ -142,7 +142,7 @@ def test_without_a_response_in_time_the_caller_is_notified_and_the_handler_is_ca
         await b.serve("held", held)
         await b.flush()
         while not held.begun:  # on a busy machine, the time may be over before the handler begins
-            with pytest.raises(DeadlineExceededError, match=r"no answer on 'held' within 0\.05 s"):
+            with pytest.raises(DeadlineExceededError, match=r"no response on 'held' within 0\.05 s"):
                 await a.request("held", timeout_s=0.05)
         await until(lambda: (a.requests_open, b.calls_open) == (0, 0))
         assert held.cancelled == held.begun

@@ -32,7 +32,7 @@ def test_a_service_that_was_away_gets_each_event_once_over_a_bad_network(address
     with sender.yaml(forward).run() as shop, Client(shop) as client:
         for number in range(12):
             shop.call(shop[Orders].place(number, "abc"[number % 3]))
-        wait_until(lambda: "no service answers" in client.get("/actuator/messages").text)
+        wait_until(lambda: "no service responds" in client.get("/actuator/messages").text)
         with make_runner(address, Invoices, name="billing").override(MemoryNetwork, network).run() as billing:
             MessageTester(shop, billing).wait_until_delivered()
     check_invoices(address, address)

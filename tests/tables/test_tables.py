@@ -194,7 +194,7 @@ def test_without_copies_the_keys_of_a_dead_node_are_unavailable_and_not_missing(
             await nodes.stop("c")
             for number in range(16):
                 if number in lost:
-                    with pytest.raises(PartitionUnavailableError, match="on node 'c', which does not answer"):
+                    with pytest.raises(PartitionUnavailableError, match="on node 'c', which does not respond"):
                         await value(a, f"k{number}")
                 else:
                     assert await value(a, f"k{number}") == number

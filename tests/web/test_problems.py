@@ -62,7 +62,7 @@ class NodeGoneError(ServiceUnavailableError):
         self.members = {"l_shipmode": ["FOB"]}
 
     def __str__(self) -> str:
-        return "node d2 does not answer"
+        return "node d2 does not respond"
 
 
 class Body(BaseModel):
@@ -206,7 +206,7 @@ def test_an_error_reports_the_facts_it_knows(client: Client) -> None:
     told = {key: answer.json()[key] for key in ("code", "detail", "node", "members", "retryable")}
     assert told == {
         "code": "SERVICE_UNAVAILABLE",
-        "detail": "node d2 does not answer",
+        "detail": "node d2 does not respond",
         "node": "d2",
         "members": {"l_shipmode": ["FOB"]},
         "retryable": True,

@@ -231,7 +231,7 @@ class HealthProbe:
             async with limit:
                 health = await self._call()
         except TimeoutError as error:
-            health = Health.down(f"no answer within {self._timeout_s:g} s") if limit.expired() else Health.down(error)
+            health = Health.down(f"no response within {self._timeout_s:g} s") if limit.expired() else Health.down(error)
         except Exception as error:
             _log.debug("health indicator %s failed", self.path, exc_info=True)
             health = Health.down(error)

@@ -107,7 +107,7 @@ class AnswerStream:
             raise problem from None
         except (OSError, WebSocketException) as error:  # a timeout is an OSError
             raise NodeFailedError(
-                describe_certificate_error(error) or str(error) or "it does not answer in time"
+                describe_certificate_error(error) or str(error) or "it does not respond in time"
             ) from None
 
 

@@ -357,7 +357,7 @@ class EmbeddedBackend(ClusterBackend):
             response = await self._system.ask(subject, json.dumps(body).encode(), timeout_s=timeout_s)
             content: Mapping[str, Any] = json.loads(response.data)
         except (NoRespondersError, DeadlineExceededError, DisconnectedError, MessengerError) as error:
-            raise NoQuorumError("the voting servers do not answer") from error
+            raise NoQuorumError("the voting servers do not respond") from error
         failure = content.get("error")
         if failure:
             raise UnstableError(str(failure.get("description", failure)))

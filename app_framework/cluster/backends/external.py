@@ -124,7 +124,7 @@ class ExternalBackend(ClusterBackend):
         if isinstance(failure, UnstableError):
             raise JetStreamMissingError(servers, f"they refuse the stream: {failure.reason}")
         if (await server_info(servers[0], login=self._connection)).jetstream:
-            raise JetStreamMissingError(servers, f"their JetStream does not answer: {failure}")
+            raise JetStreamMissingError(servers, f"their JetStream does not respond: {failure}")
         raise JetStreamMissingError(servers) from failure
 
     async def close(self) -> None:

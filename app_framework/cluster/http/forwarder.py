@@ -180,13 +180,13 @@ class DatabaseForwarder:
                 response = await (while_connected(request, sending) if outgoing.is_complete else sending)
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout) as error:
             _, is_refused, why = str(error).partition("certificate verify failed: ")
-            reason = "nothing answers there"
+            reason = "nothing responds there"
             if is_refused:
                 reason = f"this node refuses its certificate: {why.partition(' (_ssl')[0]}"
             raise NodeUnavailableError(reason, may_try_another=not body.is_begun) from None
         except (TimeoutError, httpx.TransportError) as error:
             is_late = isinstance(error, TimeoutError | httpx.TimeoutException)
-            reason = "it does not answer in time" if is_late else "it closed the connection"
+            reason = "it does not respond in time" if is_late else "it closed the connection"
             if not outgoing.is_safe:
                 reason += "; the change may be stored there"
             raise NodeUnavailableError(reason, may_try_another=outgoing.is_safe and not body.is_begun) from None

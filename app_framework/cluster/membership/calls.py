@@ -98,12 +98,12 @@ class NodeCalls:
         if isinstance(error, NotLeaderError) and status.is_electing(status.quorum()):
             return UnstableError("a leader election is in progress")
         if identity.place == "sqlite" and not identity.has_metadata:
-            keeper = f"node {identity.founder!r}, which keeps the decisions of two nodes, does not answer"
+            keeper = f"node {identity.founder!r}, which keeps the decisions of two nodes, does not respond"
             return NoQuorumError(keeper, "It recovers automatically when that node is back")
         if isinstance(error, NotLeaderError):
             reason = status.view().storage_error
             return NoQuorumError(reason) if reason else status.no_majority() or NoQuorumError(NO_LEADER)
-        return UnstableError(f"the leader {self._election.state.holder or ''} does not answer".replace("  ", " "))
+        return UnstableError(f"the leader {self._election.state.holder or ''} does not respond".replace("  ", " "))
 
     async def _forward(self, what: str, args: Mapping[str, Any], deadline_s: float) -> Mapping[str, Any]:
         leader_id = self._status.leader_id()

@@ -164,14 +164,14 @@ def bootstrap(me: NodeIdentity, expects: int, seeds: Sequence[str], greetings: C
 
     >>> me, url = NodeIdentity("n2", "u2"), "http://n1:8080"
     >>> bootstrap(me, 2, [url], [])
-    Bootstrap(founder='', founds=False, reason='http://n1:8080 has not answered')
+    Bootstrap(founder='', founds=False, reason='http://n1:8080 has not responded')
     >>> bootstrap(me, 2, [url], [Greeting(url, "n1", "u1", expects=2)])
     Bootstrap(founder='n1', founds=False, reason="node 'n1' is about to create it")
     """
     silent = [seed for seed in seeds if seed not in {greeting.url for greeting in greetings}]
     if silent:
         verb = "has" if len(silent) == 1 else "have"
-        return Bootstrap(reason=f"{', '.join(silent[:NAMES_SHOWN_MAX])} {verb} not answered")
+        return Bootstrap(reason=f"{', '.join(silent[:NAMES_SHOWN_MAX])} {verb} not responded")
     member = next((greeting for greeting in greetings if greeting.cluster_uid), None)
     if member is not None:
         return Bootstrap(

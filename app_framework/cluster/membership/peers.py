@@ -101,7 +101,7 @@ class HttpPeers:
                 raise refused from error
             raise UnreachableNodeError(url, *_explain_failure(error)) from error
         if content is None:
-            raise UnreachableNodeError(url, f"something else answers there ({status})", _CORRECT)
+            raise UnreachableNodeError(url, f"something else responds there ({status})", _CORRECT)
         if status == 200:
             return content
         raise refusal(url, status, content)
@@ -229,7 +229,7 @@ def _explain_failure(error: Exception) -> tuple[str, str]:
 
     text = str(error)
     if isinstance(error, (httpx.TimeoutException, TimeoutError)):
-        return "it does not answer in time", "Check the URL, and that the node there is not stuck"
+        return "it does not respond in time", "Check the URL, and that the node there is not stuck"
     if isinstance(error, httpx.ConnectError):
         if "SSL" in text:
             return "it does not speak https", _CORRECT

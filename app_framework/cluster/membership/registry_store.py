@@ -113,7 +113,7 @@ class RegistryStore:
                     if changed == registry or await self.write(changed, self.revision):
                         return changed
         except TimeoutError:
-            raise NoQuorumError(f"the voting nodes did not answer within {self.rules.command_timeout_s:g} s") from None
+            raise NoQuorumError(f"the voting nodes did not respond within {self.rules.command_timeout_s:g} s") from None
 
     def led(self) -> Registry:
         """Return the registry if this node leads.

@@ -478,7 +478,7 @@ class JetStreamConsensusStore(ConsensusStore):
         return (self._subject(prefix), f"{self._subject(prefix)}.>") if prefix else (f"{self._entries}>",)
 
     def _backoff(self) -> RetryBackoff:
-        return RetryBackoff(self.timeout_s, "no voting server answers")
+        return RetryBackoff(self.timeout_s, "no voting server responds")
 
     def _check_open(self) -> None:
         if self._closed:
@@ -491,7 +491,7 @@ class JetStreamConsensusStore(ConsensusStore):
         try:
             return await self._api.request(operation, body, timeout_s=timeout_s)
         except NoAnswerError as error:
-            raise NoQuorumError(f"no voting server answers ({error})") from error
+            raise NoQuorumError(f"no voting server responds ({error})") from error
 
 
 @dataclass(frozen=True, slots=True)

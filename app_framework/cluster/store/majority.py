@@ -17,4 +17,4 @@ async def check_majority(store: ConsensusStore) -> None:
         async with asyncio.timeout(STORE_TIMEOUT_S):
             await store.barrier()
     except TimeoutError:
-        raise NoQuorumError(f"the voting nodes did not answer within {STORE_TIMEOUT_S:g} s") from None
+        raise NoQuorumError(f"the voting nodes did not respond within {STORE_TIMEOUT_S:g} s") from None

@@ -426,7 +426,7 @@ class TableLoader:
 
     def _create_empty(self, table: Table, types: Mapping[str, DataType]) -> None:
         if not types and table.is_copy:
-            text = f"the columns of table {table.name!r} are not known, because its database does not answer."
+            text = f"the columns of table {table.name!r} are not known, because its database does not respond."
             self._add_problem((*table.path, "source", "sql"), "SOURCE_UNREADABLE", text)
             return
         if not types:

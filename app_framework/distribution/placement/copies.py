@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from app_framework.database.model.parts import Layout
     from app_framework.distribution.discovery.registry_reader import RegistryReader
 
-ABSENT = "does not answer"
+ABSENT = "does not respond"
 UNKNOWN = "is not asked, because the cube is not started on this node"
 LOADING = "has not caught up with the source yet"
 BEHIND = "cannot follow the source"

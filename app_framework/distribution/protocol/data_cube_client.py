@@ -70,7 +70,7 @@ class DataCubeFailedError(Exception):
     refused: Exception | None = None
 
     def __str__(self) -> str:
-        return f"Node {self.node!r} did not answer: {self.reason.removesuffix('.')}."
+        return f"Node {self.node!r} did not respond: {self.reason.removesuffix('.')}."
 
 
 @dataclass(eq=False)

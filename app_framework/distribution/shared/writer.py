@@ -136,9 +136,7 @@ class SharedTables:
                 await own.wait_for_records(dict.fromkeys(held.keys() - own.records.keys(), 1))
             if needs_all:
                 for node in sorted(nodes - (held.keys() & own.records.keys())):
-                    reason = (
-                        "it does not answer" if node in own.records else "it has not started with release 0.6 or later"
-                    )
+                    reason = "it does not respond" if node in own.records else "it has never started"
                     raise WriteUnavailableError(node, "it is still starting" if node in held else reason)
             yield client
         finally:

@@ -157,7 +157,7 @@ class BranchSteps:
             raise _BranchRefusedError(error.detail, error.code) from error
         except (MessengerError, DataCubeFailedError) as error:
             may_have_arrived = not isinstance(error, NoRespondersError)
-            raise WriteUnavailableError(cube.node, "it does not answer", may_have_arrived) from error
+            raise WriteUnavailableError(cube.node, "it does not respond", may_have_arrived) from error
         return read_json(BranchReply, b"".join(pieces), "the reply to a change of a branch")
 
 

@@ -308,7 +308,7 @@ async def _send_part(client: DataCubeClient, part: _Part, *, has_replicas: bool 
         raise WriteRefusedError(f"Node {node!r}: {error.detail}", error.code) from error
     except (MessengerError, DataCubeFailedError) as error:
         may_have_arrived = not isinstance(error, NoRespondersError)
-        raise WriteUnavailableError(node, "it does not answer", may_have_arrived, has_replicas) from error
+        raise WriteUnavailableError(node, "it does not respond", may_have_arrived, has_replicas) from error
     if reply.invalid_filters:
         raise QueryError.of(reply.invalid_filters)
     if problems := reply.invalid_rows:

@@ -437,7 +437,7 @@ def _describe_revision(version: Version, reason: str) -> dict[str, object]:
 
 def _links(databases: DocumentDatabases, name: str, nodes: dict[str, Any]) -> list[dict[str, object]]:
     """Return the links of a database. An idle one does not notice by itself that the other node is gone."""
-    silent = "the node does not answer, so it may have changes that are not here"
+    silent = "the node does not respond, so it may have changes that are not here"
     return [
         {
             "from": link.state.source,

@@ -235,7 +235,7 @@ class DatabaseRegistry:
                     if entry is not None:
                         self.receive(DatabaseRecord.from_bytes(entry.value, entry.revision))
         except (ServiceUnavailableError, TimeoutError) as error:
-            reason = str(error) or "the consensus store does not answer"
+            reason = str(error) or "the consensus store does not respond"
             raise DatabaseUnavailableError(
                 name, f"it may exist, but this node does not know it yet: {reason}"
             ) from None

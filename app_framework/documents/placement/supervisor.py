@@ -5,7 +5,7 @@
 >>> b = NodeReport(99.0, {"d1": ReplicaReport("B-1", ChangeVector.parse("A:7-1"))})
 >>> (proposal,) = supervise([record], {"b": b}, {}, ["a", "b"], watching_since_s=0.0, now_s=100.0)
 >>> str(proposal), [member.node for member in proposal.record.members]
-("database 'Spade': a is no longer the preferred node, because it has not answered for 100 s", ['b', 'a'])
+("database 'Spade': a is no longer the preferred node, because it has not responded for 100 s", ['b', 'a'])
 """
 
 from __future__ import annotations
@@ -147,7 +147,7 @@ class _View:
     def _silence(self, member: DatabaseReplica) -> str:
         if not self._is_here(member):
             return "it is no longer in the cluster"
-        return f"it has not answered for {self._silent_s(member.node):.0f} s"
+        return f"it has not responded for {self._silent_s(member.node):.0f} s"
 
     # -- changes -------------------------------------------------------------------------------------------------------
 

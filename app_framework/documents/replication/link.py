@@ -215,7 +215,7 @@ async def _read_first_chunk(chunks: AsyncGenerator[bytes, None]) -> bytes:
         async with asyncio.timeout(IDLE_S):
             return await anext(chunks, b"")
     except TimeoutError:
-        raise BrokenPageError(f"no answer for {IDLE_S:g} s") from None
+        raise BrokenPageError(f"no response for {IDLE_S:g} s") from None
 
 
 def _find_hashes(spool: IO[bytes]) -> set[str]:

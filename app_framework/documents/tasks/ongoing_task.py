@@ -120,7 +120,7 @@ async def pause_reason(store: ConsensusStore) -> str:
         async with asyncio.timeout(DECISION_S):
             await store.barrier()
     except (ServiceUnavailableError, TimeoutError) as error:
-        return f"it pauses until the cluster can decide: {str(error) or 'the majority of the nodes does not answer'}"
+        return f"it pauses until the cluster can decide: {str(error) or 'the majority of the nodes does not respond'}"
     return ""
 
 

@@ -98,7 +98,7 @@ class OutgoingHttp:
                         break
                 return HttpResponse(response.status_code, bytes(received))
         except (httpx.HTTPError, httpx.InvalidURL, TimeoutError, OSError, ValueError) as error:
-            raise DeliveryError(f"{shorten_address(url)} does not answer: {_explain_error(error)}") from None
+            raise DeliveryError(f"{shorten_address(url)} does not respond: {_explain_error(error)}") from None
 
     def _client(self, url: str) -> httpx.AsyncClient:
         import httpx
@@ -131,7 +131,7 @@ def _explain_error(error: Exception) -> str:
     import httpx
 
     if isinstance(error, httpx.TimeoutException | TimeoutError):
-        return "no answer in time"
+        return "no response in time"
     if refusal := describe_certificate_error(error):
         return f"{refusal}; if its authority is unknown, name it in server.ssl.trust-certificate"
     return str(error)[:SHOWN_CHARS_MAX] or type(error).__name__

@@ -99,7 +99,7 @@ def choose_node(key: str, record: TaskRecord, members: Sequence[str], silent: Co
     if pinned:
         if pinned not in members:
             return "", f"it may run on {pinned} only, which has no complete copy of the database now"
-        return ("", f"it may run on {pinned} only, which does not answer") if pinned in silent else (pinned, "")
+        return ("", f"it may run on {pinned} only, which does not respond") if pinned in silent else (pinned, "")
     usable = [node for node in members if node not in silent]
     if not usable:
         return "", "no node with a complete copy of the database answers"

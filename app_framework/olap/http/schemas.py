@@ -147,7 +147,7 @@ class MissingNode(TypedDict):
     reason: NotRequired[
         Annotated[
             Literal["misplaced", "refused", "differs", "behind", "left-out", "lost", "missed"],
-            about("Absent if the node does not answer."),
+            about("Absent if the node does not respond."),
         ]
     ]
     moving: NotRequired[Annotated[bool, about("Of `misplaced`: the owner has these rows too, as during a move.")]]

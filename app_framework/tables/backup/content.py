@@ -143,7 +143,7 @@ async def is_free(tables: KeyedTables, name: str) -> bool:
         return True
     keys, missing = await tables.keys(name, limit=1, everywhere=True)
     if missing:
-        raise ServiceUnavailableError(f"no answer of {', '.join(missing)}, so table {name!r} may have entries")
+        raise ServiceUnavailableError(f"no response from {', '.join(missing)}, so table {name!r} may have entries")
     if not keys:
         return True
     (found,) = await tables.run(name, [{"do": "get", "key": RESTORING}])

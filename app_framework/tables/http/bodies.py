@@ -165,7 +165,7 @@ KEYS = {
     "table": str,
     "scope": Literal["local", "cluster"],
     "entries": [{"key": str, "version": int}],
-    "partial": Annotated[bool, Field(description="Whether nodes have not answered, which `missing` lists.")],
+    "partial": Annotated[bool, Field(description="Whether nodes have not responded, which `missing` lists.")],
     "missing?": list[str],
     "truncated?": Annotated[bool, Field(description="Present if there are more keys than `limit`.")],
 }

@@ -46,7 +46,7 @@ export const refresh = async () => {
     seenAt = new Date();
     say(silence, "");
   } catch (error) {
-    const reason = error.message.startsWith("it answers") ? error.message : "it does not answer";
+    const reason = error.message.startsWith("it answers") ? error.message : "it does not respond";
     say(silence, `This node is not available (${reason}). What you see is from ${clock(seenAt)}; retrying automatically.`);
   }
   say(freshness, `· ${clock(seenAt)}`);

@@ -72,7 +72,7 @@ const look = async () => {
       const [state, why] = !ready ? ["Not ready", reasons] : isDown ? [`Health is ${health}`, troubles] : ["Ready", reasons];
       tell(ready && !isDown, `${state}${why.length ? `: ${why.join("; ")}` : ""}`);
     } catch {
-      tell(false, "No answer");
+      tell(false, "No response");
     }
   }
   waiting = setTimeout(look, AGAIN_MS);

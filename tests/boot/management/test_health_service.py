@@ -116,7 +116,7 @@ def test_a_late_indicator_gets_its_reason_although_the_timer_is_ahead_of_the_clo
 
     report = check(HealthService({"x": Silent()}, timeout_s=60), "x")
     assert report is not None
-    assert report.details == {"reason": "no answer within 60 s"}
+    assert report.details == {"reason": "no response within 60 s"}
 
 
 @pytest.mark.slow
@@ -130,7 +130,7 @@ def test_an_indicator_that_hangs_is_down_and_is_not_asked_again_until_it_returns
         return [report for report in reports if report is not None]
 
     first, *later = asyncio.run(story())
-    assert first.components["slow"].details == {"reason": "no answer within 1.5 s"}
+    assert first.components["slow"].details == {"reason": "no response within 1.5 s"}
     assert first.components["fine"].status is Status.UP
     assert all("has not returned" in str(each.components["slow"].details["reason"]) for each in later)
     assert [thread.name for thread in threading.enumerate()].count("health slow") == 1

@@ -29,8 +29,8 @@ class SilentMail(HealthIndicator):
 @pytest.mark.parametrize(
     ("settings", "error"),
     [
-        ({"management.endpoint.health.timeout": "50ms"}, "no answer within 0.05 s"),
-        ({"management.health.mail.timeout": "20ms"}, "no answer within 0.02 s"),
+        ({"management.endpoint.health.timeout": "50ms"}, "no response within 0.05 s"),
+        ({"management.health.mail.timeout": "20ms"}, "no response within 0.02 s"),
         ({"management.endpoint.health.timeout": "20ms", "management.health.mail.timeout": "60ms"}, "within 0.06 s"),
     ],
 )

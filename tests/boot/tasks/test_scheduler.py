@@ -107,7 +107,7 @@ class Claims:
 
     async def finish(self, *, failed: bool) -> None:
         self.ended.append(failed)
-        raise ConnectionError("the store does not answer")
+        raise ConnectionError("the store does not respond")
 
 
 def test_a_task_runs_again_after_the_end_of_a_run_could_not_be_recorded() -> None:

@@ -74,7 +74,7 @@ def test_the_exit_code_says_how_the_cluster_is(af: Af, url: str, cluster: FakeCl
     assert af("cluster", "status", "--url", url).exit_code == 2
     unreachable = af("cluster", "status", "--url", NOBODY)
     assert unreachable.exit_code == 3
-    assert f"no node answers at {NOBODY}: nothing is listening there." in unreachable.stderr
+    assert f"no node responds at {NOBODY}: nothing is listening there." in unreachable.stderr
     assert [health_code({"health": each}) for each in ("healthy", "degraded", "no-quorum", "none")] == [0, 1, 2, 1]
 
 

@@ -181,7 +181,7 @@ def test_the_only_node_that_is_slow_gets_all_the_time(
     load(store)
     network.frozen, network.down = {nodes["a"].url}, {nodes["b"].url}
     began_s = time.monotonic()
-    with pytest.raises(ServiceUnavailableError, match="did not answer within"):
+    with pytest.raises(ServiceUnavailableError, match="did not respond within"):
         load(store)
     assert time.monotonic() - began_s >= 1.5
 

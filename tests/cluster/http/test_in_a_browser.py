@@ -71,13 +71,13 @@ def test_a_refusal_is_shown_where_it_was_asked(page: Page) -> None:
     """With what to do."""
     page.get_by_label("URL of the running node").fill("http://127.0.0.1:7")
     page.get_by_role("button", name="Add node").click()
-    expect(page.get_by_text("no node answers at http://127.0.0.1:7")).to_be_visible()
+    expect(page.get_by_text("no node responds at http://127.0.0.1:7")).to_be_visible()
 
 
 def test_a_silent_node_is_said_to_be_silent(page: Page) -> None:
     """What is shown then is old, and the page says from when."""
     page.route("**/studio/cluster", lambda route: route.abort())
-    expect(page.get_by_text("This node is not available (it does not answer). What you see is from")).to_be_visible()
+    expect(page.get_by_text("This node is not available (it does not respond). What you see is from")).to_be_visible()
     page.unroute("**/studio/cluster")
     expect(page.get_by_text("This node is not available")).to_be_hidden()
 

@@ -92,7 +92,7 @@ def test_a_node_is_stopped_by_id_and_by_url(three: list[Node], node: str) -> Non
         ("register", '{"url": 8081}', 400, "url", "url is a text, and not 8081"),
         ("register", '{"url": "ftp://a:1"}', 400, "url", "'ftp://a:1' is not a valid node URL"),
         ("register", '{"url": "http://a:1/x"}', 400, "url", "the URL of a node is a scheme, a host and a port"),
-        ("register", '{"url": "http://127.0.0.1:9"}', 400, None, "no node answers at http://127.0.0.1:9: "),
+        ("register", '{"url": "http://127.0.0.1:9"}', 400, None, "no node responds at http://127.0.0.1:9: "),
         ("deregister", '{"url": "http://127.0.0.1:9"}', 404, None, "the cluster has no node 'http://127.0.0.1:9'"),
         ("stop", "{}", 400, "node", "Missing node"),
         ("stop", '{"node": "node9"}', 404, None, "the cluster has no node 'node9'; its members are node1"),

@@ -76,7 +76,7 @@ def test_while_one_of_the_expected_nodes_is_missing_the_others_say_so(tmp_path: 
         await asyncio.gather(*(nodes.start(node, *TRIO, expects=3) for node in ("a", "b")))
         for node in ("a", "b"):
             assert nodes.agents[node].view().state == "PASSIVE"
-            assert f"{nodes.url('c')} has not answered" in str(nodes.agents[node].ready_reason())
+            assert f"{nodes.url('c')} has not responded" in str(nodes.agents[node].ready_reason())
 
     run(tmp_path, scenario)
 

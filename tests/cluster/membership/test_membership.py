@@ -384,7 +384,7 @@ def test_registering_a_url_where_nothing_responds_is_refused(tmp_path: Path) -> 
     async def scenario(nodes: World) -> None:
         await nodes.start("a")
         error = await refused(nodes.agents["a"].register("http://nobody:1"))
-        assert str(error) == "no node answers at http://nobody:1: no connection. Start it first, then register its URL"
+        assert str(error) == "no node responds at http://nobody:1: no connection. Start it first, then register its URL"
         assert len(nodes.agents["a"].view().nodes) == 1
 
     run(tmp_path, scenario)

@@ -139,7 +139,7 @@ def edit(model, chance, new):
 def make_obstacle(step):
     def fail_in(own):
         if step == own:
-            raise RuntimeError("another service does not answer")
+            raise RuntimeError("another service does not respond")
 
     @component
     class Obstacle(Lifecycle):
@@ -284,7 +284,7 @@ class Shop:
 
 
 EXPECTED = re.compile(
-    "does not answer|misspelt|prot|--database.discard|without column|the key of|same key|is null|not unique"
+    "does not respond|misspelt|prot|--database.discard|without column|the key of|same key|is null|not unique"
 )
 
 

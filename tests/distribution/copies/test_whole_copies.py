@@ -149,13 +149,13 @@ def test_reads_go_on_until_the_last_copy_is_lost(distribution, start, sql):
     distribution.advance("21s")
     distribution.hold(first)  # it neither responds nor closes its connections
     assert (rows(c), find_serving_node(c)) == ([[40, 40]], second.name)
-    assert f"Table 'orders' has 1 of 2 copies: {first.name} does not answer." in summarize(c)
+    assert f"Table 'orders' has 1 of 2 copies: {first.name} does not respond." in summarize(c)
     assert "leave out `version`" in ask(c, version=before)["detail"]
     sql.execute("UPDATE orders SET amount = 2")
     distribution.until(lambda: totals[-1] == 80, "21s")
 
     distribution.kill(second)
-    assert "a does not answer; b does not answer" in ask(c)["detail"]
+    assert "a does not respond; b does not respond" in ask(c)["detail"]
 
 
 def test_an_old_disk_answers_only_as_the_last_copy_and_with_a_warning(distribution, start, sql):

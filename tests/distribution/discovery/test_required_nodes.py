@@ -37,7 +37,7 @@ def test_nothing_is_answered_before_all_have_joined(distribution: DistributionTe
     """The refusal names those that are missing, and no measure is called unknown."""
     world = world_of(distribution)
     assert str(refusal(world)) == (
-        "This needs nodes 'a' and 'b', which do not answer now (not joined yet; see `required-nodes`). "
+        "This needs nodes 'a' and 'b', which do not respond now (not joined yet; see `required-nodes`). "
         "Try again later, or request a partial answer."
     )
     assert world.cube.discovery()["measures"] == []

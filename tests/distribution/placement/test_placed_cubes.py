@@ -78,7 +78,7 @@ def test_a_placed_cube_equals_the_cube_over_the_whole_table(distribution, shop, 
     assert read("sales") == expected
 
     distribution.advance("5s")
-    warning = "Table 'orders' has 1 of 2 copies of parts 1, 2: b does not answer."
+    warning = "Table 'orders' has 1 of 2 copies of parts 1, 2: b does not respond."
     assert warning in summarize(a)
     assert warning in a.client.get("/actuator/health").text
     for page in ("/studio", "/studio/cluster"):

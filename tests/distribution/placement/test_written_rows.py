@@ -1,4 +1,4 @@
-"""With either form of placement, no node answers without a warning from written rows or a branch that only it has."""
+"""With either form of placement, no node responds without a warning from written rows or a branch that only it has."""
 # ruff: noqa: F811 - fixtures
 
 import asyncio

@@ -77,7 +77,7 @@ def test_a_node_that_dies_during_a_query_is_an_error_of_its_span(
     question, dead, alive = recorded.spans[0], *recorded.of_kind("CLIENT")
     assert (question.error, question.attributes["error.type"]) == (str(refused), "DataNodeUnavailableError")
     assert (dead.error, dead.attributes["app_framework.node"]) == (
-        "Node 'a' did not answer: it has stopped sending heartbeats.",
+        "Node 'a' did not respond: it has stopped sending heartbeats.",
         "a",
     )
     assert (alive.error, alive.attributes["app_framework.node"]) == (None, "b")

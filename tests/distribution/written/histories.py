@@ -41,7 +41,7 @@ class History:
         """Add the result of each node, unless it has a warning."""
         for node in self.nodes:
             for table in TABLES:
-                assert self._read(-1, node, table, next(self._ticks), query), f"{node.name} has no answer for {table}"
+                assert self._read(-1, node, table, next(self._ticks), query), f"{node.name} has no response for {table}"
 
     def _work(self, client):
         draw = self._draws[client]

@@ -178,7 +178,7 @@ def test_the_reason_of_every_node_is_named(tmp_path: Path) -> None:
         for method in ("GET", "PUT"):
             refused = nodes["b"].http.request(method, "/databases/Spade/docs/users/1", content=b"{}")
             assert (refused.status_code, refused.json()["code"]) == (503, "UNAVAILABLE")
-            assert refused.json()["members"] == {"a": {"url": gone, "reason": "nothing answers there"}}
+            assert refused.json()["members"] == {"a": {"url": gone, "reason": "nothing responds there"}}
 
 
 @pytest.mark.slow
@@ -247,7 +247,7 @@ def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.M
             members["a"] = before
     for id_, refused in writes.items():
         assert refused.status_code == 503
-        assert refused.json()["members"]["a"]["reason"] == "it does not answer in time; the change may be stored there"
+        assert refused.json()["members"]["a"]["reason"] == "it does not respond in time; the change may be stored there"
         assert nodes["b"].databases["Quiet"].read(id_) is None
 
 

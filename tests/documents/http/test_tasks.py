@@ -180,7 +180,7 @@ def test_a_task_waits_for_its_destination_and_says_why(nodes: DocumentCluster, o
     secret = {"to": ["http://127.0.0.1:9"], "database": "Shop", "token": "top-secret"}
     assert put_task(a, "offsite", {"replicate": secret})["replicate"]["token"] == "***"
     until(lambda: task(a, "offsite")["state"] == "waiting", "it waits")
-    assert "http://127.0.0.1:9 does not answer" in task(a, "offsite")["reason"]
+    assert "http://127.0.0.1:9 does not respond" in task(a, "offsite")["reason"]
     assert task(a, "offsite")["lag"] == 1
     put_task(a, "offsite", {"replicate": {"to": ["http://127.0.0.1:9", c.url], "database": "Shop"}})
     until(lambda: "There is no database 'Shop'" in (task(a, "offsite")["reason"] or ""), "the other reason")

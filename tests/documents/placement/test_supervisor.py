@@ -60,7 +60,7 @@ def test_a_preferred_node_that_does_not_respond_for_five_seconds_moves_to_the_en
     proposal = decide(record_of("a", "b", "c"), reports)
     assert proposal is not None
     assert layout(proposal.record) == ["b", "c", "a"]
-    assert "has not answered for 6 s" in str(proposal)
+    assert "has not responded for 6 s" in str(proposal)
     assert decide(record_of("b", "a", "c"), reports) is None
 
 

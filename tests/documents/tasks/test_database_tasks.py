@@ -72,7 +72,7 @@ def test_every_node_chooses_the_same_one_for_a_task() -> None:
     owned = TaskRecord("x", HOOK, owner="b")
     assert choose_node("x", owned, ["a", "b"], ()) == ("b", "")
     pinned = TaskRecord("x", {**HOOK, "node": "c"}, owner="b")
-    assert choose_node("x", pinned, ["a", "b", "c"], ["c"]) == ("", "it may run on c only, which does not answer")
+    assert choose_node("x", pinned, ["a", "b", "c"], ["c"]) == ("", "it may run on c only, which does not respond")
 
 
 def test_a_task_begins_anew_when_it_sends_other_documents() -> None:
@@ -106,7 +106,7 @@ async def test_another_node_continues_a_task_after_the_last_accepted_documents(n
             await asyncio.sleep(100)
             (waiting,) = await tasks.tasks_of("Shop")
             assert (waiting.state, waiting.lag, waiting.pinned_node) == ("waiting", 1, first)
-            assert waiting.reason == f"it may run on {first} only, which does not answer"
+            assert waiting.reason == f"it may run on {first} only, which does not respond"
             for databases in (a, b):
                 databases._nodes.inactive = tuple
             await until(lambda: receiver.nodes("orders/3") == [first])

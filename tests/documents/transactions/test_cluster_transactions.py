@@ -229,7 +229,7 @@ async def test_a_node_that_lacks_transactions_decides_nothing(nodes: Nodes) -> N
         for name in (b"Ann", b"Bea"):
             await ClusterTransactions(a).execute("Spade", [], [change_of("users/1", b'{"Name":"%s"}' % name)])
         outdated = change_of("users/1", b"{}", expected=vector)
-        with pytest.raises(DatabaseUnavailableError, match="its copy on a does not answer"):
+        with pytest.raises(DatabaseUnavailableError, match="its copy on a does not respond"):
             await ClusterTransactions(b).execute("Spade", [], [outdated])
         nodes.network.release("a", "b")
         await until(lambda: body(b) == '{"Name":"Bea"}')

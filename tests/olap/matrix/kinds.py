@@ -75,7 +75,7 @@ class Subject:
 
         async def report(sources):
             sources.put("orders", status := SourceStatus(is_complete=True, is_caught_up=True))
-            sources.set_error(status, "the source does not answer")
+            sources.set_error(status, "the source does not respond")
 
         for run, database in self.databases:
             run(report(core_of(database).sources))

@@ -459,7 +459,7 @@ def test_a_node_works_without_the_server_and_continues_when_it_returns(
         own_server.stop()
         until(lambda: context[SqlTables].feeds[0].state.error)
         assert rows(context, "FROM orders") == [(1,)]
-    assert "its database does not answer" in str(copying(own_server.address).fails().analysis)  # it has no rows yet
+    assert "its database does not respond" in str(copying(own_server.address).fails().analysis)  # it has no rows yet
     with application.run() as context:
         assert rows(context, "FROM orders") == [(1,)]
         own_server.start()

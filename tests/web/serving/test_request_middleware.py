@@ -95,7 +95,7 @@ def test_a_refusal_is_no_warning(web: ContextRunner, caplog: pytest.LogCaptureFi
     @refusing.get("/refuses/{who}")
     async def refuses(who: str) -> None:
         if who == "node":
-            raise ServiceUnavailableError("node 'b' does not answer. Ask again later")
+            raise ServiceUnavailableError("node 'b' does not respond. Ask again later")
         raise UserError("there is no measure 'x'")
 
     with caplog.at_level(logging.INFO, "app_framework.web"), web.sources(refusing).run() as context:
@@ -103,7 +103,7 @@ def test_a_refusal_is_no_warning(web: ContextRunner, caplog: pytest.LogCaptureFi
         Client(context).get("/refuses/client")
     said = [(record.levelno, record.getMessage()) for record in caplog.records if "/refuses" in record.getMessage()]
     assert [level for level, _ in said] == [logging.INFO] * 2
-    assert said[0][1].endswith(" ms: node 'b' does not answer")
+    assert said[0][1].endswith(" ms: node 'b' does not respond")
     assert said[1][1].endswith(" ms: INVALID_REQUEST")
 
 

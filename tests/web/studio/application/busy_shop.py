@@ -54,7 +54,7 @@ class Reports:
 
     @scheduled(every="1h")
     async def fetch_rates(self) -> None:
-        raise ConnectionError("the bank does not answer")
+        raise ConnectionError("the bank does not respond")
 
     @scheduled(cron="0 3 * * *")
     async def close_day(self) -> None: ...

@@ -39,7 +39,7 @@ def test_find_out_why_it_is_unhealthy(page: Page) -> None:
     expect(page.get_by_test_id("health")).to_contain_text("the provider refuses our certificate")
     expect(page.get_by_role("row", name="GET /stock").locator("[data-label='5xx']")).to_have_text("1")
     go_to(page, "Tasks")
-    expect(page.get_by_role("row", name="fetch_rates")).to_contain_text("the bank does not answer")
+    expect(page.get_by_role("row", name="fetch_rates")).to_contain_text("the bank does not respond")
 
 
 @pytest.mark.parametrize(("search", "reason"), [("nats", "messaging.type=in-memory"), ("NATS messenger", "NatsSource")])

@@ -5,7 +5,7 @@ import { membersOf } from "./cell.js";
 
 const below = (member, depth) => (depth ? [...member.children.values()].flatMap((each) => below(each, depth - 1)) : [member]);
 
-// Returns the time before some members and the same a year earlier. The menu works without them if the node does not answer.
+// Returns the time before some members and the same a year earlier. The menu works without them if the node does not respond.
 const askForPartners = async (cube, { fields, layout }, members) => {
   const rows = Object.keys(members);
   const { date } = fields.get(rows.at(-1));

@@ -50,7 +50,7 @@ const post = async (path, body, done) => {
     const answer = await request(path, { method: "POST", headers: { "Content-Type": "application/json" }, body });
     say(outcome, answer.ok ? done : (await answer.json()).detail, answer.ok);
   } catch {
-    say(outcome, "The node did not answer, so the change may not have been made.");
+    say(outcome, "The node did not respond, so the change may not have been made.");
   }
   await update();
 };
