@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from app_framework import Application, distribution
+from app_framework.cluster import ClusterView
 from app_framework.documents import DocumentDatabases, UnknownDocumentError
 from app_framework.feeds import Folder
 from app_framework.olap import CellSet
@@ -62,3 +63,13 @@ def test_the_former_members_of_document_databases_work():
 
     with ContextRunner.of(Application(name="shop")).yaml("server: {enabled: false}").run() as context:
         assert context.call(change(context.get(DocumentDatabases))) == (True, [], {})
+
+
+def test_a_renamed_field_can_be_passed_replaced_and_read():
+    required = (True, "shop", "a", "LEADER", "a", None, 1, 1, 0, ())
+    with pytest.warns(DeprecationWarning, match="use storage_errors=… instead") as warned:
+        view = ClusterView(*required, troubles={"a": "its disk is full"})
+    assert warned[0].filename == __file__
+    assert view == ClusterView(*required, storage_errors={"a": "its disk is full"})
+    with pytest.warns(DeprecationWarning, match="use storage_errors"):
+        assert replace(view, troubles={}).troubles == {}

@@ -31,7 +31,7 @@ def test_every_property_has_a_description() -> None:
 
 
 def test_every_json_body_shows_its_fields() -> None:
-    bodies = re.findall(r"^Body: `application/json`.*?^Answers", text_of("endpoints.md"), re.MULTILINE | re.DOTALL)
+    bodies = re.findall(r"^Body: `application/json`.*?^Response", text_of("endpoints.md"), re.MULTILINE | re.DOTALL)
     assert any("| `measures` | array of string |" in body for body in bodies)
     assert [body for body in bodies if "| field |" not in body and "JSON: " not in body] == []
 
