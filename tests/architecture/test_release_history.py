@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.architecture.source_tree import ROOT
 
-PAGES = ("CHANGELOG.md", "docs/how-to/upgrade.md")
+PAGES = ("CHANGELOG.md", "docs/how-to/upgrade.md", "docs/how-to/upgrade-from-early-releases.md")
 WORDS_MAX = 11_000
 
 
