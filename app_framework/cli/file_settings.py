@@ -12,7 +12,7 @@ from app_framework._internal.system.terminal import join_command
 from app_framework.cli.failures import CommandError
 
 if TYPE_CHECKING:
-    from app_framework.inference.file_choices import FileChoice
+    from app_framework.inference.files.file_choices import FileChoice
 
 SET: Callable[[Callable[..., Any]], Callable[..., Any]] = click.option(
     "--set",
@@ -38,7 +38,7 @@ def read_settings(texts: Sequence[str]) -> list[FileChoice]:
         CommandError: a text is not a setting.
     """
     from app_framework.database.properties import file_settings
-    from app_framework.inference.file_choices import FileChoice
+    from app_framework.inference.files.file_choices import FileChoice
 
     choices = []
     for text in texts:

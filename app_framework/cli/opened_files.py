@@ -19,7 +19,7 @@ from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
 from app_framework.database.model.schema import Table
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.corrections import list_hierarchies
-from app_framework.inference.data_files import OpenedTables
+from app_framework.inference.files.data_files import OpenedTables
 from app_framework.inference.opened.opened_files import ModelWarning
 from app_framework.inference.profile import TableProfile
 from app_framework.inference.references import reach_tables

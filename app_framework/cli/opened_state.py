@@ -18,10 +18,10 @@ from app_framework.boot import bean, configuration
 from app_framework.database import Database
 from app_framework.database.files.source_file import is_remote
 from app_framework.inference.application import InferredApplication
-from app_framework.inference.data_files import OpenedTables, open_tables, table_name
-from app_framework.inference.file_choices import FileChoice
-from app_framework.inference.file_groups import DataFile, columns_of
-from app_framework.inference.opened.known_tables import KnownTable
+from app_framework.inference.files.data_files import OpenedTables, open_tables, table_name
+from app_framework.inference.files.file_choices import FileChoice
+from app_framework.inference.files.file_groups import DataFile, columns_of
+from app_framework.inference.files.known_tables import KnownTable
 from app_framework.inference.opened.model_file import EntryKey, ModelFile, ModelFileError
 from app_framework.olap import Manager
 from app_framework.studio.cube_warnings import CubeWarnings

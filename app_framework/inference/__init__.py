@@ -17,14 +17,14 @@ if TYPE_CHECKING:
         InferredApplication as InferredApplication,
         infer_application as infer_application,
     )
-    from app_framework.inference.data_files import tables_of_files as tables_of_files
+    from app_framework.inference.files.data_files import tables_of_files as tables_of_files
     from app_framework.inference.model import InferredCube as InferredCube
 
 lazy_exports(
     globals(),
     {
         "app_framework.inference.application": ["InferredApplication", "infer_application"],
-        "app_framework.inference.data_files": ["tables_of_files"],
+        "app_framework.inference.files.data_files": ["tables_of_files"],
         "app_framework.inference.model": ["InferredCube"],
     },
 )

@@ -15,11 +15,11 @@ from app_framework.database.database import Database
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
-from app_framework.inference.data_files import OpenedTables
 from app_framework.inference.declarations import Declarations
 from app_framework.inference.exponents import DUMPED_NULL, choose_number_types, has_dumped_nulls
+from app_framework.inference.files.data_files import OpenedTables
+from app_framework.inference.files.saved_files import find_saved_files
 from app_framework.inference.opened.opened_files import OpenedFiles
-from app_framework.inference.opened.saved_files import find_saved_files
 from app_framework.inference.profile import Reader
 from app_framework.olap.model.definition import CubeDefinition
 

@@ -10,7 +10,7 @@ from app_framework.database.engine.zone_rules import is_time_zone
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
-from app_framework.inference.file_heads import read_head
+from app_framework.inference.files.file_heads import read_head
 from app_framework.inference.profile import TableProfile
 
 if TYPE_CHECKING:

@@ -13,10 +13,10 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
-from app_framework.inference.data_files import FILE as FILE, VIEWS_FILE as VIEWS_FILE
+from app_framework.inference.files.data_files import FILE as FILE, VIEWS_FILE as VIEWS_FILE
+from app_framework.inference.files.saved_files import SECTION
 from app_framework.inference.opened.column_types import list_conversions, list_text_columns
 from app_framework.inference.opened.opened_files import OpenedFiles
-from app_framework.inference.opened.saved_files import SECTION
 
 SCHEMA = "Data"
 Sections = Mapping[str, Mapping[str, object]]

@@ -16,8 +16,8 @@ from app_framework.cli.file_settings import read_settings
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
 from app_framework.errors import UserError
-from app_framework.inference.data_files import NAME_CHARS_MAX, TABLES_MAX, OpenedTables, open_tables
 from app_framework.inference.declarations import Declarations, read_declarations
+from app_framework.inference.files.data_files import NAME_CHARS_MAX, TABLES_MAX, OpenedTables, open_tables
 from app_framework.notebook.frames import UNREADABLE, convert_frame
 
 UNNAMED = "data"

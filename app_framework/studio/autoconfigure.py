@@ -132,7 +132,7 @@ class StudioAutoConfiguration:
         self, opened: OpenedProperties, database: DatabaseProperties, environment: Environment
     ) -> OpenedFiles:
         """Today's files of each table."""
-        from app_framework.inference.opened.saved_files import find_saved_files
+        from app_framework.inference.files.saved_files import find_saved_files
         from app_framework.studio.cube_warnings import log_file_warnings
 
         # Cubes name tables in many places, such as lookups and trees, so any mention counts as a use.

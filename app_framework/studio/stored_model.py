@@ -23,7 +23,7 @@ from app_framework.studio.saving import Corrections
 if TYPE_CHECKING:
     from app_framework.database.database import Database
     from app_framework.inference.application import InferredApplication
-    from app_framework.inference.data_files import OpenedTables
+    from app_framework.inference.files.data_files import OpenedTables
 
 STAGES = (
     ("type",),

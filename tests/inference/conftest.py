@@ -11,7 +11,7 @@ import pytest
 
 from app_framework.database import Database
 from app_framework.inference.application import InferredApplication, infer_application
-from app_framework.inference.data_files import tables_of_files
+from app_framework.inference.files.data_files import tables_of_files
 
 Infer = Callable[..., InferredApplication]
 

@@ -11,7 +11,7 @@ import pytest
 
 from app_framework._internal.text.yaml_text import configuration
 from app_framework.inference.autoconfigure import InferenceConfiguration
-from app_framework.inference.data_files import tables_of_files
+from app_framework.inference.files.data_files import tables_of_files
 from app_framework.inference.saved_application import ApplicationExistsError, declaration, save_application
 from app_framework.testing import ContextRunner
 from tests.examples import sample

@@ -13,7 +13,7 @@ from app_framework.cli.file_settings import SET, options_in, read_settings, with
 from app_framework.cli.output import DEBUG, say, table, toned
 
 if TYPE_CHECKING:
-    from app_framework.inference.file_choices import FileChoice
+    from app_framework.inference.files.file_choices import FileChoice
 
 CELL_CHARS_MAX = 40
 EXAMPLE = "Example: af files sales.csv --set decimal=, --set date-format=%d.%m.%y"
@@ -26,7 +26,7 @@ EXAMPLE = "Example: af files sales.csv --set decimal=, --set date-format=%d.%m.%
 @DEBUG
 def command(files: tuple[str, ...], settings: tuple[str, ...], rows: int) -> None:
     """Preview how a file will be read, without loading it."""
-    from app_framework.inference.file_choices import choice_for
+    from app_framework.inference.files.file_choices import choice_for
 
     choices = read_settings(settings)
     if unused := next((choice for choice in choices if not any(map(choice.concerns, files))), None):

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from app_framework.boot import Application, ApplicationContext
     from app_framework.cli.opened_state import OpenedState
     from app_framework.database.model.schema import Table
-    from app_framework.inference.data_files import OpenedTables
+    from app_framework.inference.files.data_files import OpenedTables
 
 PORT = 8080
 _FOLDER = click.Path(path_type=Path, file_okay=False)

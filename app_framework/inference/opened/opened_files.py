@@ -19,9 +19,9 @@ from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
-from app_framework.inference.file_groups import DataFile, columns_of, remarks_on
-from app_framework.inference.opened.skipped_rows import count_skipped_rows, list_skipping_settings
-from app_framework.inference.opened.unsupported_files import find_unsupported_files
+from app_framework.inference.files.file_groups import DataFile, columns_of, remarks_on
+from app_framework.inference.files.skipped_rows import count_skipped_rows, list_skipping_settings
+from app_framework.inference.files.unsupported_files import find_unsupported_files
 
 REMARKS_MAX = 10
 """The most remarks on the files of one table."""

@@ -21,7 +21,7 @@ import pytest
 from pyarrow import fs
 
 from app_framework.database import Database, ModelError, Source
-from app_framework.inference.data_files import tables_of_files
+from app_framework.inference.files.data_files import tables_of_files
 from tests.database.files.file_servers import bucket, files, serving  # noqa: F401 - fixtures
 from tests.database.lakes.lake_tables import (
     SCHEMA,

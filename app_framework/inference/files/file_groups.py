@@ -10,7 +10,7 @@ from pathlib import Path, PurePath
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.source_file import is_remote
-from app_framework.inference.file_heads import FileHead
+from app_framework.inference.files.file_heads import FileHead
 
 SHARED_MIN = 0.8
 """The share of common columns that makes files of different names one table, if one has all columns of the other."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from app_framework.inference.file_groups import DataFile, columns_of
+from app_framework.inference.files.file_groups import DataFile, columns_of
 
 SIMILARITY_MIN = 0.5
 """The share of their columns that a table and some files must have in common."""

@@ -15,11 +15,11 @@ from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, unescape
 from app_framework.errors import near_matches
-from app_framework.inference.data_files import list_folder, source_of_group
-from app_framework.inference.file_groups import DataFile, group_files, locate_file
-from app_framework.inference.file_heads import read_head, read_sheet_heads
-from app_framework.inference.opened.known_tables import SIMILARITY_MIN, KnownTable, match_tables, measure_similarity
-from app_framework.inference.opened.locations import is_folder, is_pattern
+from app_framework.inference.files.data_files import list_folder, source_of_group
+from app_framework.inference.files.file_groups import DataFile, group_files, locate_file
+from app_framework.inference.files.file_heads import read_head, read_sheet_heads
+from app_framework.inference.files.known_tables import SIMILARITY_MIN, KnownTable, match_tables, measure_similarity
+from app_framework.inference.files.locations import is_folder, is_pattern
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, join_names, shorten_paths
 
 SECTION = "opened"

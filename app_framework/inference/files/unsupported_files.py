@@ -10,8 +10,8 @@ from pathlib import Path, PurePosixPath
 from app_framework.database.files.compression import PIECE_BYTES
 from app_framework.database.files.formats import format_of
 from app_framework.database.model.source import unescape
-from app_framework.inference.file_groups import remove_periods, remove_suffixes
-from app_framework.inference.opened.locations import is_folder, list_entries
+from app_framework.inference.files.file_groups import remove_periods, remove_suffixes
+from app_framework.inference.files.locations import is_folder, list_entries
 
 ARCHIVE_SUFFIXES = frozenset({".zip", ".7z", ".rar", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".zst"})
 

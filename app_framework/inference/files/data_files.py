@@ -25,11 +25,11 @@ from app_framework.database.lakes.folder import Folder
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
 from app_framework.database.parsing.csv_layout import column_name
-from app_framework.inference.file_choices import FileChoice, choice_for, settings_for
-from app_framework.inference.file_groups import DataFile, columns_of, group_files, has_other_columns, locate_file
-from app_framework.inference.file_heads import read_head, read_sheet_heads
-from app_framework.inference.opened.known_tables import KnownTable, match_tables
-from app_framework.inference.opened.locations import is_pattern, list_entries
+from app_framework.inference.files.file_choices import FileChoice, choice_for, settings_for
+from app_framework.inference.files.file_groups import DataFile, columns_of, group_files, has_other_columns, locate_file
+from app_framework.inference.files.file_heads import read_head, read_sheet_heads
+from app_framework.inference.files.known_tables import KnownTable, match_tables
+from app_framework.inference.files.locations import is_pattern, list_entries
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
 
 NAME_CHARS_MAX = 60
