@@ -15,6 +15,7 @@ from app_framework.database.loading.start_plan import StartPlan
 from app_framework.database.loading.written_values import WrittenValues
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table, is_logged
+from app_framework.database.versions.former_names import FormerNames, read_former_names, write_former_names
 from app_framework.database.versions.history import has_hidden_columns, tables_of
 from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.savepoint import Savepoint, has_values, list_row_tables, replace_view
@@ -51,11 +52,11 @@ class Renaming:
     def rename_table(self, table: Table, declared: Iterable[str], drop: Callable[[str], None]) -> None:
         """Rename a stored table. `drop` removes one that has got the new name in a start without the setting."""
         stored = tables_of(self._cursor)
-        old = _find_name(table.renamed_from, stored - {table.name})
+        old = find_name(table.renamed_from, stored - {table.name})
         if old is None:
             return
-        if (occupant := _find_name(table.name, stored - {old})) is not None:
-            if _find_name(old, declared) or not self._displace_table(table, old, occupant):
+        if (occupant := find_name(table.name, stored - {old})) is not None:
+            if find_name(old, declared) or not self._displace_table(table, old, occupant):
                 return
             displaced = f"(displaced) {occupant}"
             self._savepoint.rename_table(occupant, displaced)
@@ -71,18 +72,24 @@ class Renaming:
         """Rename the columns of a stored table."""
         for new, former in table.renamed_columns.items():
             stored = {column.name for column in self._cursor.columns_of(table.name)}
-            old = _find_name(former, stored - {new})
+            old = find_name(former, stored - {new})
             if old is None:
                 continue
-            occupant = _find_name(new, stored - {old})
+            occupant = find_name(new, stored - {old})
             if occupant is not None and not self._displace_column(table, old, occupant):
                 continue
-            self._savepoint.save_records(table.name)
-            self._savepoint.rename_column(table.name, old, new)
-            self._contents.rename_column(table.name, old, new)
-            Receipts(self._cursor).forget_followed_fields(table.name)
-            self.names.add(table.name)
-            self._plan.add(table.name, "rename", f"column {old!r} to {new!r}")
+            self.rename_column(table.name, old, new)
+
+    def rename_column(self, table: str, old: str, new: str) -> None:
+        """Give a stored column a name that is free, and remember the old one."""
+        self._savepoint.save_records(table)
+        self._savepoint.rename_column(table, old, new)
+        self._contents.rename_column(table, old, new)
+        Receipts(self._cursor).forget_followed_fields(table)
+        former = read_former_names(self._cursor).get(table, FormerNames())
+        write_former_names(self._cursor, table, former.add_column_name(new, old))
+        self.names.add(table)
+        self._plan.add(table, "rename", f"column {old!r} to {new!r}")
 
     def _displace_table(self, table: Table, old: str, occupant: str) -> bool:
         """Return whether an old table should take the place of another one, and report what that discards."""
@@ -101,7 +108,7 @@ class Renaming:
         """Drop the column with the new name if it is empty, and return whether the old one can take its place."""
         cursor = self._cursor
         row_tables = list_row_tables(cursor, table.name)
-        if _find_name(old, table.columns) or (table._has_source and not self._is_unused(table, occupant, row_tables)):
+        if find_name(old, table.columns) or (table._has_source and not self._is_unused(table, occupant, row_tables)):
             return False  # both columns are in use
         if has_values(cursor, row_tables, occupant):
             is_lost = partial(has_values, cursor, column=old)
@@ -124,7 +131,7 @@ class Renaming:
     def _is_unused(self, table: Table, column: str, row_tables: Sequence[str]) -> bool:
         """Return whether a start has added a column to a loaded table, and nothing has given it values since."""
         content = self._contents.find(table.name)
-        if content is None or not content.digest or _find_name(column, content.columns):
+        if content is None or not content.digest or find_name(column, content.columns):
             return False
         return not has_values(self._cursor, row_tables, column)
 
@@ -154,9 +161,9 @@ def _check_names(renames: Sequence[tuple[str, str, tuple[str | int, ...]]]) -> I
         others = [(other_new, other_old) for other_new, other_old, _ in renames if other_new != new]
         if old == new:
             yield ModelProblem(path, "INVALID_NAME", f"`{SETTING}` of {new!r} must be its previous name.")
-        elif _find_name(old, [other_old for _, other_old in others]):
+        elif find_name(old, [other_old for _, other_old in others]):
             yield ModelProblem(path, "INVALID_NAME", f"{old!r} can be renamed only once, but two `{SETTING}` name it.")
-        elif _find_name(old, [other_new for other_new, _ in others]):
+        elif find_name(old, [other_new for other_new, _ in others]):
             text = (
                 f"{old!r} cannot be both an old and a new name. Rename one at each start, and remove its `{SETTING}`"
                 " before the next."
@@ -164,6 +171,6 @@ def _check_names(renames: Sequence[tuple[str, str, tuple[str | int, ...]]]) -> I
             yield ModelProblem(path, "INVALID_NAME", text)
 
 
-def _find_name(name: str, names: Iterable[str]) -> str | None:
+def find_name(name: str, names: Iterable[str]) -> str | None:
     """Return the spelling of a name among others. Case does not count."""
     return next((other for other in names if other.casefold() == name.casefold()), None)

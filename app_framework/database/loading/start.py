@@ -94,6 +94,7 @@ def start_tables(
                 problems += loader.check_history(HistoryCheck(cursor, changed, tables, check.references))
             if problems:
                 raise RefusedStartError(problems, loader.plan)
+            loader.rollbacks.record_settings(tables)
             versions = loader.finish()
         has_changes = is_stored and Savepoint(cursor).has_changes()
         if has_changes and not provisional:

@@ -28,8 +28,10 @@ from app_framework.database.loading.column_migration import ColumnMigration
 from app_framework.database.loading.conversions import is_widening
 from app_framework.database.loading.loaded_content import LoadedContents
 from app_framework.database.loading.renaming import Renaming, check_renames
+from app_framework.database.loading.rollbacks import Rollbacks
 from app_framework.database.loading.setting_checks import check_source, missing_file
 from app_framework.database.loading.source_comparison import COMPARED_BYTES_MAX, SourceComparison
+from app_framework.database.loading.source_header import SourceHeaders
 from app_framework.database.loading.source_rows import (
     add_former_names,
     count_bytes,
@@ -91,6 +93,7 @@ class TableLoader:
     Attributes:
         problems: all problems so far. The caller commits only if there are none, and `values` has none either.
         values: the written values, and what the loads discard of them.
+        rollbacks: knows the former names of tables and columns.
         plan: the effects on each table.
         changed: whether any table was created or replaced.
         widenings: the columns whose values compare differently now.
@@ -135,6 +138,8 @@ class TableLoader:
         written = frozenset() if fresh else self._origins.list_written()
         self.values = WrittenValues(cursor, written, self.branches().values(), given_up, self.plan)
         self._renaming = Renaming(cursor, self.values, self._contents, self.plan)
+        headers = SourceHeaders(cursor, self._ledger, self._contents, self._comparison)
+        self.rollbacks = Rollbacks(cursor, self.values, self._renaming, headers, is_new=fresh)
         self._skipped: set[str] = set()  # the tables whose renaming has failed or was rolled back
         self._loaded: frozenset[str] = frozenset()
         self._reloaded: set[str] = set()
@@ -150,14 +155,17 @@ class TableLoader:
 
     def rename_tables(self, tables: Sequence[Table]) -> None:
         """Give stored tables their new names. Call this first."""
-        if problems := [*check_renames(tables)]:
+        rolled_back = self.rollbacks.check_tables(tables, self._stored)
+        if problems := [*check_renames(tables), *rolled_back.values()]:
             self.problems += problems
             self._skipped = {table.name for table in tables if table.renamed_from or table.renamed_columns}
+            self._skipped |= rolled_back.keys()
             return
         for table in tables:
             if table.renamed_from and self._stored and _is_valid_name(table.name):
                 self._renaming.rename_table(table, [other.name for other in tables], self._drop)
                 self._read_stored_tables()
+                self.rollbacks.read_records()
 
     def load(self, tables: Sequence[Table]) -> dict[str, TableSchema]:
         """Load every table whose source requires it, and return all existing tables."""
@@ -275,6 +283,9 @@ class TableLoader:
         earlier_problems = len(self.problems)
         try:
             if table.name in self._stored:
+                if problems := self.rollbacks.restore_columns(table):
+                    self.problems += problems
+                    return False
                 self._renaming.rename_columns(table)
             self._load_table(table)
         except DatabaseError as error:
@@ -294,6 +305,7 @@ class TableLoader:
             table.settings,
             self._parts.find(table, columns),
             _unsupported=table._unsupported,
+            _renamed=self.rollbacks.list_renamed_columns(table, columns),
             _copy=self._parts.find_copy(table),
         )
 
@@ -798,7 +810,8 @@ class TableLoader:
         for name in columns:
             if name.casefold() in HIDDEN:
                 self._add_problem(table.path, "INVALID_NAME", f"a column cannot be called {name!r}.", of_key=True)
-        schema = TableSchema(table.name, columns, _unsupported=table._unsupported)
+        renamed = self.rollbacks.list_renamed_columns(table, columns)
+        schema = TableSchema(table.name, columns, _unsupported=table._unsupported, _renamed=renamed)
         for position, name in enumerate(table.key):
             if name not in columns:
                 self._add_problem(

@@ -97,9 +97,17 @@ class TableSchema:
     # The columns that only the source has, with their types there.
     _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`
+    # The present name of each column that was renamed, by its former one.
+    _renamed: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
 
     def _explain_absence(self, column: str) -> str:
         """Return the reason why a name is not among the columns."""
+        present = self._renamed.get(column)
+        if present in self.columns:  # a user must not learn the name of a column that is hidden from them
+            return (
+                f"column {column!r} of table {self.name!r} is stored as {present!r}. Use that name, or write"
+                f" `{column}: {{renamed-from: {present}}}` in `columns` of the table"
+            )
         if column not in self._unsupported:
             return f"table {self.name!r} has no column {column!r}"
         kind = (

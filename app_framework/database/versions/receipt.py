@@ -22,6 +22,8 @@ RETENTION = "retention of {}"
 """The source of the receipt with the last run of `keep`."""
 DISCARDED_COPY = "#discarded copy"
 """The source of the receipts of logged tables that `database.discard` has dropped, each with its last position."""
+FORMER_NAMES = "#former names"
+"""The source of the receipts with the former names of a table and of its columns."""
 _IS_POSITION = "item = 'position' AND regexp_matches(source, '^((documents|table) .+ into|sql into|lake of) ')"
 """Selects the positions of tables in a query, a collection, a keyed table or a lake table."""
 
@@ -148,5 +150,8 @@ class Receipts:
         self._write(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?) AND {_IS_POSITION}", [table])  # noqa: S608
 
     def forget(self, table: str) -> None:
-        """Remove the receipts of a table whose rows were removed."""
-        self._write(f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?)", [table])  # noqa: S608
+        """Remove the receipts of a table whose rows were removed. It keeps its former names."""
+        self._write(
+            f"DELETE FROM {META}.receipts WHERE list_contains(tables, ?) AND source <> ?",  # noqa: S608
+            [table, FORMER_NAMES],
+        )

@@ -16,6 +16,7 @@ from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.branches import list_branch_rows, list_hidden_ids
 from app_framework.database.versions.file_format import PROVED_KEYS, SAVEPOINT
+from app_framework.database.versions.former_names import move_column_names
 from app_framework.database.versions.history import (
     PREFIX,
     create_history,
@@ -195,6 +196,7 @@ class Savepoint:
         if has_hidden_columns(cursor, table):
             replace_view(cursor, table, view)
         cursor.execute(f"DELETE FROM {PROVED_KEYS} WHERE table_name = ?", [table])
+        move_column_names(cursor, table, old, new)
 
     def _restore_table_name(self, old: str, new: str) -> None:
         """Give a table its old name, unless a commit has made it final that it is dropped, or the name reused."""

@@ -460,7 +460,7 @@ class JoinTree:
             raise UnresolvedNameError(f"column {written!r} is ambiguous: it may be {', '.join(choices)}", choices)
         searched_joins = [exact] if exact and path else self.joins.values()
         for join in searched_joins:
-            if name in join.table._unsupported:
+            if name in join.table._unsupported or join.table._renamed.get(name) in join.table.columns:
                 raise UnresolvedNameError(join.table._explain_absence(name), ())
         for join in self.joins.values():
             if join.is_bridge and name in join.table.columns and path in ([], [join.table.name]):

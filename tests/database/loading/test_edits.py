@@ -284,7 +284,8 @@ class Shop:
 
 
 EXPECTED = re.compile(
-    "does not respond|misspelt|prot|--database.discard|without column|the key of|same key|is null|not unique"
+    "does not respond|misspelt|prot|--database.discard|"
+    "without column|the key of|same key|is null|not unique|was renamed"
 )
 
 
@@ -310,9 +311,44 @@ def make_harmless_edits(shop, edited, is_first):
     with shop.run(edited) as context:
         assert context is not None or outdated, shop.refusal
     if context is not None:
-        shop.model = edited
+        former, shop.model = shop.model, edited
         always_reloaded = {name.lower() for name, table in edited.tables.items() if table.source == "on-start"}
         assert shop.list_predicted("lose") <= always_reloaded or outdated, shop.prediction.output
+        if not outdated and (is_first or shop.chance.random() < 0.7):
+            roll_back(shop, former)
+
+
+def roll_back(shop, former):
+    """Deploy the model from before some renames, with the fixes that refusals name. All values must be back."""
+    with shop.run(shop.model) as context:
+        shop.write(context)
+    names = {}
+    for (new, renamed), (old, table) in zip(shop.model.tables.items(), former.tables.items(), strict=True):
+        names[new] = old
+        names |= {(new, column): before for column, before in zip(renamed.columns, table.columns, strict=True)}
+    shop.values = {
+        (names.get(table, table), branch, names.get((table, column), column), value)
+        for table, branch, column, value in shop.values
+    }
+    for _ in range(3):  # tables are refused first, and then their columns
+        with shop.run(former) as context:
+            if context is not None:
+                always_reloaded = {name.lower() for name, table in former.tables.items() if table.source == "on-start"}
+                assert shop.list_predicted("lose") <= always_reloaded, shop.prediction.output
+                shop.model = former
+                return
+        follow_renaming_advice(former, shop.refusal)
+    pytest.fail(shop.refusal)
+
+
+def follow_renaming_advice(model, refusal):
+    for column, table, present in re.findall(r"(?:column '(\w+)' of )?table '(\w+)' was renamed to '(\w+)'", refusal):
+        if column:
+            model.tables[table].former_columns[column] = present
+        elif table in model.tables:
+            model.tables[table].former_name = present
+        else:
+            model.fed = present, table
 
 
 def mark_seed(seed):
