@@ -93,6 +93,7 @@ def summary(
     application: InferredApplication,
     warnings: Sequence[ModelWarning] = (),
     *,
+    accepted: Sequence[ModelWarning] = (),
     for_python: bool = False,
     converted: Mapping[str, str] | None = None,
 ) -> str:
@@ -111,6 +112,9 @@ def summary(
         if columns:
             decisions.append((head, ", ".join(f"{' '.join(name.split())} ({text})" for name, text in columns.items())))
     decisions += [("rows", warning.text) for warning in warnings if warning.kind == "skipped"]
+    if accepted:
+        noun = "warning" if len(accepted) == 1 else "warnings"
+        decisions.append(("accepted", f"{len(accepted):,} {noun}, which Edit model lists"))
     lines.append(description_list(decisions))
     # The terminal has advice of its own for tables and values, with options instead of buttons.
     others = [
@@ -118,9 +122,11 @@ def summary(
         for warning in warnings
         if not warning.is_minor and warning.kind not in ("skipped", "outside", "values")
     ]
-    unused = _describe_unused_tables(application, for_python=for_python)
-    infinite = _describe_infinite(application, for_python=for_python)
-    if messages := [*unused, *infinite, *application._warnings, *dict.fromkeys(others)]:
+    unused = _describe_unused_tables(application, accepted, for_python=for_python)
+    infinite = _describe_infinite(application, accepted, for_python=for_python)
+    accepted_texts = {warning.text for warning in accepted}
+    texts = [*unused, *infinite, *application._warnings, *dict.fromkeys(others)]
+    if messages := [text for text in texts if text not in accepted_texts]:
         # Not wrapped, so that options can be copied.
         lines += ["", *(f"warning: {text}" for text in messages[:WARNINGS_MAX])]
         lines += [f"and {len(messages) - WARNINGS_MAX:,} more warnings"] * (len(messages) > WARNINGS_MAX)
@@ -131,7 +137,9 @@ def _format_list(items: list[str]) -> str:
     return ", ".join(items[:LISTED_MAX]) + f" and {len(items) - LISTED_MAX:,} more" * (len(items) > LISTED_MAX)
 
 
-def _describe_unused_tables(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
+def _describe_unused_tables(
+    application: InferredApplication, accepted: Sequence[ModelWarning], *, for_python: bool
+) -> Iterator[str]:
     """Yield a warning for each table that the cube does not reach, with the reason."""
     main_table = application.cube.definition.base
     reached = reach_tables(application.references, main_table)
@@ -144,6 +152,8 @@ def _describe_unused_tables(application: InferredApplication, *, for_python: boo
 
     for table in application.profiles.values():
         if table.name in reached or (table.rows == 1 and for_python):  # a single row has parameters
+            continue
+        if any(warning.kind == "outside" and table.name in warning.tables for warning in accepted):
             continue
         opening = f"the rows of {table.name} are not in the cube"
         ends = ((rejection, rejection.reference) for rejection in application._rejected)
@@ -166,7 +176,9 @@ def _describe_unused_tables(application: InferredApplication, *, for_python: boo
             yield f"{opening}, because no name or text in another table points to them. {hint}"
 
 
-def _describe_infinite(application: InferredApplication, *, for_python: bool) -> Iterator[str]:
+def _describe_infinite(
+    application: InferredApplication, accepted: Sequence[ModelWarning], *, for_python: bool
+) -> Iterator[str]:
     """Yield a warning for each column with an infinite number, which results show like a missing one."""
     setting = "null-values=Infinity,-inf"
     option = f"settings={setting!r}" if for_python else join_command(["--set", setting])
@@ -174,9 +186,10 @@ def _describe_infinite(application: InferredApplication, *, for_python: bool) ->
         has_texts = table.source is not None and format_of_files(table.source.format) != "parquet"
         hint = f"name them as the file writes them, such as {option}" if has_texts else "replace them by missing values"
         for name, column in application.profiles[table.name].columns.items():
-            if any(map(isinf, column.range)):
+            opening = f"column {name!r} of {table.name} has Infinity"
+            if any(map(isinf, column.range)) and not any(warning.text.startswith(opening) for warning in accepted):
                 yield (
-                    f"column {name!r} of {table.name} has Infinity. Such a value, and every sum or average with it, is"
+                    f"{opening}. Such a value, and every sum or average with it, is"
                     f" shown as missing. To leave these values out, {hint}"
                 )
 

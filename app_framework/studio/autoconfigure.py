@@ -139,7 +139,7 @@ class StudioAutoConfiguration:
         mentions = str([environment.get("schemas", None), database.references, opened.conversions])
         unused = [name for name in opened.columns if name not in mentions]
         files = await asyncio.to_thread(find_saved_files, database.declared(), opened.files, opened.columns, unused)
-        log_file_warnings(files)
+        log_file_warnings(files, opened.accepted_warnings)
         return files
 
     @bean(on_condition(has_opened_files))
@@ -147,7 +147,7 @@ class StudioAutoConfiguration:
         """The warnings that the pages of the cubes show."""
         from app_framework.studio.cube_warnings import CubeWarnings
 
-        return CubeWarnings(database, files, opened.conversions)
+        return CubeWarnings(database, files, opened.conversions, opened.accepted_warnings)
 
     @bean(on_condition(has_opened_files))
     def warning_log(self, warnings: CubeWarnings, manager: Manager) -> WarningLog:

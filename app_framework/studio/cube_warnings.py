@@ -14,6 +14,8 @@ from app_framework.boot import Lifecycle
 from app_framework.inference.opened.model_warnings import Converted, WarningFinder
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
 from app_framework.olap import Cube, Manager
+from app_framework.olap.http.section import CUBES_PAGE
+from app_framework.studio.accepted_warnings import AcceptedWarnings, can_be_accepted, identify_warning
 
 if TYPE_CHECKING:
     from app_framework.database.database import Database
@@ -24,9 +26,16 @@ _logger = logging.getLogger("app_framework.web.studio.warnings")
 
 
 class CubeWarnings:
-    """Finds the warnings of each cube again when its model or its rows have changed."""
+    """Finds the warnings of each cube again when its model or its rows have changed.
 
-    def __init__(self, database: Database, files: OpenedFiles, converted: Converted) -> None:
+    Attributes:
+        accepted: those that the configuration of a saved application accepts.
+    """
+
+    def __init__(
+        self, database: Database, files: OpenedFiles, converted: Converted, accepted: Sequence[str] = ()
+    ) -> None:
+        self.accepted = AcceptedWarnings(accepted)
         self._database = database
         self._finder = WarningFinder(database, files, converted)
         self._cached: dict[str, tuple[object, int, list[ModelWarning]]] = {}  # with the model and the version
@@ -53,21 +62,26 @@ class CubeWarnings:
         """Return the warnings and the files of a cube that a user may read.
 
         They name files, count rows and quote values, so they need the right to read all rows of their tables.
+        A warning has an id if the user may accept or restore it.
         """
         cubes = _list_local_cubes(manager)
         if name not in cubes or not access.may_inspect(name):
             return {"warnings": [], "files": []}
         readable = {table for table in self._database.tables if access.may("GET", f"/database/tables/{table}/rows")}
-        warnings = [
-            {"text": _write_sentence(warning), "is_minor": warning.is_minor}
-            for warning in await self.find(manager, name, opened)
-            if readable.issuperset(warning.tables or self._database.tables)
-        ]
+        accepted = opened.accepted if opened else self.accepted
+        may_edit = opened is not None and access.may("PATCH", f"{CUBES_PAGE}/{name}/application")
+        lists: dict[str, list[object]] = {"warnings": []}
+        for warning in await self.find(manager, name, opened):
+            if readable.issuperset(warning.tables or self._database.tables):
+                shown = {"text": _write_sentence(warning), "is_minor": warning.is_minor}
+                if may_edit and can_be_accepted(warning):
+                    shown["id"] = identify_warning(warning)
+                lists.setdefault("accepted" if warning in accepted else "warnings", []).append(shown)
         own = _list_tables(cubes[name])
         of_others = {table for cube in cubes.values() for table in _list_tables(cube)} - own
         files = self._finder.files.list_files()
         return {
-            "warnings": warnings,
+            **lists,
             "files": [{"table": table, "names": files[table]} for table in files if table in readable - of_others],
         }
 
@@ -92,16 +106,20 @@ class WarningLog(Lifecycle):
         logged = set()
         for name in _list_local_cubes(self._manager):
             for warning in await self._warnings.find(self._manager, name):
+                if warning in self._warnings.accepted:
+                    continue
                 # Files are logged before they are loaded, and the load logs its own doubts.
                 if warning.kind not in ("files", "load", "skipped") and not warning.is_minor and warning not in logged:
                     logged.add(warning)
                     _logger.warning("%s", warning.text)
 
 
-def log_file_warnings(files: OpenedFiles) -> None:
+def log_file_warnings(files: OpenedFiles, accepted_texts: Sequence[str]) -> None:
     """Log the doubts about files, which may also explain why the start fails."""
+    accepted = AcceptedWarnings(accepted_texts)
     for warning in files.warnings:
-        _logger.log(logging.INFO if warning.kind == "skipped" else logging.WARNING, "%s", warning.text)
+        is_expected = warning.kind == "skipped" or warning in accepted
+        _logger.log(logging.INFO if is_expected else logging.WARNING, "%s", warning.text)
 
 
 def _list_local_cubes(manager: Manager) -> Mapping[str, Cube]:

@@ -123,7 +123,9 @@ def add_model_routes(
     async def correct_model(cube: str, corrections: JsonBody[Corrections], manager: Autowired[Manager]) -> Response:
         """Correct the model of opened files, and return it."""
         model = models.find(cube)
-        await asyncio.shield(model.correct(corrections, manager))  # the cube must not change without the application
+        warnings = await models.find_warnings().find(manager, cube, model) if corrections.changes_warnings else []
+        # The cube must not change without the application.
+        await asyncio.shield(model.correct(corrections, manager, warnings))
         return json_page(model.describe())
 
     @router.post(CUBES_PAGE + "/{cube}/application")

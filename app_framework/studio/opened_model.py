@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -27,6 +27,7 @@ from app_framework.inference.saved_application import save_application
 from app_framework.inference.structure import change_references, declare_references, restructure
 from app_framework.olap import Cube, CubeQuery, Manager, QueryError
 from app_framework.olap.builder.row_formulas import split_formulas
+from app_framework.studio.accepted_warnings import AcceptedWarnings
 from app_framework.studio.field_traits import find_traits
 from app_framework.studio.saved_views import ApplicationViews
 from app_framework.studio.saving import FIELDS_MAX, Correction, Corrections, OwnField
@@ -71,10 +72,12 @@ class OpenedModel:
 
     Attributes:
         application: the inferred application with all changes.
+        accepted: the warnings that the user has accepted.
     """
 
     def __init__(self, inferred: InferredApplication, files: OpenedFiles) -> None:
         self.application = inferred
+        self.accepted = AcceptedWarnings()
         self._files = files
         self._model = _Model(inferred)
         self._built = _Built(inferred.cube, list_fields(inferred.cube), {})
@@ -145,13 +148,19 @@ class OpenedModel:
     async def store(self) -> None:
         """Make the model last as long as the saved views that refer to it. Those of a notebook end with the node."""
 
-    async def correct(self, corrections: Corrections, manager: Manager) -> None:
-        """Apply all corrections to the running cube, or none of them.
+    async def correct(self, corrections: Corrections, manager: Manager, warnings: Sequence[ModelWarning] = ()) -> None:
+        """Apply all corrections to the running cube, or none of them. `warnings` are those that can be accepted.
 
         Raises:
             CorrectionError: one is impossible, or would break a field that the user has added.
         """
         async with self._changing:
+            accepted = self.accepted
+            if corrections.changes_warnings:
+                accepted = accepted.change(warnings, corrections.accept_warnings, corrections.restore_warnings)
+            if not corrections.changes_cube:
+                self.accepted = accepted
+                return
             running = self._find_cube(manager)
             model = self._correct_fields(self._model, corrections, manager)
             try:
@@ -160,6 +169,7 @@ class OpenedModel:
                 built = build_model(model, running.database)
                 await asyncio.to_thread(self._check_linked_fields, built.cube, corrections.define, running)
                 await self._adopt(model, built, manager)
+                self.accepted = accepted
             except ModelError as error:
                 owner, text = _find_owners(error, model)[0]
                 if owner and owner not in corrections.own:
@@ -215,9 +225,10 @@ class OpenedModel:
         the application lacks, or has under another name.
         """
         saved_views = ApplicationViews(folder, views)
-        file = save_application(
-            application, folder, overwrite=overwrite, settings=saved_views.settings, files=self._files
-        )
+        settings = dict(saved_views.settings)
+        if self.accepted.texts:
+            settings["opened"] = {"accepted-warnings": [*self.accepted.texts]}
+        file = save_application(application, folder, overwrite=overwrite, settings=settings, files=self._files)
         saved_views.add_opened(application.cube.name, warn)
         return file
 

@@ -52,3 +52,6 @@ class OpenedProperties(ConfigProperties, prefix="opened"):
         description="Expressions with which cubes convert columns, by table and column. A value for which one is null "
         "is named in a warning.",
     )
+    accepted_warnings: tuple[str, ...] = Field(
+        default=(), description="Texts of harmless warnings. Each stays out of the banner while it has this text."
+    )

@@ -90,6 +90,18 @@ class Corrections(RequestBody):
     types: list[TypeCorrection] = Field([], max_length=FIELDS_MAX)
     discard_skipped: bool = False  # whether to delete the stored corrections that no longer fit the data
     define: dict[str, OwnField] = Field({}, max_length=FIELDS_MAX)  # the fields of a link, which have to keep working
+    accept_warnings: list[Text] = Field([], max_length=FIELDS_MAX)  # by their ids
+    restore_warnings: list[Text] = Field([], max_length=FIELDS_MAX)  # accepted ones that return to the banner
+
+    @property
+    def changes_warnings(self) -> bool:
+        """Whether a warning is accepted or restored."""
+        return bool(self.accept_warnings or self.restore_warnings)
+
+    @property
+    def changes_cube(self) -> bool:
+        """Whether anything else is given."""
+        return bool(self.model_dump(exclude_defaults=True, exclude={"accept_warnings", "restore_warnings"}))
 
 
 class ApplicationToSave(RequestBody):

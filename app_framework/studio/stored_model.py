@@ -17,6 +17,7 @@ from app_framework.inference.opened.opened_files import ModelWarning
 from app_framework.inference.own_fields import describe_field
 from app_framework.inference.structure import restructure
 from app_framework.olap import Manager
+from app_framework.studio.accepted_warnings import AcceptedWarnings
 from app_framework.studio.opened_model import OpenedModel, build_model
 from app_framework.studio.saving import Corrections
 
@@ -34,6 +35,7 @@ STAGES = (
     ("field",),
 )
 """The kinds of entries that change the model, in the order in which they depend on each other."""
+ACCEPTED = "accepted_warning"
 GUESSES = frozenset({"cube", "table", "use", "guessed_join", "guessed_main_table"})
 """The kinds of entries that are not the user's work. Views rely on them, and more files could change the guess."""
 
@@ -69,14 +71,15 @@ class StoredModel(OpenedModel):
             await self._restore_stage({key: value for key, value in entries.items() if key[0] in kinds}, manager)
         if ("main_table",) not in entries:
             self._model = replace(self._model, main_table="")
-        known = GUESSES.union(*STAGES)
+        self.accepted = AcceptedWarnings(key[-1] for key in entries if key[0] == ACCEPTED)
+        known = GUESSES.union(*STAGES, [ACCEPTED])
         self._skipped |= {key: "this release does not know it." for key in entries if key[0] not in known}
         self._stored = {key: value for key, value in entries.items() if key not in self._skipped}
-        self.restored = sum(key[0] not in GUESSES for key in self._stored)
+        self.restored = sum(key[0] not in (*GUESSES, ACCEPTED) for key in self._stored)
 
     @override
-    async def correct(self, corrections: Corrections, manager: Manager) -> None:
-        await super().correct(corrections, manager)
+    async def correct(self, corrections: Corrections, manager: Manager, warnings: Sequence[ModelWarning] = ()) -> None:
+        await super().correct(corrections, manager, warnings)
         await self.store(discards_skipped=corrections.discard_skipped)
 
     @override
@@ -214,6 +217,8 @@ class StoredModel(OpenedModel):
             entries["main_date",] = model.main_date
         for name, definition in model.own.items():
             entries["own", name] = describe_field(definition)
+        for facts in self.accepted.texts:
+            entries[ACCEPTED, facts] = True
         present = {*map(self._identify, self._built.fields)}
         for path, settings in model.settings.items():
             if path in present or path[0] != main_table:

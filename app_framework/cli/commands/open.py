@@ -143,7 +143,9 @@ def _announce_when_ready(
     async def announce(_: Ready) -> None:
         model = context[StoredModel]
         application = model.application
-        lines = [summary(application, await context[CubeWarnings].find(context[Manager], application.cube.name, model))]
+        warnings = await context[CubeWarnings].find(context[Manager], application.cube.name, model)
+        accepted = [warning for warning in warnings if warning in model.accepted]
+        lines = [summary(application, warnings, accepted=accepted)]
         if earlier := describe_earlier_work(state, model):
             lines += ["", earlier]
         if save is not None:

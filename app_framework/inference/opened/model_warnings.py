@@ -112,9 +112,10 @@ class WarningFinder:
                 continue
             origin = f" ({join_names(files[name])})" if name in files else ""
             text = f"the table {name}{origin} is not in the cube, because no join leads to it from the main table"
+            facts = text
             if inferred is not None:
                 text += ". To see it, add a join or choose another main table in Edit model"
-            yield ModelWarning("outside", text, (name,))
+            yield ModelWarning("outside", text, (name,), facts=facts)
 
     def _check(
         self, reader: Reader, model: CubeModel, sources: Mapping[str, str], inferred: InferredApplication | None

@@ -39,6 +39,7 @@ class ModelWarning:
     text: str
     tables: tuple[str, ...] = ()  # the tables that it reveals something about; empty if it may concern any
     is_minor: bool = False  # whether it changes no total, so that pages list it only on request
+    facts: str = ""  # the text that a saved application has instead, if its advice differs
 
 
 @dataclass(slots=True)
@@ -75,7 +76,7 @@ class OpenedFiles(FileSelection):
             for file in self.groups.get(table, ()):
                 if not is_remote(file.name) and Path(file.name).name in text:
                     text = text.replace(shown(Path(file.name).absolute()), names[file.path])
-            self.warnings.append(ModelWarning("load", self.write_advice(text, table), (table,)))
+            self.warnings.append(ModelWarning("load", self.write_advice(text, table), (table,), facts=text))
             return self.is_logged
 
         logger = logging.getLogger("app_framework.database.table_loader")

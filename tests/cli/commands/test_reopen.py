@@ -347,6 +347,37 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     assert "no file of table 'products' has its columns" in str(refusal.value.__cause__)
 
 
+def test_accepted_warnings_stay_away_until_their_facts_change(folder: Path, opened: Open) -> None:
+    data = folder / "data"
+    write_month(data / "sales 1.csv", 1)
+    write_month(data / "sales 2.csv", 1)
+    write_month(data / "sales 3.csv", 3, extra="note")
+    (data / "staff ${x}.csv").write_text("name,age\n" + "".join(f"n{age},{age}\n" for age in [*range(20, 50), "old"]))
+    (data / "april.tar.gz").write_bytes(b"packed")
+
+    def accept_all(client: httpx.Client) -> int:
+        warnings = client.get(f"/studio/cubes/{find_cube(client)}/warnings").json()["warnings"]
+        correct(client, acceptWarnings=[warning["id"] for warning in warnings])
+        return len(warnings)
+
+    printed, count = read(opened, "data", visit=accept_all)
+    assert printed.count("warning:") == count >= 5
+    printed, warnings = read(opened, "data", "--save", "shop", visit=list_warnings)
+    assert warnings == []
+    assert "warning:" not in printed
+    assert f"{count} warnings, which Edit model lists" in printed
+    (data / "may.tar.gz").write_bytes(b"packed")
+    with run_saved(folder / "shop") as client:
+        (returned,) = list_warnings(client)
+    assert returned.startswith("april.tar.gz, may.tar.gz may hold data")
+    assert read(opened, "data", visit=list_warnings)[1] == [returned]
+
+    file = folder / "shop" / "application.yml"
+    file.write_text(file.read_text().replace("accepted-warnings:", f"accepted-warnings:\n    - {json.dumps(returned)}"))
+    with run_saved(folder / "shop") as client:
+        assert list_warnings(client) == []
+
+
 def test_warnings_reveal_nothing_to_users_who_may_not_read_the_rows(folder: Path, opened: Open) -> None:
     write_month(folder / "data" / "sales 1.csv", 1)
     write_month(folder / "data" / "sales 2.csv", 1)

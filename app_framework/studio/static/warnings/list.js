@@ -18,17 +18,43 @@ export const readWarnings = async (cube) => {
   }
 };
 
+// Returns a button that accepts or restores a warning, if the reader may. `onChange` shows the new state.
+const makeButton = (cube, { id, text }, label, change, onChange) => {
+  if (!id) return null;
+  const problem = el("span", { class: "refusal" });
+  const send = async () => {
+    try {
+      const body = JSON.stringify({ [change]: [id] });
+      const response = await request(`/studio/cubes/${encodeURIComponent(cube)}/application`, { method: "PATCH", headers: { "Content-Type": "application/json" }, body });
+      if (!response.ok) throw new Error((await response.json()).detail);
+      await onChange();
+    } catch (error) {
+      problem.replaceChildren(el("span", { role: "alert" }, error instanceof Error ? error.message : ""));
+    }
+  };
+  const title = change === "acceptWarnings" ? "Hide this warning until its facts change" : "Show this warning above the numbers";
+  return [el("button", { type: "button", title, "aria-description": text, onclick: send }, label), problem];
+};
+
+// Returns the accepted warnings as a section of the dialog that edits the model.
+export const drawAccepted = (cube, accepted, onChange) => {
+  if (!accepted.length) return [];
+  const items = accepted.map((warning) => el("li", { class: "with-actions" }, el("span", {}, warning.text), makeButton(cube, warning, "Show again", "restoreWarnings", onChange)));
+  return [el("h3", {}, "Accepted warnings"), el("ul", { class: "accepted-warnings", "aria-label": "Accepted warnings" }, items)];
+};
+
 // Returns the first warnings, above a disclosure with the others and the files. `action` is a button below the warnings.
-export const drawWarnings = ({ warnings, files }, action) => {
+export const drawWarnings = (cube, { warnings, files, accepted = [] }, onChange, action) => {
   const serious = warnings.filter((warning) => !warning.is_minor);
   const notes = warnings.filter((warning) => warning.is_minor);
   const further = serious.slice(SHOWN_MAX);
   const total = new Set(files.flatMap(({ names }) => names)).size;
-  const labels = [further.length && count(further.length, "more warning"), total && `${count(total, "file")} read`, notes.length && count(notes.length, "note")].filter(Boolean);
-  const draw = (items, kind) => items.map(({ text }) => el("p", { class: kind }, text));
+  const labels = [further.length && count(further.length, "more warning"), total && `${count(total, "file")} read`, notes.length && count(notes.length, "note"), accepted.length && count(accepted.length, "accepted warning")].filter(Boolean);
+  const drawSerious = (warning) => el("div", { class: "warning-line" }, el("p", { class: "warning" }, warning.text), makeButton(cube, warning, "Accept", "acceptWarnings", onChange));
+  const drawNotes = (items, prefix) => items.map(({ text }) => el("p", { class: "note" }, prefix + text));
   const tables = el("dl", {}, files.flatMap(({ table, names }) => [el("dt", {}, table), el("dd", {}, names.join(", "))]));
-  const body = el("div", { tabindex: 0, role: "group", "aria-label": "Files and notes" }, draw(further, "warning"), tables, draw(notes, "note"));
+  const body = el("div", { tabindex: 0, role: "group", "aria-label": "Files and notes" }, further.map(drawSerious), tables, drawNotes(notes, ""), drawNotes(accepted, "Accepted: "));
   const details = labels.length > 0 && el("details", {}, el("summary", {}, labels.join(" \u00b7 ")), body);
-  const attributes = { class: serious.length ? "warnings notice" : "warnings", role: "group", "aria-label": serious.length ? "Warnings" : "Files", hidden: !serious.length && !details };
-  return el("div", attributes, draw(serious.slice(0, SHOWN_MAX), "warning"), action, details);
+  const attributes = { class: serious.length ? "warnings notice" : "warnings", "data-accepted": accepted.length, role: "group", "aria-label": serious.length ? "Warnings" : "Files", hidden: !serious.length && !details };
+  return el("div", attributes, serious.slice(0, SHOWN_MAX).map(drawSerious), action, details);
 };

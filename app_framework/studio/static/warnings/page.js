@@ -2,14 +2,19 @@
 import { drawWarnings, readWarnings } from "./list.js";
 
 const place = /** @type {HTMLElement} */ (document.querySelector("[data-warnings]"));
+const cube = place.getAttribute("data-warnings");
 let latest = 0; // the number of the last request, whose response is the one to show
 
 const show = async () => {
   const own = ++latest;
-  const found = await readWarnings(place.getAttribute("data-warnings"));
+  const found = await readWarnings(cube);
   if (own !== latest) return;
-  place.replaceChildren(drawWarnings(found));
+  place.replaceChildren(drawWarnings(cube, found, showAfterAccepting));
   place.setAttribute("aria-busy", "false");
+};
+const showAfterAccepting = async () => {
+  await show();
+  place.querySelector("summary")?.focus(); // the button that had the focus is gone
 };
 addEventListener("modelchange", show);
 show();

@@ -1,5 +1,5 @@
 // The dialog that corrects the model of opened files: its structure, the reader's own fields, names and aggregations.
-import { drawWarnings, readWarnings } from "../../warnings/list.js";
+import { drawAccepted, drawWarnings, readWarnings } from "../../warnings/list.js";
 import { el, openForm } from "../dom.js";
 import { loadStyles } from "../style_sheets.js";
 import { baseOf } from "../model/derived.js";
@@ -110,7 +110,14 @@ class ModelDialog {
 
   async #showWarnings() {
     const discard = this.model.skipped > 0 && el("button", { type: "button", onclick: () => this.#attempt(() => this.#restructure({ discardSkipped: true }, "The skipped corrections are discarded.")) }, "Discard skipped corrections");
-    this.#warnings.replaceChildren(drawWarnings(await readWarnings(this.cube.name), discard));
+    const { name } = this.cube;
+    const { accepted = [], ...others } = await readWarnings(name);
+    const onChange = async () => {
+      dispatchEvent(new Event("modelchange")); // for the banner behind the dialog
+      await this.#showWarnings();
+      this.dialog.querySelector("[type=submit]").focus();
+    };
+    this.#warnings.replaceChildren(drawWarnings(name, others, onChange, discard), ...drawAccepted(name, accepted, onChange));
   }
 
   #addActions(line, own, remark = "") {

@@ -1,0 +1,63 @@
+"""Those who may edit the model of opened data can accept its warnings, and take that back."""
+
+import httpx
+import pytest
+from playwright.sync_api import expect
+
+from app_framework.inference.autoconfigure import InferenceConfiguration
+from app_framework.testing import ContextRunner
+from tests.chromium import needs_chromium
+from tests.studio.shop import AUTO, ROWS
+
+WARNINGS = "/studio/cubes/sales/warnings"
+MODEL = "/studio/cubes/sales/application"
+PASSWORD = "a long password"
+
+
+@pytest.fixture
+def runner(tmp_path):
+    (tmp_path / "sales.csv").write_text(ROWS)
+    (tmp_path / "staff.csv").write_text("who\nAda\nBo\n")
+    tables = "database.tables: {sales: {source: {csv: sales.csv}}, staff: {source: {csv: staff.csv}}}"
+    return ContextRunner(AUTO, [InferenceConfiguration]).directory(tmp_path).yaml(tables).properties({"server.port": 0})
+
+
+@pytest.mark.slow
+def test_only_an_editor_accepts_and_only_a_present_warning(runner):
+    users = {role: {"password": PASSWORD, "roles": [role]} for role in ("admin", "writer")}
+    writer = "writer", PASSWORD
+    with (
+        runner.properties({"security.users": users}).run() as context,
+        httpx.Client(base_url=context.addresses["http"], auth=("admin", PASSWORD), timeout=60) as client,
+    ):
+        (warning,) = client.get(WARNINGS).json()["warnings"]
+        accept = {"acceptWarnings": [warning["id"]]}
+        restore = {"restoreWarnings": [warning["id"]]}
+        assert "id" not in client.get(WARNINGS, auth=writer).json()["warnings"][0]
+        assert client.patch(MODEL, json=accept, auth=writer).status_code == 403
+        for wrong in ({"acceptWarnings": [warning["id"], "gone"]}, accept | restore, accept | {"mainTable": "none"}):
+            assert client.patch(MODEL, json=wrong).status_code == 400
+        assert client.get(WARNINGS).json()["warnings"] == [warning]
+        client.patch(MODEL, json=accept).raise_for_status()
+        assert client.patch(MODEL, json=restore, auth=writer).status_code == 403
+        assert client.get(WARNINGS, auth=writer).json()["warnings"] == []
+        assert client.get(WARNINGS).json()["accepted"] == [warning]
+
+
+@pytest.mark.browser
+@needs_chromium
+def test_an_accepted_warning_moves_from_the_banner_to_the_model_and_back(runner, page):
+    with runner.run() as context:
+        page.goto(f"{context.addresses['http']}/studio/cubes/sales/overview")
+        banner = page.locator("[data-warnings]").get_by_role("group", name="Warnings")
+        banner.get_by_role("button", name="Accept").click()
+        expect(page.locator("[data-warnings] summary")).to_have_text("2 files read \u00b7 1 accepted warning")
+        expect(banner).to_have_count(0)
+        page.get_by_role("button", name="Edit model").click()
+        accepted = page.get_by_role("list", name="Accepted warnings")
+        expect(accepted).to_contain_text("The table staff (staff.csv) is not in the cube")
+        accepted.get_by_role("button", name="Show again").click()
+        expect(page.get_by_role("dialog").get_by_role("button", name="Accept")).to_be_visible()
+        page.keyboard.press("Escape")
+        expect(banner).to_contain_text("The table staff")
+        page.goto("about:blank")  # the shared page outlives this node, and would try to reconnect
