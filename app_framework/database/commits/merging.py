@@ -19,7 +19,7 @@ from app_framework.database.commits.staging import BATCH, ROW, find_unique_refer
 from app_framework.database.model.changes import Condition, Delete, IncomingRow, Insert
 from app_framework.database.model.keys import KeyCondition, with_keys
 from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.rows import whole
+from app_framework.database.model.rows import Row, whole
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -92,11 +92,41 @@ class ChangeMerger(Generic[Other]):
         return [counts[place] for place in range(len(changes))]
 
     def _apply_to_table(self, table: TableSchema, changes: Sequence[CheckedRows | Delete]) -> list[int]:
-        # A reference by other columns than the key is checked against the rows that precede each insert.
-        if len(changes) <= FEW_CHANGES or find_unique_references(table, self.references):
+        if len(changes) <= FEW_CHANGES:
             return [*map(self.apply_change, changes)]
+        # An insert that may break a reference runs alone, so that it is refused with its own row numbers.
+        references = find_unique_references(table, self.references)
+        end = min(
+            (self._find_collision(table, changes, one.target_columns) for one in references), default=len(changes)
+        )
+        return [*self._apply_merged(table, changes[:end]), *map(self.apply_change, changes[end:])]
+
+    def _find_collision(
+        self, table: TableSchema, changes: Sequence[CheckedRows | Delete], unique: Sequence[str]
+    ) -> int:
+        """Return the place of the first insert that repeats the `unique` columns of a living row, or else the end."""
+        end = len(changes)
+        deletes = _list_deletes(changes)
+        columns = names(unique)
+        row_end = f"CASE {_write_cases(deletes)} ELSE {end} END" if deletes else str(end)
+        if table.key:
+            replaced = f'lead("##place") OVER (PARTITION BY {names(table.key)} ORDER BY "##place")'
+            # A new row lives until it is replaced, because `_insert_rows` deletes it only after inserting all others.
+            row_end = f'least({replaced}, CASE WHEN "##place" < 0 THEN {row_end} ELSE {end} END)'
+        earlier = f'PARTITION BY {columns} ORDER BY "##index" ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING'
+        query = f"""
+            SELECT "##place" FROM (SELECT *, {row_end} AS "##end" FROM "##all" AS {quote(table.name)})
+            WHERE {" AND ".join(f"{quote(name)} IS NOT NULL" for name in unique)}
+            QUALIFY "##place" >= 0 AND max("##end") OVER ({earlier}) > "##place"
+            ORDER BY "##place" LIMIT 1
+        """
+        same_values = Condition(f'({columns}) IN (SELECT {columns} FROM "##new")')
+        first = self._query_rows(table, list(_list_new_rows(changes)), same_values, query, deletes)
+        return whole(first[0][0]) if first else end
+
+    def _apply_merged(self, table: TableSchema, changes: Sequence[CheckedRows | Delete]) -> list[int]:
         rows = [*_list_new_rows(changes)]
-        deletes = {place: change.condition for place, change in enumerate(changes) if isinstance(change, Delete)}
+        deletes = _list_deletes(changes)
         counts = Counter(row.place for row in rows)
         removed: set[int] = set()
         if deletes:
@@ -112,30 +142,44 @@ class ChangeMerger(Generic[Other]):
         self, table: TableSchema, rows: Sequence[_NewRow], deletes: Mapping[int, Condition], any_delete: Condition
     ) -> list[tuple[int, int, int]]:
         """Return the place of a delete, the index of a new row or -1 for present ones, and how many it removes."""
-        columns = names(table.columns)
-        alias = quote(table.name)
-        present = f"FROM {self.select_rows(table)} AS {alias} WHERE {any_delete.sql}"
-        cases = " ".join(f'WHEN "##place" < {place} AND ({own.sql}) THEN {place}' for place, own in deletes.items())
         same_key = " AND ".join(f"later.{quote(name)} = found.{quote(name)}" for name in table.key) or "false"
-        sql = f"""
-            WITH "##new" AS (
-                SELECT (CAST('{[row.place for row in rows]}' AS INTEGER[]))[{ROW}] AS "##place",
-                    {ROW} - 1 AS "##index", {columns}
-                FROM {BATCH}
-            ),
-            "##all" AS (FROM "##new" UNION ALL SELECT -1, -1, {columns} {present})
+        query = f"""
             SELECT "##delete", "##index", count(*)
-            FROM (SELECT *, CASE {cases} END AS "##delete" FROM "##all" AS {alias}) AS found
+            FROM (SELECT *, CASE {_write_cases(deletes)} END AS "##delete" FROM "##all" AS {quote(table.name)}) AS found
             WHERE "##delete" IS NOT NULL AND NOT EXISTS (
                 FROM "##new" AS later
                 WHERE {same_key} AND later."##place" > found."##place" AND later."##place" < found."##delete"
             )
             GROUP BY ALL
         """
-        parameters = [*any_delete.parameters, *(value for own in deletes.values() for value in own.parameters)]
+        matches = self._query_rows(table, rows, any_delete, query, deletes)
+        return [(whole(place), whole(index), whole(count)) for place, index, count in matches]
+
+    def _query_rows(
+        self,
+        table: TableSchema,
+        rows: Sequence[_NewRow],
+        present: Condition,
+        query: str,
+        deletes: Mapping[int, Condition],
+    ) -> Sequence[Row]:
+        """Run a query that has the cases of `deletes`. "##new" has the new rows, and "##all" also some present ones."""
+        columns = names(table.columns)
+        sql = f"""
+            WITH "##new" AS (
+                SELECT (CAST('{[row.place for row in rows]}' AS INTEGER[]))[{ROW}] AS "##place",
+                    {ROW} - 1 AS "##index", {columns}
+                FROM {BATCH}
+            ),
+            "##all" AS (
+                FROM "##new" UNION ALL
+                SELECT -1, -1, {columns} FROM {self.select_rows(table)} AS {quote(table.name)} WHERE {present.sql}
+            )
+            {query}
+        """
+        parameters = [*present.parameters, *(value for own in deletes.values() for value in own.parameters)]
         with try_insert(self.cursor, replace(table, key=()), (), "", Insert(table.name, [row.sent for row in rows])):
-            found = self.cursor.rows(sql, parameters)
-        return [(whole(place), whole(index), whole(count)) for place, index, count in found]
+            return self.cursor.rows(sql, parameters)
 
     def _insert_rows(self, table: TableSchema, rows: Sequence[_NewRow], removed: set[int]) -> None:
         """Insert the last row of each key, and delete those that are `removed`."""
@@ -156,6 +200,15 @@ def _list_new_rows(changes: Sequence[CheckedRows | Delete]) -> Iterator[_NewRow]
             sent_rows = cast("Sequence[IncomingRow]", change.insert.rows)
             for (key, values), sent in zip(change.rows.items(), sent_rows, strict=True):
                 yield _NewRow(place, key if isinstance(key, tuple) else object(), values, sent)
+
+
+def _list_deletes(changes: Sequence[CheckedRows | Delete]) -> dict[int, Condition]:
+    return {place: change.condition for place, change in enumerate(changes) if isinstance(change, Delete)}
+
+
+def _write_cases(deletes: Mapping[int, Condition]) -> str:
+    """Return the branches of a CASE whose value is the place of the first later delete that a row satisfies."""
+    return " ".join(f'WHEN "##place" < {place} AND ({own.sql}) THEN {place}' for place, own in deletes.items())
 
 
 def _merge_deletes(table: TableSchema, conditions: Sequence[Condition]) -> MergedDelete:

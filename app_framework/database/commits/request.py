@@ -62,8 +62,8 @@ def _check_rows(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
     if table.parts is not None:  # the engine computes the parts of rows
         return insert
     families = [table.columns[name].type.family for name in table.key]
-    # Only the engine knows which of these values are equal.
-    if {"float", "array", "other"} & {*families} or not has_rowids(table):
+    # Only the engine knows which of these values are equal. Floats are read rounded, and every NaN as one object.
+    if {"array", "other"} & {*families} or not has_rowids(table):
         return insert
     reader = RowReader(table, texts=insert.texts)
     places = find_key_places(table)

@@ -4,6 +4,7 @@ from collections import Counter
 from datetime import date, datetime
 from decimal import Decimal
 from itertools import islice
+from math import inf, nan
 from random import Random
 
 import pyarrow as pa
@@ -82,14 +83,75 @@ def test_merged_changes_have_the_counts_and_the_rows_of_single_ones(seed, branch
                 fill_master()
 
 
-@pytest.mark.parametrize("wrap", [list, iter, pa.Table.from_pylist])
-def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch, wrap):
+@pytest.mark.parametrize(("table", "branch"), [("plans", "master"), ("events", "master"), ("days", "frozen")])
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(0, marks=pytest.mark.slow), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 6))],
+)
+def test_merged_changes_to_the_target_of_a_reference_are_refused_like_single_ones(seed, table, branch):
+    draw = Random(f"{seed} {table}")
+    tables = [*TABLES, Table("facts", columns=COLUMNS)]
+    options = {"tables": tables, "references": [f"facts.(tag, amount) -> {table}.(tag, amount)"], "inline": True}
+    with Database.open(**options) as merged, Database.open(**options) as single:
+        for database in (merged, single):
+            database.create_branch("frozen").result()
+        for _ in range(2):
+            accepted = []
+            counts = []
+            while len(accepted) < 12:
+                change = draw_change(draw, merged.tables[table])
+                outcome = try_commit(single, [change], branch)
+                if isinstance(outcome, str):  # also if a later delete would end the collision
+                    deletes = [delete_where(merged.tables[table], {})] * 9
+                    assert try_commit(merged, [*accepted, change, *deletes], branch) == outcome
+                else:
+                    accepted.append(change)
+                    counts += outcome
+            assert try_commit(merged, accepted, branch) == tuple(counts)
+            assert read_rows(merged, table, branch) == read_rows(single, table, branch)
+
+
+def try_commit(database, changes, branch):
+    try:
+        return database.commit(changes, branch=branch).rows
+    except InvalidRowsError as error:
+        return str(error)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["float", "double"])
+def test_merged_float_keys_replace_the_rows_that_the_engine_takes_for_equal(kind):
+    keys = [0.0, -0.0, 0.1, 0.10000000001, Decimal("0.1"), 1, 1.0, 1e-320, 1e30, inf, -inf, inf, nan, -nan]
+    tables = [Table(name, columns={"id": kind, "place": "int"}, key=("id",)) for name in ("merged", "staged")]
+    with Database.open(tables=tables, inline=True) as database:
+        for order in (keys, keys[::-1]):
+            rows = [{"id": key, "place": place} for place, key in enumerate(order)]
+            database.commit([Insert("merged", [row]) for row in rows])
+            for row in rows:
+                database.commit([Insert("staged", iter([row]))])
+            assert repr(database.query("FROM merged ORDER BY id")) == repr(database.query("FROM staged ORDER BY id"))
+            for start in range(0, len(rows), 5):  # too few to be merged, so they are looked up as values
+                database.commit([Insert("merged", [row]) for row in rows[start : start + 5]])
+            assert repr(database.query("FROM merged ORDER BY id")) == repr(database.query("FROM staged ORDER BY id"))
+
+
+@pytest.mark.parametrize(
+    ("wrap", "key_type", "references"),
+    [
+        (list, "bigint", []),
+        (iter, "bigint", []),
+        (pa.Table.from_pylist, "bigint", []),
+        (list, "double", ["events.tag -> plans.tag"]),
+    ],
+)
+def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch, wrap, key_type, references):
     statements = Counter()
-    with open_database() as database:
+    tables = [Table("plans", columns=COLUMNS | {"id": key_type}, key=("id",)), Table("events", columns=COLUMNS)]
+    with Database.open(tables=tables, references=references, inline=True) as database:
         plans = database.tables["plans"]
         changes = []
         for id_ in range(100):
-            changes += [Insert("plans", wrap([{"id": id_}])), delete_where(plans, {"id": id_ - 1})]
+            changes += [Insert("plans", wrap([{"id": id_, "tag": f"tag {id_}"}])), delete_where(plans, {"id": id_ - 1})]
         for name in ("execute", "rows", "count", "append"):
             monkeypatch.setattr(Cursor, name, count_calls(getattr(Cursor, name), statements))
         assert database.commit(changes).rows == (1, 0, *[1] * 198)
