@@ -173,6 +173,9 @@ class SourceProperties(_FilesByFormat):
         "the source has other rows than at the last load. A reload deletes the rows that were written to the table.",
     )
     where: str = Field(default="", description="Condition on the columns. Only rows that meet it are loaded.")
+    file_column: str = Field(
+        default="", description="Name of a further column that has the file of each row, such as `2024/sales-01.csv`."
+    )
     documents: str = Field(
         default="",
         pattern="^([^/]+/[^/]+)?$",
@@ -264,6 +267,12 @@ class SourceProperties(_FilesByFormat):
             raise ValueError(f"compare-every must be at least {EVERY_MIN_S * 1000:.0f}ms, or 0 for no comparison")
         return self
 
+    @model_validator(mode="after")
+    def _check_file_column(self) -> SourceProperties:
+        if self.file_column and self.source() is None:
+            raise ValueError("file-column is for files, and the source has none")
+        return self
+
     @property
     def _files(self) -> dict[str, Files]:
         """The configured files, by format."""
@@ -313,7 +322,14 @@ class SourceProperties(_FilesByFormat):
             return None
         reload = "if-changed" if self.every is not None and self.reload == "never" else self.reload
         catalog = None if self.catalog is None else dict(_flatten(self.catalog))
-        return Source.of(reload=reload, where=self.where, settings=self.settings(), catalog=catalog, **self._files)
+        return Source.of(
+            reload=reload,
+            where=self.where,
+            settings=self.settings(),
+            catalog=catalog,
+            file_column=self.file_column,
+            **self._files,
+        )
 
 
 def _flatten(properties: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:

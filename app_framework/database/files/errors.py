@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from app_framework._internal.text.yaml_text import flow
 from app_framework.errors import UserError
+
+NAMED_MAX = 5
+"""The most files that one message names."""
 
 
 class FileRefusedError(UserError):
@@ -43,3 +48,14 @@ def setting(name: str, value: object) -> str:
     '`null-values: [n.a., "-"]`'
     """
     return f"`{name}: {flow(value)}`"
+
+
+def join_names(names: Iterable[str]) -> str:
+    """Return the first of some names, with the number of the others.
+
+    >>> join_names("ab"), join_names("abcdefg")
+    ('a, b', 'a, b, c, d, e and 2 more')
+    """
+    every = [*names]
+    others = f" and {len(every) - NAMED_MAX:,} more" if len(every) > NAMED_MAX else ""
+    return ", ".join(every[:NAMED_MAX]) + others

@@ -38,6 +38,7 @@ class SourceFile:
     folder: FolderValues = field(default_factory=dict)
     # The remote file that has to be fetched first; None for a local file.
     remote: RemoteFile | None = None
+    label: str = ""  # its value in the file column of its table; empty if there is no such column
 
 
 def is_remote(name: str) -> bool:

@@ -22,6 +22,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table, placement_of
 from app_framework.database.model.source import Source
+from app_framework.database.reading.column_naming import ColumnNaming
 from app_framework.database.reading.parquet_query import convert_columns, parquet_query
 from app_framework.database.versions.history import tables_with_history
 from app_framework.database.versions.load_record import LoadRecord
@@ -90,14 +91,14 @@ class SourceComparison:
             content = Content.of(self._cursor, quote(table.name))
         else:
             with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
-                content = Content.of(cursor, _select_as_declared(table, select, cursor))
+                content = Content.of(cursor, select_as_declared(table, select, cursor))
         self._contents.record(table.name, content)
 
     def record_retyped(self, table: Table, read: SourceReader) -> None:
         """Record the digest of an unchanged source with new types. As text, 31.12.2024 is not the converted date."""
         if self._needs_digest(table):
             with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
-                self._contents.record(table.name, Content.of(cursor, _select_as_declared(table, select, cursor)))
+                self._contents.record(table.name, Content.of(cursor, select_as_declared(table, select, cursor)))
 
     def compare_unloaded(self, table: Table, record: LoadRecord, read: SourceReader) -> bool:
         """Return whether files that are not loaded have the rows of the last load. Later starts know the result."""
@@ -106,7 +107,7 @@ class SourceComparison:
             return False
         is_same = False
         with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
-            is_same = self._contents.matches(table.name, _select_as_declared(table, select, cursor), cursor)
+            is_same = self._contents.matches(table.name, select_as_declared(table, select, cursor), cursor)
         if is_same:
             self._ledger.set_load(table.name, record)
             self.record_missing(table, read)
@@ -119,13 +120,16 @@ class SourceComparison:
         self, table: Table, source: Source, types: Mapping[str, DataType], files: Sequence[SourceFile]
     ) -> Iterator[tuple[Cursor, str]]:
         """Read files as a `SourceReader` does."""
+        naming = ColumnNaming.of(table)
         with fetch_files(files, self._engine) as local:
             if source.format == "parquet":
                 with closing(self._engine.cursor()) as cursor:
-                    yield cursor, parquet_query(cursor, local, types).sql
+                    yield cursor, parquet_query(cursor, local, types, naming).sql
                 return
             settings = source.settings.over(table.settings)
-            with self._open_reader().table(local, format_of_files(source.format), settings, types) as rows:
+            with self._open_reader().table(
+                local, format_of_files(source.format), settings, types, naming=naming
+            ) as rows:
                 if misfits := rows.misfits(1):
                     raise FileRefusedError(str(misfits[0]))
                 yield rows.cursor, rows.query
@@ -143,8 +147,9 @@ class SourceComparison:
         return table.source is not None and not (self._engine.is_new or table._mirrored or placement_of(table))
 
 
-def _select_as_declared(table: Table, select: str, cursor: Cursor) -> str:
+def select_as_declared(table: Table, select: str, cursor: Cursor) -> str:
     """Return the rows that a load would take from a source, for a table that is not placed."""
     if table.source is not None and table.source.where:
-        select = f"SELECT * FROM ({select}) WHERE {write_condition(cursor, table.name, table.source.where, select)}"
+        condition = write_condition(cursor, table.name, table.source.where, select, table.renamed_columns)
+        select = f"SELECT * FROM ({select}) WHERE {condition}"
     return f"({rename_source_columns(table, select, cursor)})"

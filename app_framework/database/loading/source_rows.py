@@ -59,20 +59,27 @@ def count_bytes(files: Sequence[SourceFile]) -> int:
     return sum(file.path.stat().st_size for file in files if file.remote is None)
 
 
-def write_condition(cursor: Cursor, table: str, where: str, select: str) -> str:
-    """Return the SQL for the `where` of a source over the columns of a query.
+def write_condition(
+    cursor: Cursor, table: str, where: str, select: str, renamed: Mapping[str, str] | None = None
+) -> str:
+    """Return the SQL for the `where` of a source over the columns of a query. `renamed` ones have both names.
 
     Raises:
         ExpressionError: it is invalid.
     """
     columns = {column.name: column for column in cursor.describe(select)}
+    folded = {name.casefold(): column for name, column in columns.items()}
+    for new, old in (renamed or {}).items():
+        if found := folded.get(new.casefold()) or folded.get(old.casefold()):
+            columns = {new: found, old: found} | columns
 
     def column(parts: tuple[str, ...]) -> Name:
         if len(parts) > 1 or parts[0] not in columns:
             name = ".".join(parts)
             near = near_matches(parts[-1], columns)
             raise UnresolvedNameError(f"the files of table {table!r} have no column {name!r}", near, name)
-        return Name(parts[0], parts, columns[parts[0]].type)
+        own = columns[parts[0]]
+        return Name(own.name, (own.name,), own.type)
 
     return ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
 

@@ -119,7 +119,8 @@ def hash_files(files: Sequence[SourceFile], settings: FileSettings) -> str:
     digests = []
     for file in files:
         with file.path.open("rb") as content:
-            digests.append(f"{hashlib.file_digest(content, 'sha256').hexdigest()} {json.dumps(dict(file.folder))}")
+            digest = hashlib.file_digest(content, "sha256").hexdigest()
+        digests.append(f"{digest} {json.dumps(dict(file.folder))}{file.label}")
     given = {name: value for name, value in asdict(settings).items() if value != getattr(RECOGNISED, name)}
     return hash_document([sorted(digests), given])
 

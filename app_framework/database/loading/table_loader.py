@@ -51,6 +51,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Column, Table, TableSchema, placement_of, whole_copy_of
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
 from app_framework.database.model.version_columns import HIDDEN
+from app_framework.database.reading.column_naming import ColumnNaming
 from app_framework.database.reading.load_progress import LoadProgress
 from app_framework.database.reading.parquet_query import SourceQuery, convert_columns, parquet_query
 from app_framework.database.versions.history import PREFIX, load_rows, tables_of
@@ -571,7 +572,8 @@ class TableLoader:
             fetch_files(files, self._engine) as local,
         ):
             if source.format == "parquet":
-                is_loaded = self._fill_typed(table, source, parquet_query(self._cursor, local, types), bar)
+                query = parquet_query(self._cursor, local, types, ColumnNaming.of(table))
+                is_loaded = self._fill_typed(table, source, query, bar)
             else:
                 is_loaded = self._fill_parsed(table, source, types, local, record, bar)
             if not is_loaded:
@@ -638,7 +640,9 @@ class TableLoader:
     ) -> bool:
         """Load files of other formats than Parquet, and return whether there were no problems."""
         settings = source.settings.over(table.settings)
-        with self._open_reader().table(files, format_of_files(source.format), settings, types, progress=bar) as rows:
+        with self._open_reader().table(
+            files, format_of_files(source.format), settings, types, progress=bar, naming=ColumnNaming.of(table)
+        ) as rows:
             if misfits := rows.misfits(MISFITS_SHOWN):
                 reason = "\n    ".join(str(misfit).rstrip(".") for misfit in misfits)
                 if any(misfit.column not in table.columns for misfit in misfits):
@@ -670,6 +674,8 @@ class TableLoader:
             return False
         with bar.loading(self._cursor, is_all=True):
             self._replace_rows(table, f"({select})")
+        for warning in query.warnings:
+            _warn(table.name, warning)
         return True
 
     def _replace_rows(self, table: Table, rows: str, *, even_if_equal: bool = False) -> int:
@@ -795,7 +801,7 @@ class TableLoader:
         """Return the query for the rows that satisfy a source's condition, None if the condition is invalid."""
         path = (*table.path, "source", "where")
         try:
-            condition = write_condition(cursor, table.name, where, select)
+            condition = write_condition(cursor, table.name, where, select, table.renamed_columns)
         except ExpressionError as error:
             code = "UNKNOWN_COLUMN" if error.word else "INVALID_EXPRESSION"
             self._add_problem(path, code, str(error), error.near, word=error.word)

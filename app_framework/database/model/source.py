@@ -6,7 +6,9 @@ import glob
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import takewhile
+from os.path import commonprefix
 from pathlib import Path
 from typing import Literal
 
@@ -19,8 +21,10 @@ from app_framework.database.files.source_file import (
     folder_values,
     is_job_file,
     is_remote,
+    shown_address,
 )
 from app_framework.database.model.quoting import literal
+from app_framework.database.model.version_columns import HIDDEN
 from app_framework.errors import near_matches
 
 Reload = Literal["never", "on-start", "if-changed"]
@@ -40,6 +44,7 @@ class Source:
         where: a condition on the files' columns. Only rows for which it is true are loaded. Empty for all rows.
         settings: the notation of values, if it cannot be recognised.
         catalog: the `name` and the properties of the catalog of PyIceberg, if `files` has the name of a table in it.
+        file_column: the name of a further column, which has the file of each row. Empty for none.
 
     >>> Source.of(parquet="data/orders.parquet", where="year = 2013").where
     'year = 2013'
@@ -51,12 +56,19 @@ class Source:
     where: str = ""
     settings: FileSettings = RECOGNISED
     catalog: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
+    file_column: str = field(default="", kw_only=True, repr=False)
+    # The patterns from which `files` were selected. A file keeps its label when others arrive in further folders.
+    _patterns: tuple[str, ...] = field(default=(), kw_only=True, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         if self._is_lake and len(self.files) != 1:
             raise ValueError(f"{self.format} names one table")
         if self.catalog is not None and self.format != "iceberg":
             raise ValueError("catalog is for iceberg")
+        if self.file_column and self._is_lake:
+            raise ValueError(f"file-column is for files, and {self.format} names a table")
+        if self.file_column.isspace() or self.file_column.casefold() in HIDDEN:
+            raise ValueError(f"file-column cannot be called {self.file_column!r}. Choose a name such as file")
 
     @property
     def _is_lake(self) -> bool:
@@ -75,6 +87,7 @@ class Source:
         where: str = "",
         settings: FileSettings = RECOGNISED,
         catalog: Mapping[str, str] | None = None,
+        file_column: str = "",
         **files_by_format: Files | None,
     ) -> Source:
         """Return a source. Exactly one format must be given, as in ``csv="orders.csv"``."""
@@ -84,7 +97,7 @@ class Source:
             raise ValueError(f"a source names files of exactly one of: {', '.join(formats)}")
         (name, files), *_ = given
         listed = [files] if isinstance(files, str | Path) else files
-        return cls(formats[name], tuple(str(file) for file in listed), reload, where, settings, catalog)
+        return cls(formats[name], tuple(map(str, listed)), reload, where, settings, catalog, file_column=file_column)
 
     def resolve(self) -> tuple[Path, ...]:
         """Return the paths of the existing files. Those of a pattern are sorted.
@@ -129,7 +142,7 @@ class Source:
                 found += [SourceFile(path, shown(path), _read_folder_values(name, path)) for path in matches]
             else:
                 raise MissingFileError(name, "no file matches", ())
-        return tuple(found)
+        return _label_files(found, self._patterns or self.files) if self.file_column else tuple(found)
 
 
 class MissingFileError(Exception):
@@ -150,6 +163,8 @@ def fingerprint(files: Sequence[SourceFile], source: Source, settings: FileSetti
     """Return a hash that changes when a file is written, or when the settings for reading the files change."""
     settings = source.settings.over(settings)
     configured = source.where if settings == RECOGNISED else f"{source.where}\0{settings}"
+    if source.file_column:
+        configured += f"\0{source.file_column}\0{[file.label for file in files]}"
     state = hashlib.blake2b(configured.encode(), digest_size=16)
     for file in files:
         if file.remote is not None:
@@ -171,6 +186,25 @@ def shown(path: Path) -> str:
         return str(path.resolve().relative_to(Path.cwd()))
     except ValueError:
         return str(path)
+
+
+def _label_files(files: Sequence[SourceFile], names: Sequence[str]) -> tuple[SourceFile, ...]:
+    """Return files with their paths below the folder that all names and patterns of their source begin with."""
+    paths = [_split_path(file.name if file.remote else str(file.path)) for file in files]
+    folders = [path[:-1] for path in paths]
+    for name in names:
+        fixed = takewhile(lambda part: not glob.has_magic(_ESCAPED.sub("", part)), _split_path(name))
+        folders.append([*map(unescape, fixed)])
+    shared = len(commonprefix(folders))  # noqa: RUF071 - lists of names
+    return tuple(replace(file, label="/".join(path[shared:])) for file, path in zip(files, paths, strict=True))
+
+
+def _split_path(name: str) -> list[str]:
+    """Return the parts of an address without its secrets, or of a path. A link to a file keeps its own name."""
+    if is_remote(name):
+        return shown_address(name).split("/")
+    path = Path(name)
+    return (path.parent.resolve() / path.name).as_posix().split("/")
 
 
 def _find_matching_files(pattern: str) -> list[Path]:

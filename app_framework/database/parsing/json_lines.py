@@ -24,7 +24,7 @@ from app_framework.database.model.quoting import literal, literal_or_null, quote
 from app_framework.database.parsing.csv_layout import column_name
 from app_framework.database.parsing.flattening import SAMPLE_OBJECTS, Flattener, KeyPath
 from app_framework.database.parsing.json_rows import JsonNumber
-from app_framework.database.parsing.text_file import ROW, TextFile, literal_path
+from app_framework.database.parsing.text_file import FILE_NUMBER, ROW, TextFile, literal_path, select_by_file
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -62,7 +62,13 @@ class JsonLinesFile(TextFile):
     places: tuple[KeyPath, ...] = ()  # the place of each column in the objects
 
     def rows(
-        self, nulls: Sequence[str], *, numbered: bool = False, with_blank: bool = False, beside: Sequence[Path] = ()
+        self,
+        nulls: Sequence[str],
+        *,
+        numbered: bool = False,
+        with_blank: bool = False,
+        beside: Sequence[Path] = (),
+        file_numbers: Sequence[int] = (),
     ) -> str:
         """Return a query for the rows as texts, as `TextFile.rows` does. Every object is a row."""
         del nulls, with_blank
@@ -75,6 +81,8 @@ class JsonLinesFile(TextFile):
             for place, name in zip(self.places, self.names, strict=True)
         ]
         chosen += [f"{literal_or_null(value)} AS {quote(name)}" for name, value in self.folder.items()]
+        if file_numbers:
+            chosen.append(f"{select_by_file(file_numbers)} AS {quote(FILE_NUMBER)}")
         return f'SELECT {", ".join(chosen)} FROM {read}, hive_partitioning = false) AS "#line"'
 
 

@@ -59,6 +59,15 @@ class PreparedFile:
         given = self.layout.names if self.layout is not None else ()
         return {unique: name for unique, name in zip(self.text.names, given, strict=False) if name and name != unique}
 
+    def rename_columns(self, names: Mapping[str, str]) -> PreparedFile:
+        """Return the file with other names for some columns."""
+        return replace(
+            self,
+            text=replace(self.text, names=tuple(names.get(name, name) for name in self.text.names)),
+            kinds={names.get(name, name): kinds for name, kinds in self.kinds.items()},
+            types={names.get(name, name): kind for name, kind in self.types.items()},
+        )
+
     def line_of(self, row: int) -> int:
         """Return the number of the line on which a row begins, from 1; 0 for files without lines."""
         if self.form is None or self.layout is None:

@@ -14,6 +14,8 @@ from app_framework.database.parsing.csv_layout import VALUE_CHARS_MAX
 SMALL_BYTES = 1 << 20
 ROW = ROW_NUMBER
 """The number of a row among the rows of its file, from 1."""
+FILE_NUMBER = "#file number"
+"""The position of the file of a row among the files of its table, from 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +41,13 @@ class TextFile:
         return (*self.names, *self.folder)
 
     def rows(
-        self, nulls: Sequence[str], *, numbered: bool = False, with_blank: bool = False, beside: Sequence[Path] = ()
+        self,
+        nulls: Sequence[str],
+        *,
+        numbered: bool = False,
+        with_blank: bool = False,
+        beside: Sequence[Path] = (),
+        file_numbers: Sequence[int] = (),
     ) -> str:
         """Return a query for the rows as texts.
 
@@ -48,6 +56,7 @@ class TextFile:
             numbered: whether to add the number of each row, as column `ROW`.
             with_blank: whether lines without any value are rows.
             beside: further files in the same format.
+            file_numbers: the values of a column `FILE_NUMBER`, for this file and those beside it.
         """
         places = [f"c{place}" for place in range(len(self.names))]
         read = ([ROW] if self.numbered else []) + places
@@ -72,6 +81,8 @@ class TextFile:
         ]
         chosen = [f"{quote(place)} AS {quote(name)}" for place, name in zip(places, self.names, strict=True)]
         chosen += [f"{literal_or_null(value)} AS {quote(name)}" for name, value in self.folder.items()]
+        if file_numbers:
+            chosen.append(f"{select_by_file(file_numbers)} AS {quote(FILE_NUMBER)}")
         if numbered:
             number = f"CAST({quote(ROW)} AS BIGINT)" if self.numbered else "row_number() OVER ()"
             chosen.insert(0, f"{number} AS {quote(ROW)}")
@@ -109,12 +120,13 @@ def joined(files: Sequence[TextFile], folder: Path) -> list[TextFile]:
 
 
 def all_rows(
-    files: Iterable[TextFile],
+    files: Sequence[TextFile],
     columns: Sequence[str],
     nulls: Sequence[str],
     *,
     numbered: bool = False,
     with_blank: bool = False,
+    with_files: bool = False,
 ) -> str:
     """Return a query for the rows of all files. Columns that a file does not have are null.
 
@@ -124,13 +136,16 @@ def all_rows(
         nulls: texts that mean a missing value, besides the empty text.
         numbered: whether to add the number of each row, as column `ROW`.
         with_blank: whether lines without any value are rows.
+        with_files: whether to add the position of each row's file, as column `FILE_NUMBER`.
     """
-    alike: dict[tuple[object, ...], list[TextFile]] = {}
-    for file in files:
+    alike: dict[tuple[object, ...], list[int]] = {}
+    for number, file in enumerate(files):
         form = replace(file, file="", path=Path())
-        alike.setdefault((form, *file.folder.items()), []).append(file)
+        is_alone = with_files and hides_file_index(file.names)
+        alike.setdefault((number,) if is_alone else (form, *file.folder.items()), []).append(number)
     queries = []
-    for first, *others in alike.values():
+    for numbers in alike.values():
+        first, *others = (files[number] for number in numbers)
         own = {name.casefold(): name for name in first.columns}
         chosen = ", ".join(
             f"{quote(own[name.casefold()])} AS {quote(name)}"
@@ -138,9 +153,28 @@ def all_rows(
             else f"CAST(NULL AS VARCHAR) AS {quote(name)}"
             for name in columns
         )
-        rows = first.rows(nulls, numbered=numbered, with_blank=with_blank, beside=[other.path for other in others])
+        if with_files:
+            chosen += f", {quote(FILE_NUMBER)}"
+        rows = first.rows(
+            nulls,
+            numbered=numbered,
+            with_blank=with_blank,
+            beside=[other.path for other in others],
+            file_numbers=numbers if with_files else (),
+        )
         queries.append(f"SELECT {f'{quote(ROW)}, ' if numbered else ''}{chosen} FROM ({rows})")  # noqa: S608
     return " UNION ALL ".join(queries)
+
+
+def select_by_file(values: Sequence[str | int], position: str = "file_index") -> str:
+    """Return the SQL of a value that depends on the position of a row's file. By default, the engine counts files."""
+    written = [literal(value) if isinstance(value, str) else str(value) for value in values]
+    return written[0] if len(values) == 1 else f"[{', '.join(written)}][CAST({position} AS BIGINT) + 1]"
+
+
+def hides_file_index(columns: Iterable[str]) -> bool:
+    """Return whether a file has to be read alone, because a column has the name under which the engine counts files."""
+    return any(name.casefold().startswith("file_index") for name in columns)
 
 
 def literal_path(path: Path) -> str:

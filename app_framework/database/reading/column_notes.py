@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from app_framework.database.files.errors import setting
@@ -21,6 +21,8 @@ _CODE = re.compile(r"0[0-9]+|[A-Za-z]{1,4}[-/]?[0-9][\w-]*|[0-9]+(?![kKmM])[A-Za
 _POWER = re.compile(r"-?[0-9.,]+[eE][0-9]{1,2}")
 _NO_DATE = re.compile(r"[0-9]{4}-[0-9]{2}|[0-9]{1,2}(?::[0-9]{2}){1,2}")
 """Months and durations, which have no type."""
+_CLOCK = re.compile(r"(?:,?\s+(?:\S{1,2}\s)?|T)[0-9]{1,2}[:.h][0-9]{2}\S{0,20}(?:\s\S{1,20}){0,2}$")
+_WEEKDAY = re.compile(r"^[^\W\d]{2,10}\.?,\s")
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +31,28 @@ class ColumnNote:
 
     text: str = ""  # completes "the column is"
     advice: str = ""  # empty if the column is as it should be, so that nobody is warned
+    examples: tuple[str, ...] = ()  # the texts that it is about
+    files: str = ""  # the names of the files that it is about
+    advises_setting: bool = False  # whether a setting is known to give the column a type
+
+
+def advise_keeping(column: str) -> str:
+    """Return the end of an advice, for users whose column is meant to be text."""
+    return f"keep the texts with {setting('columns', {column: 'text'})}"
+
+
+def guess_kind(text: str) -> str:
+    """Return the kind of a text as `looks_like` does, but of dates with any time or weekday.
+
+    >>> guess_kind("1/2/2023, 12:33 PM"), guess_kind("Monday, January 2, 2023"), guess_kind("Room 1, 12:33")
+    ('date', 'date', 'text')
+    """
+    kind = looks_like(text)
+    return "date" if kind == "text" and len(text) < 80 and looks_like(_cut_day(text)) == "date" else kind
+
+
+def _cut_day(text: str) -> str:
+    return _WEEKDAY.sub("", _CLOCK.sub("", text))
 
 
 def note_on_texts(
@@ -47,7 +71,7 @@ def note_on_texts(
         converts: returns whether texts would get another type, with or without `convert-texts`.
         more_words: returns texts without digits among all rows, at most one more than `WORDS_MAX`.
     """
-    kinds = {text: looks_like(text) for text in seen}
+    kinds = {text: guess_kind(text) for text in seen}
     kind = next(
         (candidate for candidate in ("number", "date") if 2 * [*kinds.values()].count(candidate) > len(seen)), ""
     )
@@ -55,38 +79,65 @@ def note_on_texts(
     if kind == "date":
         values = [text for text in values if _is_date(text)]
     others = sorted(set(seen) - set(values))
-    keeping = f"keep the texts with {setting('columns', {name: 'text'})}"
+    keeping = advise_keeping(name)
     is_lenient = bool(settings.convert_texts)
     may_convert = values and not is_lenient and not all(map(str.isdecimal, seen))
     if may_convert and converts(seen, True) and not converts(seen, False):
-        return ColumnNote(_explain_text_type(values, kind), f"Set `convert-texts: true`, or {keeping}")
+        return replace(
+            _explain_text_type(values, kind, f"Set `convert-texts: true`, or {keeping}"), advises_setting=True
+        )
     if not kind or len(others) >= len(values):
         return ColumnNote()
     are_codes = kind == "number" and _are_codes(values, others)
     if not others:
-        if are_codes or converts(values, is_lenient) or all(map(str.isdecimal, values)):
+        if kind == "date" and (conflict := _find_conflict(values)):
+            text = f"text because {conflict[0]!r} and {conflict[1]!r} are dates in different notations"
+            return ColumnNote(text, f"Write all of them in the same way, or {keeping}", conflict)
+        if are_codes or (kind == "number" and converts(values, is_lenient)) or all(map(str.isdecimal, values)):
             return ColumnNote()
         powers = [value for value in values if _POWER.fullmatch(value)]
         if 0 < len(powers) < len(values) and converts({*values} - {*powers}, is_lenient):
             hint = f"Set {setting('columns', {name: 'double'})} if it is a number"
-            return ColumnNote(f"text because {powers[0]!r} may be a code", f"{hint}, or {keeping}")
+            return ColumnNote(
+                f"text because {powers[0]!r} may be a code", f"{hint}, or {keeping}", (powers[0],), advises_setting=True
+            )
         short = next((notation for notation in n.SHORT_DATES if all(map(notation.is_date, values))), None)
         advice = f"Set `{short.setting}` if they are" if short else "Write all of them in the same way"
-        return ColumnNote(_explain_text_type(values, kind), f"{advice}, or {keeping}")
+        if kind == "date" and not short:
+            advice += ", such as 2024-12-31 23:59"
+        return _explain_text_type(values, kind, f"{advice}, or {keeping}")
     text = f"text because of {' and '.join(repr(value[:40]) for value in others[:3])}; the others are {kind}s"
     if are_codes:
         return ColumnNote(text)
     words = [*dict.fromkeys([*others, *more_words()])]
     if len(words) > WORDS_MAX or max(map(len, words)) > 40 or not converts(values, True):
-        return ColumnNote(text, f"Correct these values, or {keeping}")
+        return ColumnNote(text, f"Correct these values, or {keeping}", tuple(others[:3]))
     missing = setting("null-values", [*settings.null_values, *words])
     if not is_lenient and not converts(values, False):
         missing += " and `convert-texts: true`"
-    return ColumnNote(text, f"Set {missing} if such values are missing ones, or {keeping}")
+    return ColumnNote(
+        text, f"Set {missing} if such values are missing ones, or {keeping}", tuple(words), advises_setting=True
+    )
 
 
-def _explain_text_type(values: Sequence[str], kind: str) -> str:
-    return f"text although {' and '.join(map(repr, values[:2]))} may be {kind}s"
+def _explain_text_type(values: Sequence[str], kind: str, advice: str) -> ColumnNote:
+    """Return a note with two examples, which differ in their signs if any do."""
+    by_signs = {re.sub(r"[\w-]", "", value): value for value in reversed(values)}
+    examples = tuple((sorted(by_signs.values()) if len(by_signs) > 1 else values)[:2])
+    return ColumnNote(f"text although {' and '.join(map(repr, examples))} may be {kind}s", advice, examples)
+
+
+def _find_conflict(values: Iterable[str]) -> tuple[str, str] | None:
+    """Return two dates that no notation can both read, such as 01/28/2024 and 28/03/2024."""
+    examples: dict[frozenset[n.Notation], str] = {}
+    for value in values:
+        day = _cut_day(value)
+        if fitting := frozenset(notation for notation in (*n.DATES, *n.SHORT_DATES) if notation.is_date(day)):
+            for others, example in examples.items():
+                if others.isdisjoint(fitting):
+                    return example, value
+            examples.setdefault(fitting, value)
+    return None
 
 
 def _are_codes(values: Collection[str], others: Collection[str]) -> bool:
@@ -102,7 +153,7 @@ def _is_date(text: str) -> bool:
     """Return whether a text that looks like a date is one in some notation."""
     if _NO_DATE.fullmatch(text):
         return False
-    day = re.sub(r"[ T][0-9]{1,2}:.*", "", text)
+    day = _cut_day(text)
     if re.fullmatch(r"[0-9]{1,2}\.[0-9]{1,2}\.[0-9]{1,2}", day):  # as a version has fewer digits
         return len(day) == 8 and n.CLEAR_SHORT_DATES[0].is_date(day)
     return bool(re.search("[A-Za-z]{3}", day)) or any(notation.is_date(day) for notation in (*n.DATES, *n.SHORT_DATES))

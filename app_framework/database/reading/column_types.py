@@ -25,7 +25,15 @@ from app_framework.database.parsing.notation import (
     numbers,
     value_of,
 )
-from app_framework.database.reading.column_notes import WORDS_MAX, ColumnNote, doubt_about_century, note_on_texts
+from app_framework.database.reading.column_notes import (
+    WORDS_MAX,
+    ColumnNote,
+    advise_keeping,
+    doubt_about_century,
+    guess_kind,
+    note_on_texts,
+)
+from app_framework.database.reading.file_notations import ChosenNotations, FileNotations, MixedColumn, MixedNotation
 from app_framework.database.reading.notation_choice import NotationChoice
 
 if TYPE_CHECKING:
@@ -122,6 +130,7 @@ class ColumnTypes:
         with_commas: whether commas separate the values, so that a number without quotes has no decimal comma.
         declared: the declared types by column.
         nulls: texts that mean a missing value in columns of other types than text.
+        by_file: the same rows by file, if they come from files.
 
     Attributes:
         may_be_blank: whether some rows may have no value at all.
@@ -136,8 +145,10 @@ class ColumnTypes:
         with_commas: bool = False,
         declared: Mapping[str, DataType],
         nulls: frozenset[str] = frozenset(),
+        by_file: FileNotations | None = None,
     ) -> None:
         self.may_be_blank = True
+        self._by_file = by_file
         self._reader = reader
         self._rows = rows
         self._choice = choice
@@ -181,10 +192,64 @@ class ColumnTypes:
             check(columns, doubtful)
             doubtful = _find_doubtful_columns(columns)
         decimal = self._decimal(columns)
-        return [
-            replace(self._reading(column, decimal), nulls=column.nulls, has_spaces=column.has_spaces)
-            for column in columns
+        chosen = self._choose_by_file(columns)
+        readings = []
+        for column in columns:
+            own = chosen.get(column.name)
+            reading = self._read_mixed(column, own) if own and own.files else self._reading(column, decimal)
+            if own and not own.files and reading.type == VARCHAR and not reading.note.advises_setting:
+                reading = replace(reading, note=own.note)
+            readings.append(replace(reading, nulls=column.nulls, has_spaces=column.has_spaces))
+        return self._add_files_to_notes(readings)
+
+    def _choose_by_file(self, columns: Sequence[_Column]) -> dict[str, ChosenNotations]:
+        """Return the notations of each file, for the columns in which the files may differ."""
+        if self._by_file is None or len(self._by_file.files) == 1:
+            return {}
+        kinds = {column: column.guess_misread_kind() for column in columns}
+        # A file with decimal commas in one column also means something else by 1.250 in all others.
+        if "number" in kinds.values() or len({file.has_commas for file in self._by_file.files}) > 1:
+            kinds |= {column: "number" for column in columns if column.is_number}
+        mixed = [
+            MixedColumn(column.name, column.type, _text(column.name, self._nulls, has_spaces=True), kind == "number")
+            for column, kind in kinds.items()
+            if kind
         ]
+        return self._by_file.choose(mixed) if mixed else {}
+
+    def _read_mixed(self, column: _Column, chosen: ChosenNotations) -> ColumnReading:
+        """Return a column in which each file has its own notation."""
+        assert self._by_file is not None
+        self._rows = self._by_file.rows
+        self.may_be_blank = True
+        column.expect_any_text()
+        note = chosen.note
+        files = {}
+        for own, file_numbers in chosen.files.items():
+            dated, doubt = self._with_century(column, own)
+            files[dated] = file_numbers
+            note = note if note.advice else doubt
+        notation = MixedNotation.of(files) if len(files) > 1 else next(iter(files))
+        if column.type is not None:
+            return ColumnReading(column.name, column.type, notation, note, is_declared=True)
+        if notation.kind != "number":
+            return ColumnReading(column.name, _TYPES[notation.kind], notation, note)
+        if not self._reader.rows(f"SELECT 1 FROM ({self._rows}) WHERE {_is_long(column.text, notation)} LIMIT 1"):
+            return ColumnReading(column.name, DOUBLE, notation, note)
+        reading = self._read_long_numbers(column, notation)
+        return reading if reading.note.advice else replace(reading, note=note)
+
+    def _add_files_to_notes(self, readings: Sequence[ColumnReading]) -> list[ColumnReading]:
+        """Return the columns with the files that their warnings are about."""
+        examples = {reading.name: reading.note.examples for reading in readings if reading.note.examples}
+        files = self._by_file.locate(examples) if self._by_file else {}
+        return [
+            replace(reading, note=replace(reading.note, files=files.get(reading.name, reading.note.files)))
+            for reading in readings
+        ]
+
+    def _locate(self, column: _Column, examples: Collection[str]) -> str:
+        return self._by_file.locate({column.name: examples})[column.name] if self._by_file else ""
 
     def _column(self, name: str, choice: NotationChoice, nulls: frozenset[str]) -> _Column:
         return _Column(name, self._declared.get(name), choice, nulls, prefers_first=self._with_commas)
@@ -254,7 +319,7 @@ class ColumnTypes:
             raise self._ambiguous(column, possible)
         notation = possible[0] if possible else None
         note = ColumnNote()
-        if notation is not None and "%y" in (notation.day or ""):
+        if notation is not None:
             notation, note = self._with_century(column, notation)
         if column.type is not None:
             return ColumnReading(column.name, column.type, notation, note, is_declared=not column.is_checked)
@@ -265,19 +330,25 @@ class ColumnTypes:
         return ColumnReading(column.name, _TYPES[notation.kind], notation, note)
 
     def _with_century(self, column: _Column, notation: Notation) -> tuple[Notation, ColumnNote]:
-        """Return a notation with two digits for the year.
+        """Return a notation with its century, if it has two digits for the year.
 
         Raises:
             FileRefusedError: the century is doubtful. Tables without `convert_texts` get a note, and stay readable.
         """
+        if "%y" not in (notation.day or ""):
+            return notation, ColumnNote()
         if self._settings.century_start is not None:
             return in_century(notation, self._settings.century_start), ColumnNote()
-        years = self._reader.rows(f"SELECT DISTINCT year({notation.read(column.text)}) FROM ({self._rows})")
-        note = doubt_about_century([year for (year,) in years if isinstance(year, int)])
-        if note is not None and self._choice.is_lenient:
-            reason = "its years have two digits, so their century is unclear"
-            raise FileRefusedError(reason, column=column.name, advice=note.advice)
-        return notation, note or ColumnNote()
+        query = f"SELECT year({notation.read(column.text)}), min({column.text}) FROM ({self._rows}) GROUP BY 1"
+        years = {year: str(text) for year, text in self._reader.rows(query) if isinstance(year, int)}
+        note = doubt_about_century(years)
+        if note is None:
+            return notation, ColumnNote()
+        example = years[max(years)]
+        if self._choice.is_lenient:
+            reason = f"its years have two digits, so their century is unclear, as in {example!r}"
+            raise FileRefusedError(reason, file=self._locate(column, [example]), column=column.name, advice=note.advice)
+        return notation, replace(note, examples=(example,))
 
     def _note(self, column: _Column) -> ColumnNote:
         """Return why a column is text, if that may surprise."""
@@ -303,7 +374,7 @@ class ColumnTypes:
         """Return a column of doubles, or of decimals if a double would lose digits of the file."""
         example = min(column.seen, key=lambda text: (text.isdecimal(), text))
         text = ColumnReading(column.name, VARCHAR)
-        keeping = f"keep the texts with {setting('columns', {column.name: 'text'})}"
+        keeping = advise_keeping(column.name)
         is_clear = column.shows_decimal or notation.decimal == decimal or notation.unit or self._settings.thousands
         has_groups = notation.thousands not in ("", ",") and column.has(notation.thousands)
         if self._is_list(column) or (has_groups and not is_clear):
@@ -313,28 +384,35 @@ class ColumnTypes:
                 return text
             hint = setting("decimal", ",") if is_list else setting("thousands", notation.thousands)
             note = f"text because {example!r} may be a code or a list"
-            return replace(text, note=ColumnNote(note, f"Set {hint} if it is a number, or {keeping}"))
+            return replace(text, note=ColumnNote(note, f"Set {hint} if it is a number, or {keeping}", (example,)))
         if not column.is_long:
             if not column.has(",") and notation in _POINTS:
                 notation = replace(notation, read=numbers(".", strict=True).read)  # replacing nothing takes time, too
             return ColumnReading(column.name, DOUBLE, notation)
+        return self._read_long_numbers(column, notation)
+
+    def _read_long_numbers(self, column: _Column, notation: Notation) -> ColumnReading:
+        """Return a column of numbers with more digits than a double has."""
         plain = notation.read(column.text)
         digits = f"regexp_replace({plain}, '[eE].*', '')"
         power = f"coalesce(TRY_CAST(nullif(regexp_extract({plain}, '[eE](.*)', 1), '') AS INTEGER), 0)"
         whole = f"length(ltrim(split_part({digits}, '.', 1), '+-0')) + {power}"
         fraction = f"length(rtrim(split_part({digits}, '.', 2), '0')) - {power}"
         changed = f"coalesce(TRY_CAST({plain} AS HUGEINT) <> TRY_CAST(TRY_CAST({plain} AS DOUBLE) AS HUGEINT), true)"
-        width, scale, has_letters, has_words, loses_whole = self._reader.rows(
+        width, scale, has_letters, has_words, loses_whole, longest = self._reader.rows(
             f"SELECT max({whole}), greatest(max({fraction}), 0), bool_or(regexp_matches({plain}, '[a-zA-Z]')),"
             f" bool_or(regexp_matches({plain}, '^[-+]?[a-zA-Z]')),"
-            f" bool_or({matches(plain, '[-+]?[0-9]+')} AND {changed}) FROM ({self._rows})"
+            f" bool_or({matches(plain, '[-+]?[0-9]+')} AND {changed}),"
+            f" max((length({column.text}), {column.text}))[2] FROM ({self._rows})"
         )[0]
         if has_letters and not loses_whole:  # an exponent or NaN, which only doubles have
             return ColumnReading(column.name, DOUBLE, notation)
         width = int(str(width)) + int(str(scale))
         if width > DECIMAL_DIGITS_MAX or has_words:
-            advice = f"Set {setting('columns', {column.name: 'double'})} to round the numbers, or {keeping}"
-            return replace(text, note=ColumnNote("text because a number would lose digits", advice))
+            advice = f"Set {setting('columns', {column.name: 'double'})} to round the numbers"
+            reason = f"text because a number would lose digits, such as {str(longest)[:60]!r}"
+            note = ColumnNote(reason, f"{advice}, or {advise_keeping(column.name)}", (str(longest),))
+            return ColumnReading(column.name, VARCHAR, note=note)
         return ColumnReading(column.name, DataType.parse(f"decimal({max(18, width)},{scale})"), notation)
 
     def _ambiguous(self, column: _Column, possible: Sequence[Notation]) -> FileRefusedError:
@@ -343,6 +421,7 @@ class ColumnTypes:
             kind = column.type.name if column.type is not None else "value"
             return FileRefusedError(
                 f"{examples[0]!r} is not written like a {kind} that can be recognised",
+                file=self._locate(column, examples[:1]),
                 column=column.name,
                 advice='Set `date-format`, such as `date-format: "%d.%m.%Y"`',
             )
@@ -355,9 +434,19 @@ class ColumnTypes:
         settings = " or ".join((days or [f"`{notation.setting}`" for notation in possible])[:3])
         return FileRefusedError(
             f"{' and '.join(map(repr, examples))} can be read in more than one way",
+            file=self._locate(column, examples),
             column=column.name,
             advice=f"Set {settings}",
         )
+
+
+def _is_long(text: str, notation: Notation) -> str:
+    """Return the SQL condition for numbers of which a double would lose a digit."""
+    plain = notation.read(text)
+    double = f"CAST(TRY_CAST({plain} AS DOUBLE) AS VARCHAR)"
+    same = f"coalesce({double} IN (rtrim({plain}, '0'), {plain}, {plain} || '.0'), false)"
+    digits = f"strlen(ltrim(replace({plain}, '.', ''), '-0'))"
+    return f"CASE WHEN strlen({text}) > 15 THEN {digits} > 15 AND NOT {same} ELSE false END"
 
 
 def _find_doubtful_columns(columns: Iterable[_Column]) -> dict[_Column, dict[str, str]]:
@@ -433,6 +522,25 @@ class _Column:
         """Return whether a text in a possible notation has a sign."""
         return any(sign in text and any(notation.matches(text) for notation in self.possible) for text in self.seen)
 
+    def guess_misread_kind(self) -> str:
+        """Return "number" or "date" if it has such values, but no notation is known to fit all of them."""
+        if self.type is not None:
+            if self.is_checked or not self.possible:
+                return ""
+            return "number" if self.is_number else {"date": "date", "timestamp": "date"}.get(self.type.family, "")
+        if self.possible:
+            return ""
+        kinds = [*map(guess_kind, self.seen)]
+        if "date" in kinds:
+            return "date"
+        has_signs = any("." in text or "," in text for text in self.seen)
+        return "number" if has_signs and 2 * kinds.count("number") >= len(kinds) else ""
+
+    def expect_any_text(self) -> None:
+        """Allow for spaces and missing values, because not all texts have been checked."""
+        self.has_spaces = True
+        self.nulls = self._possible_nulls
+
     def add(self, texts: Iterable[str]) -> None:
         """Add texts of the column, and leave out the notations that do not fit them."""
         given = {*texts}
@@ -486,12 +594,8 @@ class _Column:
             readable = "" if self.type is None else f"({' OR '.join(fits)}) AND "
             conditions = {str(place): f"{readable}NOT ({fit})" for place, fit in enumerate(fits)}
             if self.is_number:
-                plain = self.possible[0].read(text)
-                double = f"CAST(TRY_CAST({plain} AS DOUBLE) AS VARCHAR)"
-                same = f"coalesce({double} IN (rtrim({plain}, '0'), {plain}, {plain} || '.0'), false)"
-                digits = f"strlen(ltrim(replace({plain}, '.', ''), '-0'))"
                 conditions |= {sign: f"{readable}contains({text}, '{sign}')" for sign in ".," if not self.has(sign)}
-                conditions["long"] = f"CASE WHEN strlen({text}) > 15 THEN {digits} > 15 AND NOT {same} ELSE false END"
+                conditions["long"] = _is_long(text, self.possible[0])
         if self.is_number and "nan" in self._possible_nulls - self.nulls:  # it is a number, so it contradicts nothing
             conditions["nan"] = f"CASE WHEN {text} >= 'N' THEN {matches(text, 'nan|NaN')} ELSE false END"
         # `CASE` instead of `FILTER`, whose memory grows with the square of the number of columns.
@@ -513,9 +617,8 @@ class _Column:
             self._settled = before[0] in self.possible
             self.possible = before if self._settled else self.possible
             self.is_checked = not found
-            if found:  # others may have spaces or be missing values
-                self.has_spaces = True
-                self.nulls = self._possible_nulls
+            if found:
+                self.expect_any_text()
         elif self.type is None:
             self.possible = [notation for notation in self.possible if notation not in refuted]
             self._settled = not refuted and "any" not in results

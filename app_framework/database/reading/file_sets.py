@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from app_framework.database.files.encoding import is_utf_8
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.formats import FORMATS, FileFormat, check_format
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR, FileSettings
 from app_framework.database.files.source_file import SourceFile
@@ -78,10 +78,16 @@ def check_columns(files: Sequence[PreparedFile], declared: Iterable[str]) -> Non
         odd = next((name for name in [*spelled, *names] if name not in (names.keys() & usual) | known), None)
         if odd is not None:
             has = "a" if odd in names else "no"
+            advice = "Set `allow-missing-columns: true` if files may lack columns"
+            lacking = [spelled[name] for name in usual - names.keys()]
+            further = [names[name] for name in names.keys() - usual]
+            if len(lacking) == len(further) == 1:
+                rename = setting("columns", {lacking[0]: {"renamed-from": further[0]}})
+                advice += f", or give the table {rename} if {further[0]!r} is the same column"
             raise FileRefusedError(
                 f"it has {has} column {(names | spelled)[odd]!r}, unlike {example.source.name}",
                 file=file.source.name,
-                advice="Set `allow-missing-columns: true` if files may lack columns",
+                advice=advice,
             )
 
 

@@ -33,8 +33,10 @@ from app_framework.database.parsing.prepared_file import (
     prepare,
     rewritten,
 )
-from app_framework.database.parsing.text_file import ROW, TextFile, all_rows, joined
+from app_framework.database.parsing.text_file import FILE_NUMBER, ROW, TextFile, all_rows, joined, select_by_file
+from app_framework.database.reading.column_naming import AS_IN_FILES, ColumnNaming
 from app_framework.database.reading.column_types import ColumnReading, ColumnTypes
+from app_framework.database.reading.file_notations import FileNotations, FileStyle, MixedNotation
 from app_framework.database.reading.file_sets import advice_for, check_columns, file_parts
 from app_framework.database.reading.load_progress import NO_PROGRESS, LoadProgress
 from app_framework.database.reading.notation_choice import NotationChoice
@@ -58,6 +60,7 @@ class FileTable:
         declared: the declared types by column.
         texts: the same rows in fewer files.
         numbered: whether to add the number of each row, as column `ROW`. This is possible for one file only.
+        file_column: the name of a further column with the label of each row's file.
 
     Attributes:
         cursor: the cursor of the engine that reads them.
@@ -77,26 +80,32 @@ class FileTable:
         *,
         texts: Sequence[TextFile] = (),
         numbered: bool = False,
+        file_column: str = "",
     ) -> None:
         self.files = files
         self.cursor = cursor
         self._nulls = settings.null_values
         names = _merge_columns(files)
         kinds = _kinds(files)
+        separate = [file.text for file in files]
         # Without the check for blank lines, the engine skips the texts of columns that need no other check.
-        read = texts or [file.text for file in files]
+        read = texts or separate
         checked = all_rows(read, names, self._nulls, with_blank=True)
         declared = dict(zip(known_names(declared, names), declared.values(), strict=True))
         has_words = settings.convert_texts or any(file.layout is not None for file in files)
         words = missing_words(settings.null_words) if has_words else frozenset()
+        choice = NotationChoice(settings, any(file.layout is None or file.kinds for file in files), kinds)
+        styles = [_describe_style(file, choice, names) for file in files]
+        by_file = all_rows(separate, names, self._nulls, with_blank=True, with_files=True)
         types = ColumnTypes(
             cursor,
             checked,
-            NotationChoice(settings, any(file.layout is None or file.kinds for file in files), kinds),
-            with_commas=any(_has_commas(file, settings) for file in files),
+            choice,
+            with_commas=any(style.has_commas for style in styles),
             declared=declared,
             # The engine finds the configured texts only if no spaces are around them.
             nulls=words | {*settings.null_values} if settings.convert_texts else words,
+            by_file=FileNotations(cursor, by_file, styles),
         )
         unnamed = frozenset.union(*(file.unnamed for file in files))
         nested = {name for name, found in kinds.items() if found == {"nested"}} - declared.keys()
@@ -108,8 +117,13 @@ class FileTable:
         nested -= known.keys()
         # A blank line has the values in the name of its folder.
         may_be_blank = types.may_be_blank or any(file.folder for file in read)
+        with_files = bool(file_column) or any(isinstance(column.notation, MixedNotation) for column in decided)
+        if with_files:
+            read = separate
         # Without the condition for blank lines, the engine converts values while it reads them.
-        self._rows = all_rows(read, names, self._nulls, numbered=numbered, with_blank=not may_be_blank)
+        self._rows = all_rows(
+            read, names, self._nulls, numbered=numbered, with_blank=not may_be_blank, with_files=with_files
+        )
         self.columns = [
             self._nested(column.name) if column.name in nested else column
             for column in decided
@@ -120,17 +134,28 @@ class FileTable:
             # A row of words such as - and NA has as few values as a blank line.
             texts_of = [missing_ or quote(column.name) for missing_, column in zip(missing, self.columns, strict=True)]
             self._rows = f"SELECT * FROM ({self._rows}) WHERE coalesce({', '.join(texts_of)}) IS NOT NULL"
+        if file_column:
+            self._add_file_column(file_column, declared.get(file_column, VARCHAR))
+
+    def _add_file_column(self, name: str, kind: DataType) -> None:
+        if kind != VARCHAR:
+            raise FileRefusedError(
+                f"the names of files are text, not {kind.name}", column=name, advice="Remove its type"
+            )
+        label = select_by_file([file.source.label for file in self.files], quote(FILE_NUMBER))
+        self._rows = f"SELECT *, {label} AS {quote(name)} FROM ({self._rows})"
+        self.columns.append(ColumnReading(name, VARCHAR))
 
     @property
     def row_warnings(self) -> list[str]:
-        """The doubts about rows, each with its advice. They depend only on the files and their settings."""
-        return [str(warning) for file in self.files for warning in file.warnings][:WARNINGS_MAX]
+        """The doubts about rows and their values, each with its advice. They last as long as the files."""
+        of_rows = [str(warning) for file in self.files for warning in file.warnings][:WARNINGS_MAX]
+        return [*of_rows, *_list_warnings(column for column in self.columns if column.type != VARCHAR)]
 
     @property
     def warnings(self) -> list[str]:
-        """The doubts about rows and columns, each with its advice."""
-        notes = ((column.name, column.note) for column in self.columns if column.note.advice)
-        return [*self.row_warnings, *(f"column {name!r} is {note.text}. {note.advice}" for name, note in notes)]
+        """The same doubts, and those about columns that have become text."""
+        return [*self.row_warnings, *_list_warnings(column for column in self.columns if column.type == VARCHAR)]
 
     @property
     def query(self) -> str:
@@ -178,8 +203,9 @@ class FileTable:
         if not self._condition(self.columns) or not self.bad_rows(1, self._rows, numbered=False):
             return []
         found: list[FileRefusedError] = []
-        for file in self.files:
-            for row in self.bad_rows(limit, file.text.rows(self._nulls, numbered=True), file.text.columns):
+        for number, file in enumerate(self.files):
+            rows = file.text.rows(self._nulls, numbered=True, file_numbers=[number])
+            for row in self.bad_rows(limit, rows, file.text.columns):
                 line = file.line_of(row.row)
                 name = file.source.name if line else f"{file.source.name}, row {row.row:,}"
                 found += [FileRefusedError(e.reason, file=name, line=line, column=e.column) for e in row.problems]
@@ -228,6 +254,14 @@ class FileTable:
         return " OR ".join(f"({column.misfit})" for column in columns if column.misfit != "false")
 
 
+def _list_warnings(columns: Iterable[ColumnReading]) -> Iterator[str]:
+    for column in columns:
+        note = column.note
+        if note.advice:
+            place = f"{note.files}: " if note.files else ""
+            yield f"{place}column {column.name!r} is {note.text}. {note.advice}"
+
+
 def _build_rejected_row(row: Row, columns: Sequence[ColumnReading]) -> RejectedRow:
     number, *rest = row
     texts = [None if text is None else str(text) for text in rest[: len(columns)]]
@@ -265,6 +299,7 @@ class FileReader:
         bad: TakeBadRow | None = None,
         check: Callable[[Sequence[PreparedFile]], None] | None = None,
         progress: LoadProgress = NO_PROGRESS,
+        naming: ColumnNaming = AS_IN_FILES,
     ) -> Iterator[FileTable]:
         """Recognise the format of files and yield their rows as one table.
 
@@ -278,6 +313,7 @@ class FileReader:
                 other rows are then numbered. Without it, the file is refused.
             check: checks the columns of the files before their values are read.
             progress: shows how far the work has come.
+            naming: the renamed columns, and the column for the labels of the files.
 
         Raises:
             FileRefusedError: a file cannot be read, or is ambiguous.
@@ -293,12 +329,13 @@ class FileReader:
                 prepared = [file for file in prepared if file.text.names]
                 if not prepared:
                     raise FileRefusedError("the file has no rows", file=files[0].name)
+                prepared = _name_columns(prepared, naming)
                 if not settings.allow_missing_columns:
                     check_columns(prepared, declared)
                 if check is not None:
                     check(prepared)
                 with progress.checking(cursor):
-                    table = _table(cursor, prepared, reading, folders)
+                    table = _table(cursor, prepared, reading, folders, naming.file_column)
             yield table
 
     def close(self) -> None:
@@ -312,7 +349,17 @@ class FileReader:
         self.close()
 
 
-def _table(cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, folders: Iterator[Path]) -> FileTable:
+def _name_columns(files: Sequence[PreparedFile], naming: ColumnNaming) -> list[PreparedFile]:
+    """Return files that have the same name for each renamed column."""
+    for file in files:
+        naming.check_file_column(file.text.columns, file.source.name)
+    renames = naming.align_files([file.text.names for file in files])
+    return [file.rename_columns(names) if names else file for file, names in zip(files, renames, strict=True)]
+
+
+def _table(
+    cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, folders: Iterator[Path], file_column: str
+) -> FileTable:
     settings = reading.settings
     declared = reading.declared
     numbered = reading.bad is not None
@@ -320,14 +367,14 @@ def _table(cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, 
         texts = [file.text for file in files]
         if len(texts) > FILES_MANY:
             texts = joined(texts, next(folders))
-        return FileTable(cursor, files, settings, declared, texts=texts, numbered=numbered)
+        return FileTable(cursor, files, settings, declared, texts=texts, numbered=numbered, file_column=file_column)
     except DatabaseError:
         # The engine cannot read a row. The strict reader can, or explains the problem.
         files = [
             file if _is_readable(cursor, file, settings) else rewritten(file, next(folders), reading.bad)
             for file in files
         ]
-        return FileTable(cursor, files, settings, declared, numbered=numbered)
+        return FileTable(cursor, files, settings, declared, numbered=numbered, file_column=file_column)
 
 
 def _is_readable(cursor: Cursor, prepared: PreparedFile, settings: FileSettings) -> bool:
@@ -337,6 +384,12 @@ def _is_readable(cursor: Cursor, prepared: PreparedFile, settings: FileSettings)
             cursor.rows(f"SELECT count(*) FROM ({prepared.text.rows(settings.null_values)})")
         return True
     return False
+
+
+def _describe_style(file: PreparedFile, choice: NotationChoice, columns: Sequence[str]) -> FileStyle:
+    if file.kinds:
+        choice = replace(choice, kinds=dict(zip(known_names(file.kinds, columns), file.kinds.values(), strict=True)))
+    return FileStyle(file.source.name, choice, _has_commas(file, choice.settings))
 
 
 def _has_commas(file: PreparedFile, settings: FileSettings) -> bool:

@@ -5,19 +5,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import TYPE_CHECKING
 
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.errors import FileRefusedError, join_names
 from app_framework.database.files.formats import check_format
 from app_framework.database.files.settings import RECOGNISED
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import DataType, exact_types
 from app_framework.database.model.quoting import literal_or_null, quote
+from app_framework.database.model.schema import Column
 from app_framework.database.model.version_columns import HIDDEN
-from app_framework.database.parsing.text_file import literal_path
+from app_framework.database.parsing.text_file import hides_file_index, literal_path, select_by_file
+from app_framework.database.reading.column_naming import AS_IN_FILES, ColumnNaming
+from app_framework.database.reading.column_notes import advise_keeping
 from app_framework.database.reading.column_types import ColumnTypes
 from app_framework.database.reading.notation_choice import NotationChoice
 
@@ -33,22 +36,44 @@ class SourceQuery:
 
     sql: str  # the query
     columns: Sequence[str]  # the columns of the rows
+    warnings: Sequence[str] = ()  # the doubts about them
 
 
-def parquet_query(cursor: Cursor, files: Sequence[SourceFile], types: Mapping[str, DataType]) -> SourceQuery:
+@dataclass(frozen=True, slots=True)
+class _ParquetFile:
+    source: SourceFile
+    columns: Sequence[Column] = ()  # read only where they are needed
+    decimals: object = None  # the types of its decimals
+    renames: tuple[tuple[str, str], ...] = ()  # the present and the new names of columns
+
+
+def parquet_query(
+    cursor: Cursor, files: Sequence[SourceFile], types: Mapping[str, DataType], naming: ColumnNaming = AS_IN_FILES
+) -> SourceQuery:
     """Return the query for the rows of Parquet files.
 
     Args:
         cursor: the cursor of an engine that can read files.
         files: the files. Their columns are matched by name.
         types: the required types of columns.
+        naming: the renamed columns, and the column for the labels of the files.
 
     Raises:
         FileRefusedError: a file has another format, or a value does not fit its type.
     """
     for file in files:
         check_format(file.path, "parquet", file.name)
-    return convert_columns(cursor, _select_all_rows(cursor, files), types)
+    described = _describe_files(cursor, files, naming)
+    try:
+        query = convert_columns(cursor, _select_all_rows(cursor, described, naming.file_column), types)
+    except FileRefusedError:
+        for file in described:
+            try:
+                convert_columns(cursor, _select_all_rows(cursor, [file], naming.file_column), types)
+            except FileRefusedError as refused:
+                raise FileRefusedError(refused.reason, file=file.source.name, column=refused.column) from None
+        raise
+    return replace(query, warnings=[*_describe_texts(cursor, described, types)])
 
 
 def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) -> SourceQuery:
@@ -70,6 +95,7 @@ def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) ->
             continue
         if not fits(column.type, kind):
             reason = f"the files have {column.type.name}, which cannot become {kind.name}"
+            reason += _write_example(cursor, rows, column.name)
             raise FileRefusedError(reason, column=column.name)
         condition = misfit(quote(column.name), column.type, kind)
         if bad := cursor.rows(f"SELECT CAST({quote(column.name)} AS VARCHAR) FROM ({rows}) WHERE {condition} LIMIT 1"):
@@ -90,31 +116,85 @@ def _rename_reserved_columns(columns: Iterable[str]) -> dict[str, str]:
     }
 
 
-def _select_all_rows(cursor: Cursor, files: Sequence[SourceFile]) -> str:
-    """Return the query for all rows, with additional columns from the names of the files' folders."""
-    alike: dict[tuple[tuple[_FolderValue, ...], object], list[SourceFile]] = {}
-    decimals = _read_decimal_types(cursor, files) if len(files) > 1 else {}
+def _describe_files(cursor: Cursor, files: Sequence[SourceFile], naming: ColumnNaming) -> list[_ParquetFile]:
+    """Return files with what decides whether the engine can read them together."""
+    if len(files) == 1 and not naming.file_column:
+        return [_ParquetFile(files[0])]
+    paths = ", ".join(literal_path(file.path) for file in files)
+    lists = (
+        "list((name, duckdb_type, num_children) ORDER BY column_id)::VARCHAR,"
+        " (list((name, precision, scale) ORDER BY name, precision, scale) FILTER (scale IS NOT NULL))::VARCHAR"
+    )
+    rows = cursor.rows(f"SELECT file_name, {lists} FROM parquet_schema([{paths}]) GROUP BY file_name")
+    schemas = {row[0]: row[1:] for row in rows}
+    columns: dict[object, Sequence[Column]] = {}
+    described = []
     for file in files:
-        alike.setdefault((tuple(file.folder.items()), decimals.get(str(file.path))), []).append(file)
+        schema, decimals = schemas.get(str(file.path), (file.name, None))
+        if schema not in columns:
+            columns[schema] = cursor.describe(_select_file(file))
+        naming.check_file_column([*(column.name for column in columns[schema]), *file.folder], file.name)
+        described.append(_ParquetFile(file, columns[schema], decimals))
+    renames = naming.align_files([[column.name for column in file.columns] for file in described])
+    return [replace(file, renames=tuple(names.items())) for file, names in zip(described, renames, strict=True)]
+
+
+def _describe_texts(cursor: Cursor, files: Sequence[_ParquetFile], declared: Iterable[str]) -> Iterator[str]:
+    """Yield a warning for each column whose numbers or dates become text, because other files have text in it."""
+    texts: dict[str, list[tuple[SourceFile, str]]] = {}
+    typed = {}
+    for file in files:
+        renames = dict(file.renames)
+        for column in file.columns:
+            name = renames.get(column.name, column.name).casefold()
+            if column.type.family == "text":
+                texts.setdefault(name, []).append((file.source, column.name))
+            elif column.type.numeric or column.type.family in ("date", "timestamp", "zoned"):
+                typed[name] = file.source, column
+    for name in sorted((texts.keys() & typed.keys()) - {*map(str.casefold, declared)}):
+        other, column = typed[name]
+        if _write_example(cursor, _select_file(other), column.name):  # a column without values has an arbitrary type
+            first, spelled = texts[name][0]
+            yield (
+                f"{join_names(source.name for source, _ in texts[name])}: column {spelled!r} is text"
+                f"{_write_example(cursor, _select_file(first), spelled)}, so the {column.type.name} values of"
+                f" {other.name} become text, too. Write the files with the same type, or {advise_keeping(spelled)}"
+            )
+
+
+def _select_file(file: SourceFile) -> str:
+    return f"FROM read_parquet({literal_path(file.path)}, hive_partitioning = false)"
+
+
+def _write_example(cursor: Cursor, rows: str, column: str) -> str:
+    """Return the part of a message that shows a value of a column. It is empty if there is none."""
+    name = quote(column)
+    found = cursor.rows(f"SELECT left(CAST({name} AS VARCHAR), 40) FROM ({rows}) WHERE {name} IS NOT NULL LIMIT 1")
+    return f" (such as {found[0][0]!r})" if found else ""
+
+
+def _select_all_rows(cursor: Cursor, files: Sequence[_ParquetFile], file_column: str) -> str:
+    """Return the query for all rows, with additional columns from the names of the files and their folders."""
+    alike: dict[tuple[tuple[_FolderValue, ...], object], list[_ParquetFile]] = {}
+    for number, file in enumerate(files):
+        is_alone = file_column and hides_file_index(column.name for column in file.columns)
+        form = number if is_alone else (file.decimals, file.renames)
+        alike.setdefault((tuple(file.source.folder.items()), form), []).append(file)
     values = _write_folder_values(cursor, [folder for folder, _ in alike])
     queries = []
     for (folder, _), inside in alike.items():
-        paths = ", ".join(literal_path(file.path) for file in inside)
+        paths = ", ".join(literal_path(file.source.path) for file in inside)
         # The statistics of a file leave out NaN. Without `can_have_nan`, DuckDB would decide conditions by them.
         options = f"union_by_name = {str(len(inside) > 1).lower()}, hive_partitioning = false, can_have_nan = true"
         read = f"read_parquet([{paths}], {options})"
         own = {column.name.casefold() for column in cursor.describe(f"FROM {read}")} if folder else set()
         more = "".join(f", {values[item]} AS {quote(item[0])}" for item in folder if item[0].casefold() not in own)
-        queries.append(f"SELECT *{more} FROM {read}")
+        if file_column:
+            more += f", {select_by_file([file.source.label for file in inside])} AS {quote(file_column)}"
+        renames = ", ".join(f"{quote(old)} AS {quote(new)}" for old, new in inside[0].renames)
+        columns = f"* RENAME ({renames})" if renames else "*"
+        queries.append(f"SELECT {columns}{more} FROM {read}")
     return queries[0] if len(queries) == 1 else " UNION ALL BY NAME ".join(_preserve_digits(cursor, queries))
-
-
-def _read_decimal_types(cursor: Cursor, files: Sequence[SourceFile]) -> dict[object, object]:
-    """Return the types of the decimals in each file, by its path."""
-    paths = ", ".join(literal_path(file.path) for file in files)
-    found = "list((name, precision, scale) ORDER BY name, precision, scale)"
-    rows = f"SELECT file_name, {found}::VARCHAR FROM parquet_schema([{paths}]) WHERE scale IS NOT NULL GROUP BY ALL"
-    return {row[0]: row[1] for row in cursor.rows(rows)}
 
 
 def _preserve_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:

@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 
 from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, LAKES, format_of, format_of_files
 from app_framework.database.files.settings import SHEET_SEPARATOR
 from app_framework.database.files.source_file import is_remote
@@ -20,7 +21,7 @@ from app_framework.inference.files.file_groups import DataFile, group_files, loc
 from app_framework.inference.files.file_heads import read_head, read_sheet_heads
 from app_framework.inference.files.known_tables import SIMILARITY_MIN, KnownTable, match_tables, measure_similarity
 from app_framework.inference.files.locations import is_folder, is_pattern
-from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, join_names, shorten_paths
+from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, shorten_paths
 
 SECTION = "opened"
 

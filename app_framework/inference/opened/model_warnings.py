@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ExpressionError, ModelError, ModelProblem
 from app_framework.database.expressions.parser import UnresolvedNameError
+from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, format_of_files
 from app_framework.database.model.quoting import quote
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.column_types import list_conversions, list_text_columns
-from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, join_names
+from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
 from app_framework.inference.profile import Reader, profile_table
 from app_framework.inference.roles import Use
 from app_framework.inference.total_rows import describe_totals
@@ -177,9 +178,7 @@ class WarningFinder:
 def _is_settled(warning: ModelWarning, corrected: Collection[tuple[str, str]]) -> bool:
     """Return whether a warning says that a column was loaded as text, although the user has chosen its type since."""
     return any(
-        warning.tables == (table,)
-        and warning.text.removeprefix(f"table {table}: ").startswith(f"column {column!r} is text")
-        for table, column in corrected
+        warning.tables == (table,) and f"column {column!r} is text" in warning.text for table, column in corrected
     )
 
 

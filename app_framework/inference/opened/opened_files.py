@@ -13,6 +13,7 @@ from typing import Literal
 
 from typing_extensions import override
 
+from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import is_remote, shown_address
 from app_framework.database.loading.table_loader import WARNED_TABLE
@@ -25,8 +26,6 @@ from app_framework.inference.files.unsupported_files import find_unsupported_fil
 
 REMARKS_MAX = 10
 """The most remarks on the files of one table."""
-NAMED_MAX = 5
-"""The most files that one warning names."""
 
 WarningKind = Literal["files", "load", "skipped", "outside", "values", "joins", "types", "corrections"]
 
@@ -160,14 +159,3 @@ def shorten_paths(paths: Iterable[str]) -> dict[str, str]:
     except ValueError:  # there are none, or they are on several drives
         return names | {str(path): path.name for path in local}
     return names | {str(path): path.relative_to(common).as_posix() for path in local}
-
-
-def join_names(names: Iterable[str]) -> str:
-    """Return the first of some names, with the number of the others.
-
-    >>> join_names("ab"), join_names("abcdefg")
-    ('a, b', 'a, b, c, d, e and 2 more')
-    """
-    every = [*names]
-    others = f" and {len(every) - NAMED_MAX:,} more" if len(every) > NAMED_MAX else ""
-    return ", ".join(every[:NAMED_MAX]) + others
