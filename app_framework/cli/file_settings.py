@@ -53,7 +53,8 @@ def read_settings(texts: Sequence[str]) -> list[FileChoice]:
         value = found["value"]
         try:
             if name == "columns":
-                choices.append(FileChoice(files, columns=_columns(found["column"], value)))
+                types, renamed = _columns(found["column"], value)
+                choices.append(FileChoice(files, columns=types, renamed=renamed))
             else:
                 word = f"{name}.{found['column']}" if found["column"] else name
                 choices.append(FileChoice(files, file_settings({word: _value(name, value)})))
@@ -132,19 +133,31 @@ def _value(name: str, text: str) -> object:
     return _parse_yaml(text) if len(text) > 2 and text[0] == text[-1] and text[0] in "\"'" else text
 
 
-def _columns(column: str | None, text: str) -> dict[str, str]:
-    """Return the types in ``columns.zip=text`` or ``columns={zip: text}``."""
+def _columns(column: str | None, text: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the types and the previous names in ``columns.zip=text`` or ``columns={zip: {renamed-from: plz}}``."""
     from app_framework.database.model.datatype import DataType, UnknownTypeError
 
-    columns = {column: text} if column else _parse_yaml(text)
-    if not isinstance(columns, dict) or not all(isinstance(kind, str) for kind in columns.values()):
-        raise ValueError(f"columns: {text!r} has no types. Write columns.NAME=TYPE, such as columns.zip=text")
+    if column is None:
+        declared = _parse_yaml(text)
+    elif column.endswith(".renamed-from"):
+        declared = {column.removesuffix(".renamed-from"): {"renamed-from": text}}
+    else:
+        declared = {column: _parse_yaml(text) if text.startswith("{") else text}
+    problem = f"columns: {text!r} has no types. Write columns.NAME=TYPE, such as columns.zip=text"
+    if not isinstance(declared, dict):
+        raise ValueError(problem)
+    bodies = {name: body if isinstance(body, dict) else {"type": body} for name, body in declared.items()}
+    for body in bodies.values():
+        are_texts = all(value and isinstance(value, str) for value in body.values())
+        if not body or not are_texts or body.keys() - {"type", "renamed-from"}:
+            raise ValueError(f"{problem}, or columns.NAME.renamed-from=OTHER")
+    columns = {name: body["type"] for name, body in bodies.items() if "type" in body}
     try:
         for kind in columns.values():
             DataType.parse(kind)
     except UnknownTypeError as error:
         raise ValueError(f"columns: {error}") from None
-    return columns
+    return columns, {name: body["renamed-from"] for name, body in bodies.items() if "renamed-from" in body}
 
 
 def _parse_yaml(text: str) -> Any:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from math import isinf
 from pathlib import Path
 from typing import Any
@@ -17,9 +18,12 @@ from app_framework.database.errors import ModelError
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
 from app_framework.database.model.schema import Table
+from app_framework.database.model.source import shown as shown_path
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.corrections import list_hierarchies
 from app_framework.inference.files.data_files import OpenedTables
+from app_framework.inference.files.locations import is_pattern
+from app_framework.inference.opened.model_warnings import INFINITE_SUMS
 from app_framework.inference.opened.opened_files import ModelWarning
 from app_framework.inference.profile import TableProfile
 from app_framework.inference.references import reach_tables
@@ -55,6 +59,10 @@ def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.
     """
     opened.files.is_logged = False
     opened.files.write_advice = lambda text, table: with_options(text, _find_settings_scope(opened, table))
+    for place, warning in enumerate(opened.files.warnings):
+        if warning.kind == "files" and warning.tables:
+            text = opened.files.write_advice(warning.text, warning.tables[0])
+            opened.files.warnings[place] = replace(warning, text=text)
 
     @configuration
     class OpenedFiles:
@@ -122,8 +130,8 @@ def summary(
         for warning in warnings
         if not warning.is_minor and warning.kind not in ("skipped", "outside", "values")
     ]
-    unused = _describe_unused_tables(application, accepted, for_python=for_python)
-    infinite = _describe_infinite(application, accepted, for_python=for_python)
+    unused = _describe_unused_tables(application, warnings, accepted, for_python=for_python)
+    infinite = _describe_infinite(application, warnings, accepted, for_python=for_python)
     accepted_texts = {warning.text for warning in accepted}
     texts = [*unused, *infinite, *application._warnings, *dict.fromkeys(others)]
     if messages := [text for text in texts if text not in accepted_texts]:
@@ -133,16 +141,35 @@ def summary(
     return "\n".join(lines)
 
 
+def describe_later_files(opened: OpenedTables) -> Iterator[str]:
+    """Yield for each table with several files whether a saved application reads further ones."""
+    for name, group in opened.files.groups.items():
+        if len(group) < 2:
+            continue
+        if patterns := opened.files.patterns.get(name):
+            local = (shown_path(Path(pattern)) for pattern in patterns if is_pattern(pattern))
+            yield f"Table {name} will also read new files with its columns in {', '.join(local)}"
+        else:
+            yield f"Table {name} will read only these {len(group):,} files. For more, open their folder."
+
+
 def _format_list(items: list[str]) -> str:
     return ", ".join(items[:LISTED_MAX]) + f" and {len(items) - LISTED_MAX:,} more" * (len(items) > LISTED_MAX)
 
 
 def _describe_unused_tables(
-    application: InferredApplication, accepted: Sequence[ModelWarning], *, for_python: bool
+    application: InferredApplication,
+    warnings: Sequence[ModelWarning],
+    accepted: Sequence[ModelWarning],
+    *,
+    for_python: bool,
 ) -> Iterator[str]:
     """Yield a warning for each table that the cube does not reach, with the reason."""
     main_table = application.cube.definition.base
     reached = reach_tables(application.references, main_table)
+    split = {
+        table for warning in warnings if warning.kind == "files" and len(warning.tables) > 1 for table in warning.tables
+    }
     otherwise = "read them with a `lookup`" if for_python else "open their files separately"
 
     def suggest(join: str) -> str:
@@ -159,7 +186,9 @@ def _describe_unused_tables(
         ends = ((rejection, rejection.reference) for rejection in application._rejected)
         rejected = next((rejection for rejection, way in ends if table.name in (way.source, way.target)), None)
         joins = [link.reference for link in application.references]
-        if referring := [join.source for join in joins if join.target == table.name]:
+        if table.name in split:
+            yield f"{opening}, because its files differ from those of another table"
+        elif referring := [join.source for join in joins if join.target == table.name]:
             yield f"{opening}, because those of {_format_list(referring)} are not, which refer to them"
         elif rejected and rejected.can_be_declared:
             hint = suggest(str(rejected.reference))
@@ -177,7 +206,11 @@ def _describe_unused_tables(
 
 
 def _describe_infinite(
-    application: InferredApplication, accepted: Sequence[ModelWarning], *, for_python: bool
+    application: InferredApplication,
+    warnings: Sequence[ModelWarning],
+    accepted: Sequence[ModelWarning],
+    *,
+    for_python: bool,
 ) -> Iterator[str]:
     """Yield a warning for each column with an infinite number, which results show like a missing one."""
     setting = "null-values=Infinity,-inf"
@@ -188,8 +221,9 @@ def _describe_infinite(
         for name, column in application.profiles[table.name].columns.items():
             opening = f"column {name!r} of {table.name} has Infinity"
             if any(map(isinf, column.range)) and not any(warning.text.startswith(opening) for warning in accepted):
+                with_files = next((warning.text for warning in warnings if warning.text.startswith(opening)), opening)
                 yield (
-                    f"{opening}. Such a value, and every sum or average with it, is"
+                    f"{with_files.removesuffix(INFINITE_SUMS)}. Such a value, and every sum or average with it, is"
                     f" shown as missing. To leave these values out, {hint}"
                 )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -11,6 +12,7 @@ from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 from app_framework._internal.files.disk import find_state_folder, replace_file
 from app_framework._internal.system.files import rename_over
@@ -21,7 +23,7 @@ from app_framework.inference.application import InferredApplication
 from app_framework.inference.files.data_files import OpenedTables, open_tables, table_name
 from app_framework.inference.files.file_choices import FileChoice
 from app_framework.inference.files.file_groups import DataFile, columns_of
-from app_framework.inference.files.known_tables import KnownTable
+from app_framework.inference.files.known_tables import EarlierNames, KnownTable
 from app_framework.inference.opened.model_file import EntryKey, ModelFile, ModelFileError
 from app_framework.olap import Manager
 from app_framework.studio.cube_warnings import CubeWarnings
@@ -79,7 +81,7 @@ class OpenedState:
             if cube in opened.files.tables:
                 self.entries["guessed_main_table",] = cube
         self._declare_texts(opened)
-        return replace(opened, cube=str(self.entries.get(("cube",), "")))
+        return replace(opened, cube=str(self.entries.get(("cube",), "")), earlier=self._list_earlier_names())
 
     def list_view_cubes(self) -> list[str]:
         """Return the cube of each saved view. The pages report a file that cannot be read."""
@@ -98,6 +100,14 @@ class OpenedState:
                 rename_over(file, self.moved[-1])
         if self._find_predecessor():  # otherwise the next start would copy its work again
             self.model.update({})
+
+    def _list_earlier_names(self) -> EarlierNames:
+        text = str(self.entries)
+        if not self._is_fresh:
+            with suppress(OSError, ValueError):
+                text += unquote(self.views.read_text(encoding="utf-8"))
+        words = frozenset(re.findall(r"[^\W_]+", text.casefold()))
+        return EarlierNames(words, tuple(key[-1] for key in self.entries if key[0] == "own"))
 
     def _list_known_tables(self) -> Iterator[KnownTable]:
         for key, value in self.entries.items():

@@ -10,6 +10,8 @@ from app_framework.database.files.formats import FORMATS, format_of_files
 from app_framework.database.model.schema import Table
 from app_framework.inference.column_fields import add_columns
 from app_framework.inference.declarations import Declarations, find_percentages, read_file_declarations
+from app_framework.inference.files.file_level import add_file_level, find_file_column, hide_file_column
+from app_framework.inference.files.known_tables import NO_NAMES, EarlierNames
 from app_framework.inference.main_date import guess_main_date
 from app_framework.inference.main_table import choose_main_table
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, infer_cube
@@ -56,6 +58,7 @@ class TableStudy:
     declarations: Mapping[str, Declarations]
     conversions: Mapping[tuple[str, str], Conversion] = field(default_factory=dict)  # by table and column
     guessed: TableStudy | None = None  # the study without these corrections of types
+    earlier: EarlierNames = NO_NAMES
 
 
 async def infer_application(
@@ -73,7 +76,7 @@ async def infer_application(
 
 
 async def infer_with_declarations(
-    database: Database, tables: Sequence[Table], given: Mapping[str, Declarations]
+    database: Database, tables: Sequence[Table], given: Mapping[str, Declarations], earlier: EarlierNames = NO_NAMES
 ) -> InferredApplication:
     """Return the application like `infer_application`. Tables without declarations have those of their files."""
     declared = [*database.references]
@@ -82,7 +85,7 @@ async def infer_with_declarations(
         referring = (
             name for reference in declared if reference.source == table.name for name in reference.source_columns
         )
-        roles = TableRoles.of(reader, profile_table(reader, database.tables[table.name]))
+        roles = TableRoles.of(reader, profile_table(reader, hide_file_column(table, database.tables[table.name])))
         roles = roles.with_percentages(find_percentages(table, roles.profile))
         zoned = (name for name, column in roles.profile.columns.items() if column.type.family == "zoned")
         roles = replace(roles, zones={name: known.zones.get(name, "UTC") for name in zoned})
@@ -94,7 +97,7 @@ async def infer_with_declarations(
         known = {table.name: given.get(table.name) or read_file_declarations(table) for table in tables}
         roles = [find_roles(reader, table, known[table.name]) for table in tables]
         references = find_references(reader, roles, declared, {table.name: table.key for table in tables})
-        study = TableStudy(tables, roles, known)
+        study = TableStudy(tables, roles, known, earlier=earlier)
         return build_application(reader, database, study, references, choose_main_table(reader, roles, references))
 
     application = await database.submit_job(infer, INFERENCE_S_MAX).wait()
@@ -120,11 +123,15 @@ def build_application(
     times = dict(_describe_times([ReferredTable(base, (), ()), *referred]))
     zone = next((time_zone for time_zone in times.values() if time_zone != SPREADSHEET_DATE), "UTC")
     base = _drop_zone(base, zone)
-    referred = [replace(e, table=_drop_zone(e.table, zone)) for e in referred]
+    referred = [replace(e, table=_drop_zone(e.table, zone), earlier_words=study.earlier.words) for e in referred]
     cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
     add_trees(reader, cube, referred)
     add_columns(cube, base, referred, known)
     cube = guess_main_date(reader, cube, base, referred, references)
+    file_columns = {table.name: find_file_column(table, database.tables[table.name]) for table in tables}
+    for joined in (None, *referred):
+        if column := file_columns[joined.table.profile.name if joined else main_table]:
+            cube = add_file_level(cube, column, joined, study.earlier.own_fields)
     used = {cube.name, *(referred_table.table.profile.name for referred_table in referred)}
     for name in sorted(reach_tables(references, cube.name) - used):
         cube.omitted[f"{name}.*"] = f"beyond {REFERRED_TABLES_MAX} tables or {PATH_LENGTH_MAX} joins in a row"

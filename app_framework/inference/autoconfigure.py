@@ -13,11 +13,12 @@ from app_framework.boot import ApplicationContext, Availability, Environment, be
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.database import Database
 from app_framework.database.model.schema import Table
-from app_framework.database.properties import DatabaseProperties
+from app_framework.database.properties import ColumnProperties, DatabaseProperties
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
 from app_framework.inference.declarations import Declarations
 from app_framework.inference.exponents import DUMPED_NULL, choose_number_types, has_dumped_nulls
 from app_framework.inference.files.data_files import OpenedTables
+from app_framework.inference.files.known_tables import NO_NAMES
 from app_framework.inference.files.saved_files import find_saved_files
 from app_framework.inference.opened.opened_files import OpenedFiles
 from app_framework.inference.profile import Reader
@@ -82,7 +83,10 @@ class InferenceConfiguration:
         """The tables and the cube."""
         with progress("Finding levels and measures"):
             inferred = await infer_with_declarations(
-                loaded_files.database, loaded_files.tables, frames.by_table if frames else {}
+                loaded_files.database,
+                loaded_files.tables,
+                frames.by_table if frames else {},
+                opened.earlier if opened else NO_NAMES,
             )
         if opened is None or opened.cube in ("", inferred.cube.name):
             return inferred
@@ -106,5 +110,9 @@ def _add_types(reader: Reader, database: Database, properties: DatabasePropertie
             source = declared.source.model_copy(update={"null_words": words})
             declared = typed[table.name] = declared.model_copy(update={"source": source})
         if types := choose_number_types(reader, table, columns, words):
-            typed[table.name] = declared.model_copy(update={"columns": declared.columns | types})
+            retyped = {
+                name: ColumnProperties(type=kind, renamed_from=table.renamed_columns.get(name, ""))
+                for name, kind in types.items()
+            }
+            typed[table.name] = declared.model_copy(update={"columns": declared.columns | retyped})
     return properties.model_copy(update={"tables": properties.tables | typed}) if typed else None

@@ -100,6 +100,17 @@ def singular(word: str) -> str:
     return word[:-1] if word.lower().endswith("s") and not word.lower().endswith("ss") else word
 
 
+def name_row(table: str) -> str:
+    """Return what one row of a table is called. Unlike `singular`, whose results are only compared, it clips no word.
+
+    >>> [name_row(name) for name in ("customer_status", "order_statuses", "addresses", "diagnosis", "skus")]
+    ['customer_status', 'order_status', 'address', 'diagnosis', 'sku']
+    """
+    if re.search("(?:[cirst]u|onu|mpu|si)s$", table, re.IGNORECASE):
+        return table
+    return table[:-2] if re.search("(?:ss|tus|x|sh|[nt]ch)es$", table, re.IGNORECASE) else singular(table)
+
+
 def has_word(words: Collection[str], vocabulary: Collection[str]) -> bool:
     """Return whether one of the words is in a vocabulary, or ends with one of its longer words.
 

@@ -11,7 +11,7 @@ from typing import Any
 from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.expressions.parser import column_text
 from app_framework.database.model.quoting import literal, quote
-from app_framework.inference.column_words import AMOUNTS, caption, cut_heading, has_word, is_share, singular
+from app_framework.inference.column_words import AMOUNTS, caption, cut_heading, has_word, is_share, name_row, singular
 from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choose_heading
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
@@ -155,11 +155,23 @@ class ReferredTable:
     keys: tuple[str, ...]  # its columns to which the last of them refers
     is_one_of_several: bool = False  # whether the cube reaches the same table in another way, too
     taken: Collection[str] = ()  # the captions of the columns of all other tables in the cube, in lower case
+    earlier_words: Collection[str] = ()  # the words in stored corrections and views
 
     @property
     def title(self) -> str:
         """The name of its rows: `nation`, or `customer_nation` if suppliers have nations, too."""
-        return "_".join(map(singular, self.path[-2:] if self.is_one_of_several else self.path[-1:]))
+        title = "_".join(map(name_row, self._title_path))
+        clipped = {*self.clipped_title.casefold().split("_")} - {*title.casefold().split("_")}
+        return self.clipped_title if any(word in self.earlier_words for word in clipped) else title
+
+    @property
+    def clipped_title(self) -> str:
+        """The title that earlier releases gave it, such as `customer_statu`."""
+        return "_".join(map(singular, self._title_path))
+
+    @property
+    def _title_path(self) -> Path:
+        return self.path[-2:] if self.is_one_of_several else self.path[-1:]
 
     @property
     def heading(self) -> str:

@@ -13,7 +13,10 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
-from app_framework.inference.files.data_files import FILE as FILE, VIEWS_FILE as VIEWS_FILE
+from app_framework.inference.files.data_files import set_file_column
+from app_framework.inference.files.file_groups import name_file_column
+from app_framework.inference.files.file_level import add_file_level
+from app_framework.inference.files.folder_tree import FILE as FILE, VIEWS_FILE as VIEWS_FILE
 from app_framework.inference.files.saved_files import SECTION
 from app_framework.inference.opened.column_types import list_conversions, list_text_columns
 from app_framework.inference.opened.opened_files import OpenedFiles
@@ -96,8 +99,10 @@ def application_text(
     application: InferredApplication, folder: Path, files: OpenedFiles | None = None, settings: Sections | None = None
 ) -> str:
     """Return the configuration, with the paths of the files relative to a folder."""
-    cube = application.cube
     patterns = _list_patterns(application, files)
+    if files is not None and application.cube.definition.base in patterns:
+        application = _expect_more_files(application, files)
+    cube = application.cube
     tables = {}
     for table in application.tables:
         texts = dict.fromkeys(list_text_columns(application, table), "text")
@@ -122,6 +127,16 @@ def application_text(
     left_out = [comment(f"Left out: {name} ({reason})") for name, reason in cube.omitted.items()]
     text = configuration(document, reasons)
     return "# Start it in this folder with: af run\n" + text + "".join(f"{line}\n" for line in left_out)
+
+
+def _expect_more_files(application: InferredApplication, files: OpenedFiles) -> InferredApplication:
+    """Return an application whose main table keeps the names of its files, even if it has only one today."""
+    main = next(table for table in application.tables if table.name == application.cube.definition.base)
+    if main.source is None or main.source.file_column:
+        return application
+    column = name_file_column(files.groups[main.name], files.tables.keys() - {main.name})
+    tables = [set_file_column(table, column) if table is main else table for table in application.tables]
+    return replace(application, tables=tables, cube=add_file_level(application.cube, column))
 
 
 def _list_patterns(application: InferredApplication, files: OpenedFiles | None) -> dict[str, Sequence[str]]:
@@ -165,7 +180,13 @@ def declaration(table: Table, folder: Path | None = None, patterns: Sequence[str
     settings = {name.replace("_", "-"): value for name, value in table.source.settings.chosen().items()}
     if patterns:
         settings["reload"] = "if-changed"  # also if the application gets a database file
-    columns = {"columns": dict(table.columns)} if table.columns else {}
+    if table.source.file_column:
+        settings["file-column"] = table.source.file_column
+    declared: dict[str, object] = dict(table.columns)
+    for new, old in table.renamed_columns.items():
+        kind = {"type": table.columns[new]} if new in table.columns else {}
+        declared[new] = {**kind, "renamed-from": old}
+    columns = {"columns": declared} if declared else {}
     key = {"key": list(table.key)} if table.key else {}
     return {"source": {table.source.format: files[0] if len(files) == 1 else files, **settings}, **columns, **key}
 

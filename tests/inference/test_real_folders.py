@@ -82,13 +82,12 @@ def test_a_renamed_key_of_objects_is_named_but_an_optional_one_is_not(tmp_path: 
 @pytest.mark.parametrize(
     ("name", "columns", "remark"),
     [
-        ("a1 - Copy.csv", "city amount", "may be counted twice"),
         ("a2.xlsx", "city amount", "their formats differ"),
         ("a2.csv", "city revenue", "their columns differ: amount, revenue"),
         ("older/a2.csv", "city amount", "older are not opened"),
     ],
 )
-def test_rows_that_may_be_missing_or_doubled_are_named(tmp_path: Path, name: str, columns: str, remark: str) -> None:
+def test_rows_that_may_be_missing_are_named(tmp_path: Path, name: str, columns: str, remark: str) -> None:
     (tmp_path / "older").mkdir()
     save(tmp_path / "a1.csv", "city amount", [["Kiel", 1]])
     save(tmp_path / name, columns, [["Kiel", 1]])

@@ -52,6 +52,8 @@ def _show(path: Path, choice: FileChoice, rows: int, *, scope: str) -> None:
             f"{path} is {traits.title}, which cannot be used as a table source.", "Send it to a table, or use a feed."
         )
     settings = choice.settings.over(FileSettings(convert_texts=True))
+    if choice.renamed:
+        raise CommandError("renamed-from is for the files of a table, and this is one file.", "Remove it.")
     declared = {name: DataType.parse(kind) for name, kind in choice.columns.items()}
     try:
         with progress(f"Reading {path}, {path.stat().st_size / 1e6:,.0f} MB") as bar:

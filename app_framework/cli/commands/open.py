@@ -133,8 +133,9 @@ def _announce_when_ready(
     opens_browser: bool,
 ) -> None:
     from app_framework.boot import Ready
-    from app_framework.cli.opened_files import summary
+    from app_framework.cli.opened_files import describe_later_files, summary
     from app_framework.cli.opened_state import describe_earlier_work
+    from app_framework.inference.files.data_files import OpenedTables
     from app_framework.olap import Manager
     from app_framework.olap.http.section import overview_url
     from app_framework.studio.cube_warnings import CubeWarnings
@@ -153,6 +154,7 @@ def _announce_when_ready(
             file = model.save(application, save, overwrite=overwrite, views=state.views, warn=remarks.append)
             await model.store()  # the views of the application rely on today's names
             lines += ["", f"Saved as {file}. Start it with: cd {join_command([str(save)])} && af run", *remarks]
+            lines += describe_later_files(context[OpenedTables])
         if changed := [file for file, size in _read_sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
         url = context.addresses.get("management", context.addresses["http"]) + overview_url(application.cube.name)

@@ -11,19 +11,17 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import DatabaseError, ExpressionError, ResultTooLargeError
 from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import LakeSnapshot
 from app_framework.database.loading.loaded_content import UNKNOWN, Content, LoadedContents
-from app_framework.database.loading.source_rows import fetch_files, rename_source_columns, write_condition
+from app_framework.database.loading.source_rows import read_files, rename_source_columns, write_condition
 from app_framework.database.loading.table_reload import TableReload
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table, placement_of
 from app_framework.database.model.source import Source
-from app_framework.database.reading.column_naming import ColumnNaming
-from app_framework.database.reading.parquet_query import convert_columns, parquet_query
+from app_framework.database.reading.parquet_query import convert_columns
 from app_framework.database.versions.history import tables_with_history
 from app_framework.database.versions.load_record import LoadRecord
 from app_framework.database.versions.version import Ledger
@@ -115,24 +113,11 @@ class SourceComparison:
             self._contents.record(table.name, replace(content, other_files=record.files))
         return is_same
 
-    @contextmanager
     def read_files(
         self, table: Table, source: Source, types: Mapping[str, DataType], files: Sequence[SourceFile]
-    ) -> Iterator[tuple[Cursor, str]]:
+    ) -> AbstractContextManager[tuple[Cursor, str]]:
         """Read files as a `SourceReader` does."""
-        naming = ColumnNaming.of(table)
-        with fetch_files(files, self._engine) as local:
-            if source.format == "parquet":
-                with closing(self._engine.cursor()) as cursor:
-                    yield cursor, parquet_query(cursor, local, types, naming).sql
-                return
-            settings = source.settings.over(table.settings)
-            with self._open_reader().table(
-                local, format_of_files(source.format), settings, types, naming=naming
-            ) as rows:
-                if misfits := rows.misfits(1):
-                    raise FileRefusedError(str(misfits[0]))
-                yield rows.cursor, rows.query
+        return read_files(self._engine, self._open_reader, replace(table, source=source), types, files)
 
     @contextmanager
     def read_lake(

@@ -6,14 +6,16 @@ from __future__ import annotations
 
 import logging
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ExpressionError
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
+from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.lakes.predicates import derive_predicate
 from app_framework.database.lakes.rows import streaming
@@ -22,12 +24,39 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
+from app_framework.database.reading.column_naming import ColumnNaming
+from app_framework.database.reading.parquet_query import parquet_query
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
+    from app_framework.database.reading.file_table import FileReader
 
 _logger = logging.getLogger("app_framework.database.table_loader")
+
+
+@contextmanager
+def read_files(
+    engine: Engine,
+    open_reader: Callable[[], FileReader],
+    table: Table,
+    types: Mapping[str, DataType],
+    files: Sequence[SourceFile],
+) -> Iterator[tuple[Cursor, str]]:
+    """Yield the query for the rows of a table's files with a session of its own, without loading them."""
+    source = table.source
+    assert source is not None
+    naming = ColumnNaming.of(table)
+    with fetch_files(files, engine) as local:
+        if source.format == "parquet":
+            with closing(engine.cursor()) as cursor:
+                yield cursor, parquet_query(cursor, local, types, naming).sql
+            return
+        settings = source.settings.over(table.settings)
+        with open_reader().table(local, format_of_files(source.format), settings, types, naming=naming) as rows:
+            if misfits := rows.misfits(1):
+                raise FileRefusedError(str(misfits[0]))
+            yield rows.cursor, rows.query
 
 
 @contextmanager

@@ -11,7 +11,7 @@ from pathlib import Path, PurePath
 
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
 from app_framework.database.files.encoding import is_utf_8
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.errors import FileRefusedError, join_names
 from app_framework.database.files.formats import (
     FORMATS,
     SOURCES,
@@ -26,18 +26,24 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
 from app_framework.database.parsing.csv_layout import column_name
 from app_framework.inference.files.file_choices import FileChoice, choice_for, settings_for
-from app_framework.inference.files.file_groups import DataFile, columns_of, group_files, has_other_columns, locate_file
+from app_framework.inference.files.file_groups import (
+    DataFile,
+    columns_of,
+    group_files,
+    has_other_columns,
+    locate_file,
+    name_file_column,
+)
 from app_framework.inference.files.file_heads import read_head, read_sheet_heads
-from app_framework.inference.files.known_tables import KnownTable, match_tables
-from app_framework.inference.files.locations import is_pattern, list_entries
+from app_framework.inference.files.folder_tree import FolderTree, list_files
+from app_framework.inference.files.known_tables import NO_NAMES, EarlierNames, KnownTable, match_tables
+from app_framework.inference.files.locations import expand_location, is_pattern, list_entries
+from app_framework.inference.files.series import infer_pattern
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
 
 NAME_CHARS_MAX = 60
 TABLES_MAX = 50
 """The most tables that are opened at once."""
-FILE = "application.yml"
-VIEWS_FILE = "views.json"
-"""The files of a saved application."""
 
 _READABLE = f"Give files such as {', '.join(FORMATS[name].suffixes[0] for name in SOURCES.values())}"
 _SPECIAL = re.compile(r"[*?[]")
@@ -52,6 +58,7 @@ class OpenedTables:
     files: OpenedFiles = field(default_factory=OpenedFiles)
     titles: dict[str, str] = field(default_factory=dict)  # the names that known tables would get today
     cube: str = ""  # the name that the cube had when the files were last opened
+    earlier: EarlierNames = NO_NAMES
 
     @property
     def remarks(self) -> list[str]:
@@ -69,7 +76,8 @@ def tables_of_files(names: Sequence[str], settings: FileSettings = RECOGNISED) -
     Raises:
         FileRefusedError: there is no such file, or none that can be read.
     """
-    return open_tables(names, [FileChoice(settings=settings)]).tables
+    tables = open_tables(names, [FileChoice(settings=settings)]).tables
+    return [set_file_column(table, "") for table in tables]
 
 
 def open_tables(
@@ -77,7 +85,7 @@ def open_tables(
 ) -> OpenedTables:
     """Return the tables of files with settings for some of them, as `tables_of_files` does.
 
-    Tables that were opened `earlier` keep their names.
+    Tables that were opened `earlier` keep their names. Those with several files get a file column.
     """
     lakes = {place: kind for name in names for place, kind in _find_lakes(name)}
     names = [name for name in names if name not in lakes]
@@ -91,7 +99,7 @@ def open_tables(
     known = [*formats, *lakes, *(file.label for file in files)]
     if unused := next((candidate for candidate in choices if not any(map(candidate.concerns, known))), None):
         raise FileRefusedError(f"a setting is for {unused.files!r}, which is not among the files")
-    groups = group_files(files)
+    groups = group_files(_rename_columns(files, choices))
     if (count := len(groups) + len(lakes)) > TABLES_MAX:
         raise FileRefusedError(f"these are {count} tables, at most {TABLES_MAX} can be opened together")
     opened = OpenedTables([], {})
@@ -116,15 +124,27 @@ def open_tables(
         choice = choice_for([place], choices)
         settings = settings_for("parquet", choice.settings, formats.values())
         opened.tables.append(
-            Table(name, Source(kind, (_escape_path(place),), settings=settings), columns=choice.columns)
+            Table(
+                name,
+                Source(kind, (_escape_path(place),), settings=settings),
+                columns=choice.columns,
+                renamed_columns=choice.renamed,
+            )
         )
         opened.first_files[name] = place
+    for position, (name, group) in enumerate(by_table.items()):
+        if len(group) > 1:
+            column = name_file_column(group, opened.first_files.keys() - {name})
+            opened.tables[position] = set_file_column(opened.tables[position], column)
     opened.files.tables = {table.name: table for table in opened.tables}
     opened.files.groups = by_table
     opened.files.locations = [_write_location(name) for name in names if not is_remote(name)]
     opened.files.patterns = {name: own for name, group in by_table.items() if (own := _write_patterns(group, found))}
+    _restore_patterns(opened.files)
     opened.files.check_files()
-    opened.files.warnings += (ModelWarning("files", text) for text in _report_closed_folders(names))
+    opened.files.warnings += (
+        ModelWarning("files", text) for text in _report_closed_folders(names, opened.files.list_paths())
+    )
     return opened
 
 
@@ -133,12 +153,46 @@ def source_of_group(source: Source, group: Sequence[DataFile]) -> Source:
     settings = source.settings
     if has_other_columns(group) and "allow_missing_columns" in FORMATS[group[0].format].settings:
         settings = settings.over(FileSettings(allow_missing_columns=True))
-    return replace(source, files=tuple(_escape_path(file.name) for file in group), settings=settings)
+    return replace(
+        source, files=tuple(_escape_path(file.name) for file in group), settings=settings, _patterns=source.files
+    )
+
+
+def set_file_column(table: Table, column: str) -> Table:
+    """Return a table whose rows have their file in a column, or in none if its name is empty."""
+    return replace(table, source=table.source and replace(table.source, file_column=column))
 
 
 def list_folder(folder: Path) -> list[str]:
-    """Return the files that can be read in a folder and in its folders."""
-    return [file for place in (folder, *_list_folders(folder)) for file in _list_files(place)]
+    """Return the files that can be read in a folder and in all folders below it."""
+    near = [file for place in (folder, *_list_folders(folder)) for file in _list_files(place)]  # without any limit
+    return [*dict.fromkeys([*near, *map(str, FolderTree.of(folder).readable)])]
+
+
+def _rename_columns(files: Sequence[DataFile], choices: Sequence[FileChoice]) -> Sequence[DataFile]:
+    """Apply each rename to the files that it names, to the rest of their series, and to those with their columns."""
+    for choice in choices:
+        if choice.renamed:
+            named = [file for file in files if choice.concerns(file.name) or choice.concerns(file.label)]
+            series = {file.series for file in named}
+            columns = {columns_of([file]) for file in named}
+            files = [
+                file.rename_columns(choice.renamed) if file.series in series or columns_of([file]) in columns else file
+                for file in files
+            ]
+    return files
+
+
+def _restore_patterns(files: OpenedFiles) -> None:
+    """Give a pattern to each table whose files are a whole series, as a shell lists them for `sales/*.csv`."""
+    read = {*files.list_paths()}
+    for name, group in files.groups.items():
+        if name not in files.patterns and columns_of(group) and (pattern := infer_pattern(group, read)):
+            files.patterns = {**files.patterns, name: [pattern]}
+            widest = str(Path(pattern).with_name(f"*{Path(pattern).suffix}"))
+            if read.issuperset(expand_location(widest)):
+                listed = {_escape_path(file.path) for file in group}
+                files.locations = [*dict.fromkeys(widest if place in listed else place for place in files.locations)]
 
 
 def _write_location(name: str) -> str:
@@ -199,7 +253,9 @@ def _table(
         settings = replace(settings, encoding="")
     foreign = frozenset[str]().union(*map(columns_of, others)) - columns_of(group) if columns_of(group) else ()
     columns = {column: kind for column, kind in choice.columns.items() if column_name(column).casefold() not in foreign}
-    return Table(name, source_of_group(Source(written, (), settings=settings), group), columns=columns)
+    renamed = {new: old for new, old in choice.renamed.items() if column_name(new).casefold() not in foreign}
+    source = source_of_group(Source(written, (), settings=settings), group)
+    return Table(name, source, columns=columns, renamed_columns=renamed)
 
 
 def table_name(file: str) -> str:
@@ -223,6 +279,10 @@ def _files(name: str) -> Iterator[str]:
     if path.is_dir():
         found = _list_files(path) or [file for folder in _list_folders(path) for file in _list_files(folder)]
         if not found and not any(_find_lakes(name)):
+            if deeper := FolderTree.of(path).readable:
+                reason = f"its files are more than one folder deep, such as {deeper[0].relative_to(path)}"
+                advice = f'Open them with a pattern in quotes: "{path / "**" / "*"}{deeper[0].suffix}"'
+                raise FileRefusedError(reason, file=shown(path), advice=advice)
             raise FileRefusedError("the folder has no files that can be read", file=shown(path), advice=_READABLE)
         yield from found
         return
@@ -234,9 +294,7 @@ def _files(name: str) -> Iterator[str]:
 
 
 def _list_files(folder: Path) -> list[str]:
-    files = [entry for entry in list_entries(folder) if entry.is_file() and format_of(entry.name)]
-    is_application = any(entry.name == FILE for entry in list_entries(folder))
-    return sorted(str(file) for file in files if not (is_application and file.name == VIEWS_FILE))
+    return [str(file) for file in list_files(folder) if format_of(file.name)]
 
 
 def _list_folders(folder: Path) -> list[Path]:
@@ -245,17 +303,15 @@ def _list_folders(folder: Path) -> list[Path]:
     return sorted(subfolder for subfolder in inner if not Folder(subfolder).find_format())
 
 
-def _report_closed_folders(names: Sequence[str]) -> Iterator[str]:
-    """Yield a remark for each named folder whose own folders have files that are not opened."""
-    for folder in (Path(name) for name in names if not is_remote(name)):
-        if folder.is_dir() and _list_files(folder):
-            inner = [
-                str(subfolder)
-                for subfolder in _list_folders(folder)
-                if str(subfolder) not in map(str, map(Path, names))
-            ]
-            if inner:
-                yield f"the files in {', '.join(inner[:5])} are not opened. Name such folders, too, to include them"
+def _report_closed_folders(names: Sequence[str], read: Iterable[str]) -> Iterator[str]:
+    """Yield a remark for each named folder below which there are files that are not opened."""
+    known = {Path(path).resolve() for path in read}
+    for folder in (Path(name) for name in names if not is_remote(name) and Path(name).is_dir()):
+        if closed := [file for file in map(Path, list_folder(folder)) if file.resolve() not in known]:
+            known.update(file.resolve() for file in closed)
+            folders = join_names(dict.fromkeys(str(file.parent) for file in closed))
+            files = join_names(file.name for file in closed)
+            yield f"the files in {folders} are not opened: {files}. Name such folders, too, to include them"
 
 
 def _format(file: str) -> FileFormat:

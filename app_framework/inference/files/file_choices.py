@@ -18,6 +18,7 @@ class FileChoice:
     files: str = ""  # the name or the path of a file, or a pattern; empty for all files
     settings: FileSettings = RECOGNISED
     columns: Mapping[str, str] = field(default_factory=dict)
+    renamed: Mapping[str, str] = field(default_factory=dict)  # the previous name of each column, by its new name
 
     def concerns(self, file: str) -> bool:
         """Return whether the choice is meant for a file."""
@@ -31,11 +32,13 @@ def choice_for(files: Sequence[str], choices: Iterable[FileChoice]) -> FileChoic
     """Return all choices for the files of one table. Those that name a file take precedence, then later ones."""
     settings = RECOGNISED
     columns = dict[str, str]()
+    renamed = dict[str, str]()
     for choice in sorted(choices, key=lambda choice: bool(choice.files)):
         if any(map(choice.concerns, files)):
             settings = choice.settings.over(settings)
             columns = columns | dict(choice.columns)
-    return FileChoice("", settings, columns)
+            renamed |= choice.renamed
+    return FileChoice("", settings, columns, renamed)
 
 
 def settings_for(written: FileFormat, given: FileSettings, others: Iterable[FileFormat] = ()) -> FileSettings:

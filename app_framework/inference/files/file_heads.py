@@ -1,4 +1,4 @@
-"""The columns and first rows of a file, which show whether it is a part of the same table as another one."""
+"""The columns of a file, which show whether it is a part of the same table as another one."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from app_framework.database.parsing.csv_layout import column_name, csv_layout
 from app_framework.database.parsing.file_records import FileRecords, filled_rows
 from app_framework.database.parsing.prepared_file import as_csv
 from app_framework.database.parsing.text_file import literal_path
+from app_framework.database.reading.column_naming import find_new_names
 from app_framework.database.reading.file_sets import file_parts
 
 OBJECTS = 1_000
 """The number of objects whose names are the columns of a file."""
-FIRST_ROWS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,9 +32,18 @@ class FileHead:
     """The beginning of a file."""
 
     columns: frozenset[str]  # in lower case
-    first: str  # its first rows as a text; empty if it has no rows
+    names: tuple[str, ...]  # the same as the file writes them, in its order
     percentages: frozenset[str] = frozenset()  # the columns in which a value ends with a percent sign
     optional: frozenset[str] = frozenset()  # the columns that only some of its objects have
+
+    def rename_columns(self, renamed: Mapping[str, str]) -> FileHead:
+        """Return the head with the new names of columns. `renamed` has their previous names, by the new ones."""
+        new = find_new_names(self.names, renamed)
+        names = tuple(new.get(name, name) for name in self.names)
+        optional = frozenset(
+            _fold_name(new.get(name, name)) for name in self.names if _fold_name(name) in self.optional
+        )
+        return replace(self, columns=frozenset(map(_fold_name, names)), names=names, optional=optional)
 
 
 def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHead | None:
@@ -73,21 +82,20 @@ def _read_parquet_head(path: Path) -> FileHead:
 
     with closing(Engine(MEMORY)) as engine, closing(engine.cursor()) as cursor:
         rows = f"FROM read_parquet({literal_path(path)}, hive_partitioning = false)"
-        first = cursor.rows(f"SELECT CAST(COLUMNS(*) AS VARCHAR) {rows} LIMIT {FIRST_ROWS}")
-        return FileHead(
-            frozenset(_fold_name(column.name) for column in cursor.describe(rows)), repr(first) if first else ""
-        )
+        names = tuple(column.name for column in cursor.describe(rows))
+        return FileHead(frozenset(map(_fold_name, names)), names)
 
 
 def _read_objects_head(path: Path, written: FileFormat, settings: FileSettings) -> FileHead | None:
     with closing(resolve_name(FORMATS[written].objects)(path, settings, "", ())) as objects:
         first = [record for record in islice(objects, OBJECTS) if isinstance(record, Mapping)]
-    columns = frozenset(map(_fold_name, {name for record in first for name in record}))
+    names = tuple(dict.fromkeys(name for record in first for name in record))
+    columns = frozenset(map(_fold_name, names))
     percentages = _find_percentages(cell for record in first for cell in record.items())
     shared = (
         frozenset(_fold_name(name) for name in first[0] if all(name in record for record in first)) if first else ()
     )
-    return FileHead(columns, repr(first[:FIRST_ROWS]), percentages, columns.difference(shared)) if columns else None
+    return FileHead(columns, names, percentages, columns.difference(shared)) if columns else None
 
 
 def _read_rows_head(source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path) -> FileHead | None:
@@ -100,7 +108,7 @@ def _read_rows_head(source: SourceFile, written: FileFormat, settings: FileSetti
         percentages = _find_percentages(
             cell for row_cells in first for cell in zip(layout.names, row_cells, strict=False)
         )
-        return FileHead(frozenset(map(_fold_name, names)), repr(first[:FIRST_ROWS]) if first else "", percentages)
+        return FileHead(frozenset(map(_fold_name, names)), tuple(names), percentages)
     return None
 
 

@@ -22,6 +22,17 @@ class KnownTable:
     file: str = ""  # the path of one of its files, which identifies it if its columns are not known
 
 
+@dataclass(frozen=True, slots=True)
+class EarlierNames:
+    """The names on which stored corrections and views rely."""
+
+    words: frozenset[str] = frozenset()  # all words in them, in lower case
+    own_fields: tuple[str, ...] = ()
+
+
+NO_NAMES = EarlierNames()
+
+
 def match_tables(groups: Sequence[Sequence[DataFile]], known: Sequence[KnownTable]) -> dict[int, KnownTable]:
     """Return the known table for each group of files that continues one, by the position of the group."""
     pairs = [(_rate_match(group, table), place, table) for place, group in enumerate(groups) for table in known]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -14,16 +13,28 @@ from app_framework.database.files.formats import FORMATS, LAKES, format_of, form
 from app_framework.database.files.settings import SHEET_SEPARATOR
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
-from app_framework.database.model.source import MissingFileError, Source, unescape
+from app_framework.database.model.source import Source, unescape
+from app_framework.database.reading.column_naming import find_new_names
 from app_framework.errors import near_matches
 from app_framework.inference.files.data_files import list_folder, source_of_group
-from app_framework.inference.files.file_groups import DataFile, group_files, locate_file
+from app_framework.inference.files.file_groups import (
+    DataFile,
+    advise_renaming,
+    are_related,
+    columns_of,
+    group_files,
+    locate_file,
+)
 from app_framework.inference.files.file_heads import read_head, read_sheet_heads
+from app_framework.inference.files.folder_tree import list_files
 from app_framework.inference.files.known_tables import SIMILARITY_MIN, KnownTable, match_tables, measure_similarity
-from app_framework.inference.files.locations import is_folder, is_pattern
+from app_framework.inference.files.locations import expand_location, is_folder, is_pattern
+from app_framework.inference.files.series import find_namesakes
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, shorten_paths
 
 SECTION = "opened"
+COMPARED_MAX = 50
+"""The most unread files whose columns are compared with those of a table. They are the newest ones."""
 
 
 def find_saved_files(
@@ -47,7 +58,7 @@ def find_saved_files(
     _check_names(columns, sources)
     expected = {path for location in locations for path in _list_expected(location)}
     folders = [Path(unescape(location)).resolve() for location in locations if is_folder(location)]
-    finder = _FileFinder(sources, columns, expected, folders)
+    finder = _FileFinder(tables, columns, expected, folders)
     groups = {name: finder.list_named(name) for name, source in sources.items() if source.format not in LAKES}
     read = {table.name: table for table in tables if table.name in sources}
     for name, found in finder.match_patterns(groups).items():
@@ -62,15 +73,54 @@ def find_saved_files(
     patterns = {name: sources[name].files for name in columns}
     files = OpenedFiles(read, {name: group for name, group in groups.items() if group}, locations, patterns)
     used = {file.path for group in groups.values() for file in group}
-    if unread := sorted(expected - used):
+    renamed: set[str] = set()
+    for table, group in files.groups.items():
+        for others in finder.group_unread(table, expected - used - renamed):
+            if _is_similar(group, others) and (advice := advise_renaming(group, others, table)):
+                paths = {file.path for file in others}
+                renamed |= paths
+                odd = join_names(sorted(columns_of(group) ^ columns_of(others)))
+                text = (
+                    f"{files.name_unread(paths)}, because columns differ from those of table {table}: {odd}. {advice}"
+                )
+                files.warnings.append(ModelWarning("files", text))
+    if unread := sorted(expected - used - renamed):
         names = shorten_paths(expected)
         subject = "fits no table, so it is" if len(unread) == 1 else "fit no table, so they are"
         hint = "The files of a table need its columns, its format, and a path that its source matches"
         text = f"{join_names(names[path] for path in unread)} {subject} not read. {hint}"
         files.warnings.append(ModelWarning("files", text))
+    files.warnings += _describe_unlisted_files(files, finder, expected | used)
     files.warnings += _describe_unread_sheets(files.groups, sources)
     files.check_files()
     return files
+
+
+def _is_similar(group: Sequence[DataFile], others: Sequence[DataFile]) -> bool:
+    return are_related(group, others) or measure_similarity(columns_of(group), columns_of(others)) >= SIMILARITY_MIN
+
+
+def _describe_unlisted_files(files: OpenedFiles, finder: _FileFinder, known: set[str]) -> Iterator[ModelWarning]:
+    """Yield a warning for each table of files that were named one by one, if others like them are beside them."""
+    named = {locate_file(unescape(location)) for location in files.locations if not is_pattern(location)}
+    for table, group in files.groups.items():
+        listed = [file.path for file in group if file.path in named and not is_remote(file.path)]
+        if not listed:
+            continue
+        folders = {Path(path).parent for path in listed}
+        # Next month may get a folder of its own, beside those of the earlier ones.
+        parents = {folder.parent for folder in folders}
+        roots = parents if len(parents) < len(folders) else folders
+        unlisted = {path for root in roots for path in find_namesakes(root, listed)} - known
+        beside = {str(file) for folder in folders for file in list_files(folder)} - known - unlisted
+        own = [finder.describe(listed[0], table, needs_head=True)]
+        for others in finder.group_unread(table, beside):
+            if columns_of(own) and (columns_of(own) == columns_of(others) or are_related(own, others)):
+                unlisted.update(file.path for file in others)
+        if unlisted:
+            text = f"{files.name_unread(unlisted)}, because the source of table {table} names only other files"
+            hint = f"To read such files, write a pattern there. To ignore them, remove its files from `{SECTION}.files`"
+            yield ModelWarning("files", f"{text}. {hint}")
 
 
 def _describe_unread_sheets(
@@ -104,16 +154,19 @@ class _FileFinder:
 
     def __init__(
         self,
-        sources: Mapping[str, Source],
+        tables: Sequence[Table],
         columns: Mapping[str, Sequence[str]],
         expected: set[str],
         folders: Sequence[Path],
     ) -> None:
-        self._sources = sources
-        self._known = {
-            name: KnownTable(name, sources[name].format, frozenset(map(str.casefold, own)), _list_sheets(sources[name]))
-            for name, own in columns.items()
-        }
+        self._sources = {table.name: table.source for table in tables if table.source is not None}
+        self._renamed = {table.name: table.renamed_columns for table in tables}
+        self._known: dict[str, KnownTable] = {}
+        for name, own in columns.items():
+            source = self._sources[name]
+            new = find_new_names(own, self._renamed[name])
+            folded = frozenset(new.get(column, column).casefold() for column in own)
+            self._known[name] = KnownTable(name, source.format, folded, _list_sheets(source))
         self._expected = expected
         self._folders = folders
         self._read_head = cache(read_head)
@@ -124,9 +177,9 @@ class _FileFinder:
         if table in self._known:  # a missing file stays in the source, so that the load reports it
             paths = [name if is_remote(name) else locate_file(unescape(name)) for name in names]
         else:
-            paths = [path for name in names for path in _expand(name)]
+            paths = [path for name in names for path in expand_location(name)]
         needs_heads = len(paths) > 1 or table in self._known
-        return [self._describe(path, table, needs_head=needs_heads) for path in paths]
+        return [self.describe(path, table, needs_head=needs_heads) for path in paths]
 
     def match_patterns(self, named: Mapping[str, Sequence[DataFile]]) -> dict[str, Sequence[DataFile]]:
         """Return the files of patterns that fit each table. Those that another table names are not among them."""
@@ -144,20 +197,28 @@ class _FileFinder:
         matches = {table.name: groups[place] for place, table in match_tables(groups, [*self._known.values()]).items()}
         return {name: matches.get(name, ()) for name in self._known}
 
+    def group_unread(self, table: str, paths: Collection[str]) -> list[list[DataFile]]:
+        """Return those of some files that have the format of a table, grouped by the columns that it would see."""
+        written = self._sources[table].format
+        own = [path for path in paths if format_of(path) and _find_source_format(path) == written]
+        own.sort(key=lambda path: (Path(path).stat().st_mtime_ns, path), reverse=True)
+        return group_files([self.describe(path, table, needs_head=True) for path in sorted(own[:COMPARED_MAX])])
+
     def _list_candidates(self, table: str) -> Iterator[DataFile]:
         source = self._sources[table]
         for pattern in filter(is_pattern, source.files):
-            for path in _expand(pattern):
+            for path in expand_location(pattern):
                 is_in_folder = any(Path(path).is_relative_to(folder) for folder in self._folders)
                 is_data = path in self._expected or not is_in_folder
                 if is_data and _find_source_format(path) == source.format:
-                    yield self._describe(path, table, needs_head=True)
+                    yield self.describe(path, table, needs_head=True)
 
-    def _describe(self, path: str, table: str, *, needs_head: bool) -> DataFile:
+    def describe(self, path: str, table: str, *, needs_head: bool) -> DataFile:
+        """Return a file as a table would read it."""
         source = self._sources[table]
         written = format_of_files(source.format)
         head = self._read_head(path, written, source.settings) if needs_head else None
-        return DataFile(path, written, head, _list_sheets(source))
+        return DataFile(path, written, head, _list_sheets(source)).rename_columns(self._renamed[table])
 
 
 def _check_names(columns: Mapping[str, Sequence[str]], sources: Mapping[str, Source]) -> None:
@@ -177,16 +238,7 @@ def _find_source_format(path: str) -> str:
 
 
 def _list_expected(location: str) -> list[str]:
-    """Return the local data files of a location, including those in the folders of a folder."""
+    """Return the local data files of a location, including those in all folders below a folder."""
     if is_folder(location):
         return [*map(locate_file, list_folder(Path(unescape(location))))]
-    return _expand(location) if is_pattern(location) else []
-
-
-def _expand(name: str) -> list[str]:
-    """Return an address, or the paths of the files that exist for a name."""
-    if is_remote(name):
-        return [name]
-    with suppress(MissingFileError):
-        return [locate_file(str(path)) for path in Source("csv", (name,)).resolve()]
-    return []
+    return expand_location(location) if is_pattern(location) else []

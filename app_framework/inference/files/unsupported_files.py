@@ -11,7 +11,8 @@ from app_framework.database.files.compression import PIECE_BYTES
 from app_framework.database.files.formats import format_of
 from app_framework.database.model.source import unescape
 from app_framework.inference.files.file_groups import remove_periods, remove_suffixes
-from app_framework.inference.files.locations import is_folder, list_entries
+from app_framework.inference.files.folder_tree import FolderTree
+from app_framework.inference.files.locations import is_folder
 
 ARCHIVE_SUFFIXES = frozenset({".zip", ".7z", ".rar", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".zst"})
 
@@ -42,11 +43,9 @@ def find_unsupported_files(locations: Iterable[str], read_paths: Collection[str]
 
 
 def _list_other_files(folders: Iterable[Path]) -> Iterator[Path]:
-    """Yield the files of unknown formats in some folders, and in the folders directly below them."""
+    """Yield the files of unknown formats in some folders, and in the folders below them."""
     for folder in folders:
-        for entry in list_entries(folder):
-            files = list_entries(entry) if entry.is_dir() else [entry]
-            yield from (file for file in files if not format_of(file.name) and file.is_file())
+        yield from (file for file in FolderTree.of(folder).files if not format_of(file.name))
 
 
 def _list_data_members(file: Path) -> list[zipfile.ZipInfo]:

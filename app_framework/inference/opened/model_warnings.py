@@ -10,10 +10,12 @@ from math import isinf
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ExpressionError, ModelError, ModelProblem
-from app_framework.database.expressions.parser import UnresolvedNameError
+from app_framework.database.expressions.parser import UnresolvedNameError, column_text
 from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, format_of_files
 from app_framework.database.model.quoting import quote
+from app_framework.inference.files.file_level import find_file_column, hide_file_column
+from app_framework.inference.files.overlaps import FileOverlaps
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.column_types import list_conversions, list_text_columns
 from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
 
 CHECK_S_MAX = 600.0
 """The time in which the warnings of a cube must be found."""
+INFINITE_SUMS = ", so its sums and averages may be missing"
 
 Converted = Mapping[str, Mapping[str, str]]
 """The expressions that convert columns, by table and column."""
@@ -66,6 +69,7 @@ class WarningFinder:
             for column, text in columns.items()
         }
         self._roles: dict[str, TableRoles] = {}
+        self._unlabelled: dict[str, list[str]] = {}  # the overlaps of tables without a file column, which cost a read
 
     async def find(
         self, model: CubeModel, in_cubes: Collection[str], inferred: InferredApplication | None
@@ -131,6 +135,7 @@ class WarningFinder:
             return
         joins = [join for join in tree.joins.values() if join.path and not join.flat and join.table.name in roles]
         counts = {join.path: _count_matches(reader, tree, join) for join in joins}
+        yield from self._describe_overlaps(reader, model, tree, roles[tree.base.name], inferred)
         yield from _describe_unreached(reader, tree, joins, counts, roles)
         yield from _describe_unmatched(model, joins, counts)
         yield from _describe_repeated_sums(model, counts)
@@ -142,11 +147,59 @@ class WarningFinder:
             yield from self._describe_late_texts(inferred)
         for (table, column), sql in converted.items():
             if table in own:
-                yield from _describe_misfits(reader, tree, table, column, sql)
+                yield from self._describe_misfits(reader, tree, table, column, sql)
+
+    def _describe_overlaps(
+        self, reader: Reader, model: CubeModel, tree: JoinTree, roles: TableRoles, inferred: InferredApplication | None
+    ) -> list[ModelWarning]:
+        """Return the warnings about the files of the main table. Joined tables have keys, so no row is there twice."""
+        name = tree.base.name
+        files = self.files.groups.get(name, ())
+        if len(files) < 2:
+            return []
+        table = self.files.tables[name]
+        column = find_file_column(table, tree.base)
+        overlaps = FileOverlaps(table, roles, files, _find_level(model, column) if column else "")
+        rows = tree.source(name)
+        conversions = list_conversions(inferred) if inferred else {}
+        converted = [
+            f"{way.write(quote(key[1]))} AS {quote(key[1])}" for key, way in conversions.items() if key[0] == name
+        ]
+        if converted:  # the roles are those of the converted columns
+            rows = f"(SELECT * REPLACE ({', '.join(converted)}) FROM {rows})"
+        if not column and name not in self._unlabelled:
+            self._unlabelled[name] = overlaps.describe_unlabelled(reader, rows)
+        texts = overlaps.describe(reader, rows) if column else self._unlabelled[name]
+        return [ModelWarning("overlap", text, (name,)) for text in texts]
+
+    def _name_files(self, reader: Reader, table: str, rows: str) -> str:
+        """Return the files of some rows as a part of a warning, if they are known."""
+        if column := find_file_column(self.files.tables.get(table), self._database.tables[table]):
+            found = reader.rows(f"SELECT DISTINCT {quote(column)} {rows} ORDER BY 1")
+            names = [str(name) for (name,) in found if name is not None]
+        else:
+            own = self.files.list_files().get(table, [])
+            names = own if len(own) == 1 else []
+        return f" (in {join_names(names)})" if names else ""
+
+    def _describe_misfits(
+        self, reader: Reader, tree: JoinTree, table: str, column: str, sql: str
+    ) -> Iterator[ModelWarning]:
+        text = f"trim(CAST({quote(column)} AS VARCHAR))"
+        rows = f"FROM {tree.source(table)} AS {quote(table)} WHERE {text} <> '' AND ({sql}) IS NULL"
+        ((count, example),) = reader.rows(f"SELECT count(*), left(min({text}), 40) {rows}")
+        if count == 1:
+            subject = f"the value {example!r} of {table}.{column} does not fit its corrected type, and counts"
+        else:
+            subject = f"{count:,} values of {table}.{column}, such as {example!r}, do not fit its corrected type"
+            subject += ", and count"
+        if count:
+            yield ModelWarning("types", f"{subject} as missing{self._name_files(reader, table, rows)}", (table,))
 
     def _find_roles(self, reader: Reader, table: str) -> TableRoles:
         if table not in self._roles:
-            self._roles[table] = TableRoles.of(reader, profile_table(reader, self._database.tables[table]))
+            schema = hide_file_column(self.files.tables[table], self._database.tables[table])
+            self._roles[table] = TableRoles.of(reader, profile_table(reader, schema))
         return self._roles[table]
 
     def _describe_values(
@@ -164,8 +217,11 @@ class WarningFinder:
         for profile in (table.profile for table in tables):
             for name, column in profile.columns.items():
                 if any(map(isinf, column.range)):
-                    text = f"column {name!r} of {profile.name} has Infinity, so its sums and averages may be missing"
-                    yield ModelWarning("values", text, (profile.name,))
+                    rows = f"FROM {quote(profile.name)} WHERE isinf(TRY_CAST({quote(name)} AS DOUBLE))"
+                    text = (
+                        f"column {name!r} of {profile.name} has Infinity{self._name_files(reader, profile.name, rows)}"
+                    )
+                    yield ModelWarning("values", f"{text}{INFINITE_SUMS}", (profile.name,))
 
     def _describe_late_texts(self, inferred: InferredApplication) -> Iterator[ModelWarning]:
         for table in inferred.tables:
@@ -274,13 +330,7 @@ def _list_tables(model: CubeModel, path: Path) -> tuple[str, ...]:
     return tuple(model.joins.joins[path[:length]].table.name for length in range(len(path) + 1))
 
 
-def _describe_misfits(reader: Reader, tree: JoinTree, table: str, column: str, sql: str) -> Iterator[ModelWarning]:
-    text = f"trim(CAST({quote(column)} AS VARCHAR))"
-    rows = f"FROM {tree.source(table)} AS {quote(table)} WHERE {text} <> '' AND ({sql}) IS NULL"
-    ((count, example),) = reader.rows(f"SELECT count(*), left(min({text}), 40) {rows}")
-    if count == 1:
-        subject = f"the value {example!r} of {table}.{column} does not fit its corrected type, and counts"
-    else:
-        subject = f"{count:,} values of {table}.{column}, such as {example!r}, do not fit its corrected type, and count"
-    if count:
-        yield ModelWarning("types", f"{subject} as missing", (table,))
+def _find_level(model: CubeModel, column: str) -> str:
+    """Return the caption of the level with a column of the main table, or an empty text."""
+    levels = (level for level in model.levels if level.visible and level.expression.text == column_text(column))
+    return next((level.caption or level.name for level in levels), "")

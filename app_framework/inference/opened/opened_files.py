@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from itertools import islice
+from itertools import combinations, islice
 from pathlib import Path
 from typing import Literal
 
@@ -20,14 +20,17 @@ from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
-from app_framework.inference.files.file_groups import DataFile, columns_of, remarks_on
+from app_framework.inference.files.file_groups import DataFile, columns_of, describe_missing_columns, explain_separation
+from app_framework.inference.files.folder_tree import FOLDERS_MAX, FolderTree
+from app_framework.inference.files.locations import is_folder, is_pattern
+from app_framework.inference.files.series import find_near_misses
 from app_framework.inference.files.skipped_rows import count_skipped_rows, list_skipping_settings
 from app_framework.inference.files.unsupported_files import find_unsupported_files
 
 REMARKS_MAX = 10
 """The most remarks on the files of one table."""
 
-WarningKind = Literal["files", "load", "skipped", "outside", "values", "joins", "types", "corrections"]
+WarningKind = Literal["files", "load", "skipped", "overlap", "outside", "values", "joins", "types", "corrections"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,21 +105,51 @@ class OpenedFiles(FileSelection):
         return sorted(columns_of(self.groups[table]))
 
     def check_files(self) -> None:
-        """Add the warnings about copies, missing columns, skipped rows and unsupported files."""
-        own = set()
+        """Add the warnings about missing columns, split tables, skipped rows and files that are not read."""
         for name, group in self.groups.items():
-            remarks = [*remarks_on([group])]
-            own.update(remarks)
-            self.warnings += (ModelWarning("files", text, (name,)) for text in remarks[:REMARKS_MAX])
-        shared = (text for text in remarks_on([*self.groups.values()]) if text not in own)
-        self.warnings += (ModelWarning("files", text) for text in islice(shared, REMARKS_MAX))
+            remarks = islice(describe_missing_columns(group), REMARKS_MAX)
+            self.warnings += (ModelWarning("files", text, (name,)) for text in remarks)
+        self.warnings += islice(self._describe_split_tables(), REMARKS_MAX)
         self.warnings += self._describe_skipped_rows()
         self.warnings += self._describe_unsupported_files()
+        self.warnings += self._describe_near_misses()
+        self.warnings += self._describe_unsearched_folders()
+
+    def list_paths(self) -> list[str]:
+        """Return the absolute paths and the addresses of the files that are read."""
+        return [file.path for group in self.groups.values() for file in group]
+
+    def name_unread(self, paths: Iterable[str]) -> str:
+        """Return the beginning of a warning about some files that are not read."""
+        unread = sorted({*paths})
+        names = shorten_paths([*self.list_paths(), *unread])
+        return f"{join_names(names[path] for path in unread)} {'is' if len(unread) == 1 else 'are'} not read"
 
     def _narrow(self, table: Table) -> Table:
         """Return a table with single files, unless its source lists them already."""
-        has_patterns = table.source is not None and table.source.files == tuple(self.patterns.get(table.name, ()))
-        return replace(table, source=self.tables[table.name].source) if has_patterns else table
+        patterns = tuple(self.patterns.get(table.name, ()))
+        if table.source is None or not patterns:
+            return table
+        source = self.tables[table.name].source if table.source.files == patterns else table.source
+        return replace(table, source=source and replace(source, _patterns=patterns))
+
+    def _describe_split_tables(self) -> Iterator[ModelWarning]:
+        for earlier, later in combinations(self.groups, 2):
+            if text := explain_separation(self.groups[earlier], self.groups[later]):
+                yield ModelWarning("files", text, (later, earlier))
+
+    def _describe_near_misses(self) -> Iterator[ModelWarning]:
+        if missed := [*find_near_misses(filter(is_pattern, self.locations), self.list_paths())]:
+            hint = "Put such a file beside the others, with the same format and suffix"
+            yield ModelWarning("files", f"{self.name_unread(missed)}, because no pattern matches. {hint}")
+
+    def _describe_unsearched_folders(self) -> Iterator[ModelWarning]:
+        for location in filter(is_folder, self.locations):
+            root = Path(unescape(location))
+            if unsearched := FolderTree.of(root).unsearched:
+                names = join_names(folder.relative_to(root).as_posix() for folder in unsearched)
+                text = f"the search for files that are not read ends after {FOLDERS_MAX:,} folders, before {names}"
+                yield ModelWarning("files", text)
 
     def _describe_skipped_rows(self) -> Iterator[ModelWarning]:
         names = self._shorten_paths()
@@ -138,7 +171,7 @@ class OpenedFiles(FileSelection):
                 yield ModelWarning("skipped", f"{subject} skipped ({causes})", (name,))
 
     def _describe_unsupported_files(self) -> Iterator[ModelWarning]:
-        read = [file.path for group in self.groups.values() for file in group]
+        read = self.list_paths()
         if unsupported := find_unsupported_files(self.locations, read):
             names = shorten_paths([*read, *unsupported])
             subject = "may hold data, but is" if len(unsupported) == 1 else "may hold data, but are"
@@ -146,7 +179,7 @@ class OpenedFiles(FileSelection):
             yield ModelWarning("files", f"{join_names(names[path] for path in unsupported)} {subject} not read. {hint}")
 
     def _shorten_paths(self) -> dict[str, str]:
-        return shorten_paths(file.path for group in self.groups.values() for file in group)
+        return shorten_paths(self.list_paths())
 
 
 def shorten_paths(paths: Iterable[str]) -> dict[str, str]:

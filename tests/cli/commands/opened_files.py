@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest
@@ -12,7 +14,9 @@ import pytest
 from app_framework.boot import Application, ApplicationContext
 from app_framework.cli.commands import open as open_command
 from app_framework.cli.selection import Selection
+from app_framework.testing import ContextRunner
 from tests.cli.conftest import Af
+from tests.studio.shop import AUTO
 
 
 @pytest.fixture
@@ -51,3 +55,45 @@ def opened(af: Af, installed: Callable[..., Path], monkeypatch: pytest.MonkeyPat
         return done.stdout
 
     return told
+
+
+def find_cube(client: httpx.Client) -> str:
+    return str(client.get("/studio/cubes?format=json").json()["cubes"][0]["name"])
+
+
+def correct(client: httpx.Client, **changes: object) -> Any:
+    response = client.patch(f"/studio/cubes/{find_cube(client)}/application", json=changes)
+    assert response.is_success, response.text
+    return response.json()
+
+
+def query(client: httpx.Client, *measures: str, **others: object) -> Any:
+    response = client.post(f"/cubes/{find_cube(client)}/query", json={"measures": measures, **others})
+    assert response.is_success, response.text
+    return response.json()["rows"]
+
+
+def save_view(client: httpx.Client) -> None:
+    view = {"cube": find_cube(client), "name": "Monday", "layout": "#values=amount"}
+    client.post("/studio/views/file", json=view).raise_for_status()
+
+
+def list_warnings(client: httpx.Client) -> list[str]:
+    response = client.get(f"/studio/cubes/{find_cube(client)}/warnings").raise_for_status()
+    return [warning["text"] for warning in response.json()["warnings"] if not warning["is_minor"]]
+
+
+def read(opened: Callable[..., str], *words: str, visit: Callable[[httpx.Client], object]) -> tuple[str, Any]:
+    """Return what `af open` prints, and what a visit of its node returns."""
+    results = []
+    printed = opened(*words, visit=lambda client: results.append(visit(client)))
+    return printed, results[0]
+
+
+@contextmanager
+def run_saved(folder: Path) -> Iterator[httpx.Client]:
+    with (
+        ContextRunner(AUTO).directory(folder).properties({"server.port": 0}).run() as context,
+        httpx.Client(base_url=context.addresses["http"], timeout=60) as client,
+    ):
+        yield client

@@ -6,8 +6,7 @@ import hashlib
 import json
 import os
 import zipfile
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -16,9 +15,16 @@ import pytest
 import xlsxwriter
 
 from app_framework.boot.lifecycle import ComponentCreationError
-from app_framework.testing import ContextRunner
-from tests.cli.commands.opened_files import opened as opened
-from tests.studio.shop import AUTO
+from tests.cli.commands.opened_files import (
+    correct,
+    find_cube,
+    list_warnings,
+    opened as opened,
+    query,
+    read,
+    run_saved,
+    save_view,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -36,48 +42,6 @@ def write_month(file: Path, month: int, extra: str = "") -> None:
         f"2024-{month:02}-{day:02},{('Tea', 'Cola')[day % 2]},{day},{month * (day % 3)}{extra and ',x'}" for day in days
     )
     file.write_text("\n".join(lines) + "\n")
-
-
-def find_cube(client: httpx.Client) -> str:
-    return str(client.get("/studio/cubes?format=json").json()["cubes"][0]["name"])
-
-
-def correct(client: httpx.Client, **changes: object) -> Any:
-    response = client.patch(f"/studio/cubes/{find_cube(client)}/application", json=changes)
-    assert response.is_success, response.text
-    return response.json()
-
-
-def query(client: httpx.Client, *measures: str, **others: object) -> Any:
-    response = client.post(f"/cubes/{find_cube(client)}/query", json={"measures": measures, **others})
-    assert response.is_success, response.text
-    return response.json()["rows"]
-
-
-def save_view(client: httpx.Client) -> None:
-    view = {"cube": find_cube(client), "name": "Monday", "layout": "#values=amount"}
-    client.post("/studio/views/file", json=view).raise_for_status()
-
-
-def list_warnings(client: httpx.Client) -> list[str]:
-    response = client.get(f"/studio/cubes/{find_cube(client)}/warnings").raise_for_status()
-    return [warning["text"] for warning in response.json()["warnings"] if not warning["is_minor"]]
-
-
-def read(opened: Open, *words: str, visit: Callable[[httpx.Client], object]) -> tuple[str, Any]:
-    """Return what `af open` prints, and what a visit of its node returns."""
-    results = []
-    printed = opened(*words, visit=lambda client: results.append(visit(client)))
-    return printed, results[0]
-
-
-@contextmanager
-def run_saved(folder: Path) -> Iterator[httpx.Client]:
-    with (
-        ContextRunner(AUTO).directory(folder).properties({"server.port": 0}).run() as context,
-        httpx.Client(base_url=context.addresses["http"], timeout=60) as client,
-    ):
-        yield client
 
 
 def test_corrections_and_new_files_meet_in_the_next_opening_and_in_the_saved_application(
@@ -308,7 +272,7 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     (data / "products.csv").write_text("product,price,units_in_stock\nTea,2,5\nCola,3,6\nMate,4,70\nTotal,9,81\n")
     (data / "staff.csv").write_text("name,age\nAda,30\nBo,41\n")
     causes = [
-        "2024-01 (1).csv and 2024-01.csv begin with the same rows",
+        "2024-01 (1).csv and 2024-01.csv share 20 rows",
         "1 row of products.csv is skipped (skip-totals)",
         "The table staff (staff.csv) is not in the cube",
         "1 of the 3 rows of products is not in the cube",

@@ -154,7 +154,7 @@ def test_the_decimal_sign_is_recognised_where_only_one_is_possible(
             ", line 2, column 'price': '1.255' has more than 2 decimal places")),
         ("id,n\n\n1,2.0\n2,2.5\n", {"n": "int"}, ", line 4, column 'n': '2.5' is not an int32"),
         ("id,day\n1,soon\n2,NA\n", {"day": "date"}, (
-            "table 'sales' cannot be loaded: column 'day': 'soon' is not written like a date that can be recognised."
+            ", column 'day': 'soon' is not written like a date that can be recognised."
             ' Set `date-format`, such as `date-format: "%d.%m.%Y"`')),
     ],
 )  # fmt: skip

@@ -1,0 +1,234 @@
+"""A folder of exports over time: its total is right, or a warning names the file that makes it wrong."""
+
+from __future__ import annotations
+
+import random
+import re
+import shlex
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pandas as pd
+import pytest
+import yaml
+
+from app_framework.cli.opened_state import OpenedState
+from app_framework.inference.files import folder_tree
+from app_framework.inference.files.data_files import open_tables
+from tests.cli.commands.opened_files import correct, list_warnings, opened as opened, query, read, run_saved
+
+pytestmark = pytest.mark.slow
+
+Open = Callable[..., str]
+EVENTS = ("new", "corrected", "repriced", "overlapping", "re-saved", "renamed", "nested")
+
+
+def make_month(month: int, seed: int = 0) -> pd.DataFrame:
+    rng = random.Random(100 * seed + month)
+    days = pd.date_range(f"2024-{month:02}-01", periods=28)
+    return pd.DataFrame(
+        {
+            "invoice_id": [1000 * month + day.day for day in days],
+            "day": days,
+            "region": rng.choices(["north", "south", "west"], k=28),
+            "amount": [rng.randrange(4, 20_000) / 4 for _ in days],
+        }
+    )
+
+
+def export(rows: pd.DataFrame, name: str, **options: Any) -> None:
+    Path(name).parent.mkdir(parents=True, exist_ok=True)
+    rows.to_csv(name, index=False, **{"date_format": "%m/%d/%Y", **options})
+
+
+def export_months(*months: int, name: str = "sales/sales-2024-{:02}.csv") -> list[str]:
+    for month in months:
+        export(make_month(month), name.format(month))
+    return [*map(name.format, months)]
+
+
+def edit_application(edit: Callable[[Any], object]) -> None:
+    file = Path("shop/application.yml")
+    document = yaml.safe_load(file.read_text())
+    edit(document)
+    file.write_text(yaml.safe_dump(document, sort_keys=False))
+
+
+def sum_months(client: httpx.Client) -> tuple[dict[int, float], str]:
+    rows = query(client, "amount", levels=["day_month"])
+    return {row[-2]: row[-1] for row in rows}, " ".join(list_warnings(client))
+
+
+def start_shop() -> tuple[dict[int, float], str]:
+    with run_saved(Path("shop").absolute()) as client:
+        return sum_months(client)
+
+
+def deliver(event: str, months: list[pd.DataFrame], rng: random.Random) -> str:
+    """Write the last month. Return the file that makes the total wrong, if there is one."""
+    rows = months[-1]
+    stem = f"sales/2024/sales-2024-{len(months):02}"
+    name = f"{stem}.csv"
+    if event == "new":
+        export(rows, name)
+        return ""
+    if event == "re-saved":
+        export(rows, name, sep=";", decimal=",", date_format=rng.choice(["%d/%m/%Y", "%d.%m.%y", "%Y-%m-%d"]))
+        return ""
+    if event in ("corrected", "repriced"):
+        is_wrong = rows.index < (3 if event == "corrected" else len(rows))
+        export(rows.assign(amount=rows.amount + is_wrong), name)
+        name = stem + rng.choice([" (1).csv", "-corrected.csv", "_v2.csv"])
+        export(rows.sort_values("amount"), name)
+    elif event == "overlapping":
+        export(pd.concat([rows, months[-2].tail(rng.randint(1, 14))]), name)
+    elif event == "renamed":
+        export(rows.rename(columns={"region": "area"}), name)
+    else:
+        name = f"{stem}/{'export/' * rng.randrange(2)}{Path(name).name}"
+        export(rows, name)
+    return name
+
+
+@pytest.mark.usefixtures("folder")
+@pytest.mark.parametrize(
+    ("seed", "is_saved"),
+    [(0, True), (1, False), *(pytest.param(seed, seed % 2, marks=pytest.mark.acceptance) for seed in range(2, 8))],
+)
+def test_after_each_of_twelve_months_the_total_is_right_or_a_warning_names_the_file(
+    opened: Open, seed: int, is_saved: bool
+) -> None:
+    """The user repairs each fault before the next month, so that no old warning excuses a new fault."""
+    rng = random.Random(seed)
+    events = [*EVENTS, *rng.choices(EVENTS, k=3)]
+    rng.shuffle(events)
+    months = []
+    for month, event in enumerate(["new", *events, "re-saved"], 1):
+        months.append(make_month(month, seed))
+        culprit = deliver(event, months, rng)
+        if month == 1:
+            opened("sales", "--save", "shop")
+        totals, warnings = start_shop() if is_saved else read(opened, "sales", visit=sum_months)[1]
+        if culprit:
+            assert Path(culprit).name in warnings, event
+            Path(culprit).unlink()
+            deliver("new", months, rng)
+        else:
+            rows = pd.concat(months)
+            assert (totals, warnings) == (rows.groupby(rows.day.dt.month).amount.sum().to_dict(), ""), event
+
+
+@pytest.mark.usefixtures("folder")
+def test_the_level_file_separates_files_that_are_added_up(opened: Open) -> None:
+    actual = make_month(1)
+    budget = make_month(1, seed=1)
+    export(actual, "figures/actual.csv")
+    export(budget, "figures/budget.csv")
+    export(make_month(2), "figures/outlook.csv")
+    printed, rows = read(opened, "figures", visit=lambda client: query(client, "amount", levels=["file"]))
+    assert rows[:2] == [["actual.csv", actual.amount.sum()], ["budget.csv", budget.amount.sum()]]
+    (warning,) = re.findall("warning: (.*)", printed)
+    assert warning == (
+        "actual.csv and budget.csv are added up, although their periods overlap. To tell them apart, group or filter"
+        " by the level File"
+    )
+
+
+@pytest.mark.usefixtures("folder")
+def test_shared_rows_are_counted_across_notations_and_columns_but_not_within_a_file(opened: Open) -> None:
+    january = make_month(1).assign(file="own")
+    export(pd.concat([january, january.head(2)]), "sales/1.csv")
+    export(pd.concat([make_month(2), january.tail(5)]).assign(note="x"), "sales/2.csv", sep=";", decimal=",")
+    printed, rows = read(opened, "sales", visit=lambda client: query(client, "sales", levels=["file_2"]))
+    assert rows == [["1.csv", 30], ["2.csv", 33]]
+    assert "1.csv and 2.csv share 5 rows, which are counted twice" in printed
+
+
+@pytest.mark.usefixtures("folder")
+def test_the_advice_for_a_renamed_column_can_be_pasted(opened: Open) -> None:
+    export_months(1, 2)
+    opened("sales", "--save", "shop")
+    for month in (3, 4):
+        export(make_month(month).rename(columns={"region": "Sales Area"}), f"sales/sales-2024-{month:02}.csv")
+    expected = {month: make_month(month).amount.sum() for month in range(1, 5)}, ""
+
+    (advice,) = re.findall("`(columns: .*?)`", start_shop()[1])
+    edit_application(lambda document: document["database"]["tables"]["sales"].update(yaml.safe_load(advice)))
+    assert start_shop() == expected
+
+    printed = opened("sales")
+    assert "--reference" not in printed
+    options = shlex.split(re.findall("--set .*", printed)[0])
+    assert read(opened, "sales", *options, "--save", "shop", "--overwrite", visit=sum_months)[1] == expected
+    assert start_shop() == expected
+
+
+@pytest.mark.usefixtures("folder")
+@pytest.mark.parametrize("name", ["sales [1]/sales-2024-{:02}.csv", "sales/2024-{:02}/export.csv"])
+def test_a_series_that_the_shell_has_listed_grows(opened: Open, name: str) -> None:
+    assert "will also read new files" in opened(*export_months(1, 2, name=name), "--save", "shop")
+    export_months(11, name=name)
+    deeper = Path(name.format(12))
+    export(make_month(12), str(deeper.parent / "unpacked" / deeper.name))
+    totals, warnings = start_shop()
+    assert [*totals] == [1, 2, 11]
+    assert f"unpacked/{deeper.name} is not read" in warnings
+
+
+@pytest.mark.usefixtures("folder")
+def test_a_fixed_list_without_a_file_column_reads_nothing_more_and_warns(opened: Open) -> None:
+    """Earlier releases have saved such applications."""
+    names = export_months(1, 2, 3)
+    assert "will read only these 2 files" in opened(*names[:2], "--save", "shop")
+    edit_application(lambda document: document["database"]["tables"]["sales"]["source"].pop("file-column"))
+    edit_application(lambda document: document["schemas"]["Data"]["cubes"]["sales"]["dimensions"].pop("File"))
+    export(pd.concat([make_month(2), make_month(1).tail(3)]), names[1])
+    export(make_month(4), "sales/latest.csv")
+    Path("sales/staff.csv").write_text("name,age\nAna,30\n")
+    totals, warnings = start_shop()
+    assert [*totals] == [1, 2]
+    assert warnings.startswith("latest.csv, sales-2024-03.csv are not read")
+    assert "sales-2024-01.csv and sales-2024-02.csv share 3 rows" in warnings
+
+
+def test_the_search_for_deeper_files_ends_and_says_so(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    export_months(1)
+    export(make_month(2), "sales/a/b/c/late.csv")
+    (folder / "sales/a/b/loop").symlink_to(folder / "sales", target_is_directory=True)
+    (remark,) = open_tables(["sales"], []).remarks
+    assert "are not opened: late.csv. " in remark
+    monkeypatch.setattr(folder_tree, "FOLDERS_MAX", 2)
+    (remark,) = open_tables(["sales"], []).remarks
+    assert remark.endswith("folders, before a/b")
+
+
+@pytest.mark.usefixtures("folder")
+def test_a_value_that_does_not_fit_is_named_with_its_file(opened: Open) -> None:
+    export_months(1)
+    export(make_month(2).assign(amount=["many", *range(27)]), "sales/sales-2024-02.csv")
+
+    def retype(client: httpx.Client) -> list[str]:
+        correct(client, types=[{"table": "sales", "column": "amount", "type": "number"}])
+        return list_warnings(client)
+
+    printed, (warning,) = read(opened, "sales", visit=retype)
+    assert "warning: sales-2024-02.csv: column 'amount' is text because of 'many'" in printed
+    assert warning.endswith("counts as missing (in sales-2024-02.csv).")
+
+
+@pytest.mark.usefixtures("folder")
+def test_names_of_joined_fields_are_not_clipped_unless_stored_work_uses_them(opened: Open) -> None:
+    export(make_month(1).assign(customer_status_id=[1, 2] * 14), "data/sales.csv")
+    Path("data/customer_status.csv").write_text("id,label\n1,new\n2,loyal\n")
+
+    def group(client: httpx.Client) -> list[Any]:
+        return [query(client, "sales", levels=[f"{stem}_label"]) for stem in ("customer_status", "customer_statu")]
+
+    assert read(opened, "data", visit=group)[1] == [[["loyal", 14], ["new", 14]]] * 2
+    key = ("field", "sales", "level", "customer_statu_label")
+    OpenedState(["data"], is_fresh=False).model.update({key: {"caption": "Loyalty"}})
+    printed = opened("data")
+    assert "Loyalty" in printed
+    assert "skipped" not in printed
