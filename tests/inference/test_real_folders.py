@@ -49,14 +49,15 @@ def test_files_with_the_same_columns_are_one_table_whatever_their_names(tmp_path
     for name in (f"~$north.{suffix}", f"._north.{suffix}"):
         (folder / name).write_bytes(b"\x03Ann\0")
     opened = open_tables([str(folder), str(folder / ".." / "sales" / f"north.{suffix}")], [])
-    assert (loaded(opened.tables), opened.remarks) == ({"sales": [("Kiel", 1.5), ("Ulm", 2.5)]}, [])
+    rows = [("Kiel", 1.5, f"north.{suffix}"), ("Ulm", 2.5, f"south.{suffix}")]
+    assert (loaded(opened.tables), opened.remarks) == ({"sales": rows}, [])
 
 
 def test_a_column_that_was_added_in_a_later_month_splits_no_table(tmp_path: Path) -> None:
     save(tmp_path / "sales May.csv", "city amount", [["Kiel", 1]])
     save(tmp_path / "sales June.csv", "city amount tip", [["Ulm", 2, 3]])
     opened = open_tables([str(tmp_path)], [])
-    assert loaded(opened.tables) == {"sales": [("Kiel", 1, None), ("Ulm", 2, 3)]}
+    assert loaded(opened.tables) == {"sales": [("Kiel", 1, None, "sales May.csv"), ("Ulm", 2, 3, "sales June.csv")]}
     assert opened.remarks == ["sales May.csv lacks columns of other files, so its rows have no value for tip"]
 
 
@@ -76,7 +77,8 @@ def test_a_renamed_key_of_objects_is_named_but_an_optional_one_is_not(tmp_path: 
     assert open_tables([str(tmp_path)], []).remarks == []
     (tmp_path / "sales 3.json").write_text('[{"a": 2, "b": 3, "tip": 5, "total": 4}]')
     remarks = open_tables([str(tmp_path)], []).remarks
-    assert "sales 3.json lacks columns of other files, so its rows have no value for amount" in remarks
+    assert remarks[1].startswith("sales 3.json lacks columns of other files, so its rows have no value for amount")
+    assert remarks[1].endswith("set `columns: {amount: {renamed-from: total}}`")
 
 
 @pytest.mark.parametrize(

@@ -161,8 +161,8 @@ def test_a_column_gets_the_name_of_its_table_only_beside_a_twin(infer: Infer) ->
     ).cube
     assert {each.name: each.caption for each in cube.definition.levels if each.visible and "id" not in each.name} == {
         "city": "City",
-        "statu_status": "Status",
-        "statu_name": "Name (Status)",
+        "status_status": "Status",
+        "status_name": "Name (Status)",
         "shop_shop_type": "Shop type",
         "shop_name": "Name (Shops)",
         "shop_City": "City (Shops)",

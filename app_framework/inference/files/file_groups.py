@@ -186,7 +186,8 @@ def describe_missing_columns(group: Sequence[DataFile]) -> Iterator[str]:
         text += ", ".join(sorted(missing)[:5])
         if others:
             text += ". So does 1 more file" if len(others) == 1 else f". So do {len(others):,} more files"
-        advice = advise_renaming(group[:1], [first])
+        complete = [file for file in group[: group.index(first)] if file.head and missing <= file.head.columns]
+        advice = advise_renaming(complete, [first])
         yield f"{text}. {advice}" if advice else text
 
 

@@ -91,7 +91,8 @@ class WarningFinder:
         if inferred is not None and inferred._study is not None:
             of_files = [warning for warning in of_files if not _is_settled(warning, inferred._study.conversions)]
         outside = self._describe_outside(in_cubes, inferred)
-        return [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
+        warnings = [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
+        return sorted(warnings, key=lambda warning: warning.kind != "overlap")  # these change every total
 
     def _read_conversion(self, table: str, column: str, text: str) -> str:
         path = ("opened", "conversions", table, column)

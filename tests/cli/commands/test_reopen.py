@@ -150,7 +150,8 @@ def test_a_saved_application_reads_the_sheets_of_a_new_workbook(folder: Path, op
     write_workbook(2)
     with run_saved(folder / "shop") as client:
         assert query(client, "amount") == [[78]]
-        (outside,) = list_warnings(client)
+        shared, outside = list_warnings(client)
+    assert shared.startswith("books 1.xlsx and books 2.xlsx share 3 rows")
     assert outside.startswith("The table Staff (books 1.xlsx, books 2.xlsx) is not in the cube")
 
 
