@@ -101,7 +101,7 @@ class Owners:
         self._docs = DOCS if docs else ()
         known = {*prefixes, ASSETS, *self._docs, *(STUDIO_DOCS if docs else ())}
         self._prefixes: tuple[str, ...] = tuple(sorted(known, key=len))
-        self._folders = tuple(f"{prefix}/" for prefix in self._prefixes)
+        self._first_steps = frozenset(map(_read_first_step, self._prefixes))
 
     @cached_property
     def _assets(self) -> frozenset[str]:
@@ -267,8 +267,10 @@ class Owners:
 
     def _prefix_of(self, path: str) -> str | None:
         """Return the shortest prefix of the node that covers a path."""
-        if path in self._prefixes or path.startswith(self._folders):
-            return next(prefix for prefix in self._prefixes if covers((prefix,), path))
+        if _read_first_step(path) in self._first_steps or not self._prefixes[0]:  # an empty one covers all
+            for prefix in self._prefixes:
+                if path == prefix or path.startswith(f"{prefix}/"):
+                    return prefix
         return None
 
     def _node_match(self, scope: Scope) -> Match:
@@ -279,6 +281,10 @@ class Owners:
                 return match
             best = match if match is Match.PARTIAL else best
         return best
+
+
+def _read_first_step(path: str) -> str:
+    return path[1:].partition("/")[0]
 
 
 def _read_preflight_method(scope: Scope) -> str | None:

@@ -14,7 +14,7 @@ from contextlib import AbstractContextManager, asynccontextmanager
 from contextvars import copy_context
 from functools import cache, partial, wraps
 from logging import getLogger
-from types import AsyncGeneratorType, GeneratorType
+from types import AsyncGeneratorType, FunctionType, GeneratorType
 from typing import Any, TypeVar
 
 from fastapi import routing
@@ -52,6 +52,9 @@ def install() -> None:
 def watch_async_generator(handler: Dependant) -> None:
     """Let the generator of a handler with `async` and `yield` end with its request. FastAPI never hands it out."""
     call = handler.call
+    is_plain_function = type(call) is FunctionType and not vars(call)
+    if is_plain_function and not call.__code__.co_flags & inspect.CO_ASYNC_GENERATOR:  # type: ignore[union-attr]
+        return  # nearly every request, for which `inspect` is too slow
     if call is None or hasattr(call, _IS_WATCHED) or not inspect.isasyncgenfunction(inspect.unwrap(call)):
         return
 

@@ -57,7 +57,7 @@ class RequestDeadline(Deadline):
 
     def __init__(self) -> None:
         super().__init__()
-        self.cancellation: asyncio.Timeout | None = None
+        self.cancellation: Cancellation | None = None
         self.route_task: asyncio.Task[Any] | None = None
         self.route_thread: threading.Thread | None = None
         self.has_cancelled = False
@@ -102,7 +102,7 @@ class RequestDeadline(Deadline):
         """Cancel the request, unless it has ended."""
         if self.cancellation is not None and not self.has_cancelled:
             self.has_cancelled = True
-            self.cancellation.reschedule(0)
+            self.cancellation.request()
             if self.has_expired and self._task is not None:  # directly behind the cancellation, which is scheduled too
                 asyncio.get_running_loop().call_soon(self._inform, self._task, context=Context())
 
@@ -232,6 +232,37 @@ class RequestDeadline(Deadline):
         """Let a cancelled task record the failure, also in the tasks and threads that it starts from now on."""
         if not task.done():
             _find_context(task).run(RECEIVED_TIMEOUT.set, self)
+
+
+class Cancellation:
+    """A block that can be cancelled, and then raises `TimeoutError`. `asyncio.timeout` takes three times as long."""
+
+    __slots__ = ("_cancellations_before", "_has_cancelled", "_pending", "_task")
+
+    def __enter__(self) -> Cancellation:
+        task = asyncio.current_task()
+        assert task is not None
+        self._task = task
+        self._cancellations_before = task.cancelling()
+        self._pending: asyncio.Handle | None = None
+        self._has_cancelled = False
+        return self
+
+    def request(self) -> None:
+        """Cancel the block in the next step of the event loop, unless it has ended by then. Call this only once."""
+        self._pending = self._task.get_loop().call_soon(self._cancel)
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if self._pending is None:
+            return
+        self._pending.cancel()
+        is_only_cause = self._has_cancelled and self._task.uncancel() <= self._cancellations_before
+        if is_only_cause and isinstance(error, asyncio.CancelledError):
+            raise TimeoutError from error
+
+    def _cancel(self) -> None:
+        self._has_cancelled = True
+        self._task.cancel()
 
 
 _cleanups = BackgroundTasks("a request after its deadline")

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from app_framework.testing.virtual_time import VirtualLoop
-from app_framework.web.request_scope.time_limits import TimeLimits
+from app_framework.web.request_scope.time_limits import Cancellation, TimeLimits
 from app_framework.web.serving.request_context import BODY_IDLE_S, RequestContext
 
 
@@ -18,7 +18,7 @@ async def wait_for_end(limits: TimeLimits, after_s: float, action: str) -> float
     request, loop = RequestContext(b"id", ignore), asyncio.get_running_loop()
     began_s = loop.time()
     try:
-        async with asyncio.timeout(None) as request.deadline.cancellation:
+        with Cancellation() as request.deadline.cancellation:
             limits.begin(request.deadline, lambda: ignore(None))
             if action == "answer":
                 await request.send({"type": "http.response.start", "status": 200})
