@@ -191,6 +191,14 @@ def listening() -> ContextRunner:
     return ContextRunner(auto=[WebAutoConfiguration]).properties({"server.port": 0})
 
 
+@pytest.fixture(params=["asyncio", "uvloop"])
+def loop_name(request: pytest.FixtureRequest) -> str:
+    """Each value of `app.event-loop`."""
+    if request.param == "uvloop" and sys.platform == "win32":
+        pytest.skip("uvloop does not run on Windows")
+    return str(request.param)
+
+
 class DocstringExamples:
     """Search examples in docstrings only where there are some. Those of tests are for readers.
 

@@ -25,7 +25,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from app_framework._internal.files.disk import is_full, temporary_files
-from app_framework._internal.system.event_loops import create_runner
+from app_framework._internal.system.event_loops import create_runner, is_uvloop
 from app_framework._internal.wrong_names import explain_arguments, refuse_attribute
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
@@ -220,7 +220,7 @@ class Application:
         signals = StopSignals(context)
         code: int | None = None
         with signals.ending_at_once():
-            runner = create_runner(context._watches_sockets)
+            runner = create_runner(context._watches_sockets, uses_uvloop=context._uses_uvloop())
             try:
                 process_end.run(runner, _serve(context, ready_file, signals, before_start))
                 code = context.exit_code
@@ -310,11 +310,12 @@ def _summarize_startup(context: ApplicationContext) -> str:
     from app_framework import __version__
 
     environment = context.environment
+    loop_note = " with uvloop" if is_uvloop(asyncio.get_running_loop()) else ""
     return startup_summary(
         name=context.application_name,
         version=str(environment.get("app.version") or ""),
         framework_version=__version__,
-        python_version=platform.python_version(),
+        python_version=platform.python_version() + loop_note,
         pid=os.getpid(),
         profiles=environment.active_profiles,
         sources=context.source_names(),

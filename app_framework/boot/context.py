@@ -28,7 +28,7 @@ from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.concurrency.context_variables import keep_context_in_executor
 from app_framework._internal.current_user import CURRENT_USER, NoUser, as_application
 from app_framework._internal.files.disk import DiskReserve
-from app_framework._internal.system.event_loops import has_imported_psycopg
+from app_framework._internal.system.event_loops import has_imported_psycopg, import_uvloop, is_uvloop, run_in_new_loop
 from app_framework._internal.wrong_names import refuse_attribute
 from app_framework.boot.autowiring.annotations import read_signature
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
@@ -68,6 +68,7 @@ GIVEN_IN_CODE = "Application(name=…)"
 """The source name of settings made in code, which every configured value overrides."""
 _BUILTIN = "app_framework.boot.builtin:BUILTIN_AUTO_CONFIGURATIONS"
 """They are built on the context, and found by name like those of starters."""
+_EVENT_LOOP = "app.event-loop"
 _logger = getLogger(__name__)
 
 
@@ -96,6 +97,7 @@ class ApplicationContext:
         self.stop_failures: list[StopFailure] = []
         self._logging: LoggingSystem | None = None
         self._has_configuration = False
+        self._early_environment: Environment | None = None
         self._stop_requested = asyncio.Event()
         self.is_starting = False
         self.exit_code = 0
@@ -146,17 +148,8 @@ class ApplicationContext:
         if self._has_configuration:
             return
         options = self._core.options
-        with self.startup.step("environment"):
-            environment = self._core.environment = Environment.load(
-                directory=options.directory,
-                packaged=options.packaged,
-                config=options.config,
-                profiles=options.profiles,
-                environ=options.environ,
-                arguments=options.arguments,
-                properties=options.properties,
-                inline=options.inline,
-            )
+        environment = self._read_environment()
+        self._early_environment = None  # another attempt reads the files again
         with self.startup.step("starters"):
             self.installed = self._discover()
         auto = self.installed.auto_configurations
@@ -174,6 +167,53 @@ class ApplicationContext:
             environment.claim(tuple(models), defaults=defaults)
             environment.check()
         self._has_configuration = True
+
+    def _read_environment(self) -> Environment:
+        """Return the sources of the configuration. This imports no code of the application."""
+        if self._early_environment is not None:
+            return self._early_environment
+        options = self._core.options
+        with self.startup.step("environment"):
+            environment = self._core.environment = Environment.load(
+                directory=options.directory,
+                packaged=options.packaged,
+                config=options.config,
+                profiles=options.profiles,
+                environ=options.environ,
+                arguments=options.arguments,
+                properties=options.properties,
+                inline=options.inline,
+            )
+        self._early_environment = environment
+        return environment
+
+    def _uses_uvloop(self) -> bool:
+        """Return whether to run on uvloop. Scanned modules are imported only later, when their loop exists."""
+        try:
+            environment = self.environment if self._has_configuration else self._read_environment()
+            if str(environment.get(_EVENT_LOOP)).lower() != "uvloop":
+                return False
+            import_uvloop()
+        except Exception:  # the start raises it again, with its place in the configuration
+            return False
+        return True
+
+    def _run_in_new_loop(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in the kind of event loop that this application needs."""
+        return run_in_new_loop(work, self._watches_sockets, uses_uvloop=self._uses_uvloop())
+
+    def _warn_of_other_loop(self, settings: AppProperties) -> None:
+        """Warn if the running event loop is not the configured one."""
+        running = "uvloop" if is_uvloop(asyncio.get_running_loop()) else "asyncio"
+        if running == settings.event_loop or not self.environment.contains(_EVENT_LOOP):
+            return
+        warning = (
+            f"{_EVENT_LOOP} is {settings.event_loop} ({self.environment.origin(_EVENT_LOOP)}), but the application "
+            f"runs on {running}, because the loop existed before this setting was read. Start it with `af run`, or "
+            f"choose the loop where it is created, as in `uvicorn --loop {settings.event_loop}`"
+        )
+        if not any(text in warning for text in settings.ignore_warnings):
+            _logger.warning("%s", warning)
 
     def _watches_sockets(self) -> bool:
         """Return whether the event loop has to watch sockets. Checking the address of a database imports its driver."""
@@ -218,6 +258,7 @@ class ApplicationContext:
         reserve = DiskReserve(settings.data_dir.absolute())
         release_error = reserve.release()
         self._start_logging()
+        self._warn_of_other_loop(settings)
         if release_error:
             _logger.error(
                 "%s. Free up disk space. Until then, the node serves reads and may reject writes", release_error

@@ -20,6 +20,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from hmac import compare_digest
 from typing import Any, TypeVar
 
+from app_framework._internal.system.event_loops import check_open
 from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging import defaults
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, RemoteError, StreamBrokenError
@@ -205,9 +206,11 @@ async def _send(payload: PendingPayload, writer: asyncio.StreamWriter) -> None:
         async for chunk in payload.chunks:
             for at in range(0, len(chunk), FRAME_BYTES_MAX):
                 part = chunk if len(chunk) <= FRAME_BYTES_MAX else chunk[at : at + FRAME_BYTES_MAX]
+                check_open(writer)
                 writer.writelines((LENGTH.pack(len(part)), part))
                 await writer.drain()
                 frames += 1
+        check_open(writer)
         writer.write(LENGTH.pack(END) + COUNT.pack(frames))
         await writer.drain()
     except OSError as error:
@@ -221,7 +224,7 @@ async def _send(payload: PendingPayload, writer: asyncio.StreamWriter) -> None:
 async def _send_beats(writer: asyncio.StreamWriter) -> None:
     while True:
         await asyncio.sleep(BEAT_S)
-        if writer.transport.get_write_buffer_size() == 0:
+        if not writer.is_closing() and writer.transport.get_write_buffer_size() == 0:
             writer.write(LENGTH.pack(BEAT))
 
 
@@ -236,6 +239,7 @@ async def _send_error(error: Exception, writer: asyncio.StreamWriter) -> None:
         logger.error("the producer of a direct stream failed", exc_info=error)
     body = json.dumps({"code": code, "detail": detail[:2_000]}).encode()
     with suppress(OSError):
+        check_open(writer)
         writer.write(LENGTH.pack(ERROR) + LENGTH.pack(len(body)) + body)
         await writer.drain()
 
@@ -269,6 +273,7 @@ async def download_directly(
     except OSError as error:
         raise StreamBrokenError(address, f"it cannot be reached ({error.strerror or error})") from error
     try:
+        check_open(writer)
         writer.write(claim)
         async for chunk in _frames(reader, wait):
             yield chunk

@@ -11,7 +11,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
-from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext
 from app_framework.errors import FrameworkError
 from app_framework.web.serving.hosted_node import HostedNode, run_node
@@ -124,7 +123,7 @@ class _RunWithoutLifespan:
 
         def run() -> None:
             try:
-                run_in_new_loop(serve(), context._watches_sockets)
+                context._run_in_new_loop(serve())
             except BaseException as error:
                 if started.done():
                     raise

@@ -75,6 +75,15 @@ def test_a_script_goes_on_after_the_run_and_exits_with_its_own_code(tmp_path, le
     assert "Traceback" not in done.stderr or leftover == "a query"  # DuckDB interrupts it at the exit
 
 
+@on_posix
+@pytest.mark.parametrize("leftover", ["a task", "a call in a pool", "a stop that goes on", "a stop that blocks"])
+def test_a_run_on_uvloop_returns_too(tmp_path, leftover):
+    done = execute(tmp_path, *LEFTOVERS[leftover], "LIMITS.append('--app.event-loop=uvloop')\nprint('returned', run())")
+    assert (done.returncode, done.stdout) == (0, "returned 0\n"), done.stderr
+    assert "with uvloop" in done.stderr
+    assert "Traceback" not in done.stderr
+
+
 @pytest.mark.parametrize(
     ("rest", "code"),
     [

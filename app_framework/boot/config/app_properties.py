@@ -5,6 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
+from pydantic import field_validator
+
+from app_framework._internal.system.event_loops import import_uvloop
 from app_framework.boot.config.properties import ConfigPath, ConfigProperties, Duration, Field
 
 if TYPE_CHECKING:
@@ -119,6 +122,18 @@ class AppProperties(ConfigProperties, prefix="app"):
     config: ConfigDataProperties = Field(default=ConfigDataProperties(), description="Configuration files.")
     autoconfigure: AutoConfigureProperties = Field(default=AutoConfigureProperties(), description="Auto-configuration.")
     lifecycle: LifecycleProperties = Field(default=LifecycleProperties(), description="Start and stop.")
+    event_loop: Literal["asyncio", "uvloop"] = Field(
+        default="asyncio",
+        description="Event loop of the application. `uvloop` serves requests faster. It needs the package uvloop, "
+        "which does not run on Windows.",
+    )
+
+    @field_validator("event_loop")
+    @classmethod
+    def _check_event_loop(cls, name: str) -> str:
+        if name == "uvloop":
+            import_uvloop()
+        return name
 
     def _open_inventory(self) -> Inventory:
         from app_framework._internal.files.inventory import Inventory  # it loads SQLite

@@ -17,7 +17,6 @@ from typing import Any, Self, TypeAlias, TypeVar, overload
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework._internal.current_user import acting_as, find_user
-from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot.context import ApplicationContext, core_of
 from app_framework.boot.failure import ANALYSIS_NOTE, FailureAnalysis
 from app_framework.boot.graph.container import NodeOnlyError
@@ -53,7 +52,7 @@ class OpenApplication:
 
         def serve() -> None:
             try:
-                run_in_new_loop(context.serve(partial(opened.set_result, None)), context._watches_sockets)
+                context._run_in_new_loop(context.serve(partial(opened.set_result, None)))
             except BaseException as error:
                 if opened.done():
                     raise

@@ -9,6 +9,7 @@ import ssl
 from dataclasses import dataclass
 
 from app_framework._internal.loopback import is_loopback
+from app_framework._internal.system.event_loops import check_open
 from app_framework.sql_endpoint import defaults
 from app_framework.sql_endpoint.errors import PROTOCOL_VIOLATION, TOO_LARGE, SqlError
 from app_framework.sql_endpoint.protocol.messages import malformed
@@ -100,6 +101,7 @@ class ClientStream:
         """
         if self._reader._buffer:  # type: ignore[attr-defined]  # asyncio has no public way to it
             raise SqlError("Unencrypted data came after the request for TLS.", PROTOCOL_VIOLATION)
+        check_open(self._writer)
         self._writer.write(b"S")
         await self._writer.start_tls(context)
 
@@ -124,6 +126,7 @@ class ClientStream:
         self._waiting = []
         self._waiting_bytes = 0
         for begin in range(0, len(data), WRITE_BYTES):
+            check_open(self._writer)
             self._writer.write(data[begin : begin + WRITE_BYTES])
             try:
                 async with asyncio.timeout(self._limits.send_timeout_s):
@@ -134,7 +137,7 @@ class ClientStream:
 
     async def drop_rest(self) -> None:
         """Read what the client still sends after a refusal. Closing the connection at once would lose the reason."""
-        if self._writer.can_write_eof():
+        if self._writer.can_write_eof() and not self._writer.is_closing():
             self._writer.write_eof()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_S):

@@ -29,7 +29,6 @@ from typing_extensions import override
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.engine_reuse import REUSES_ENGINES, reusing_engines
-from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext, FailureReport, RunOptions
 from app_framework.boot.starters import discover_starters
 from app_framework.errors import did_you_mean, near_matches
@@ -214,7 +213,7 @@ class ContextRunner:
         """
         context = _context(self._launch)
         try:
-            run_in_new_loop(_start_and_stop(context), context._watches_sockets)
+            context._run_in_new_loop(_start_and_stop(context))
         except Exception as error:  # every failure is what the test expects
             return context.failure(error)
         raise AssertionError(f"the application should have failed, but it started: {context!r}")
@@ -285,7 +284,7 @@ class _RunningContext:
         started: Future[None] = Future()
         # A daemon, because a cached application must not keep the process alive if nobody closes the cache.
         self._thread = DaemonThread(
-            lambda: run_in_new_loop(_live(self.context, started), self.context._watches_sockets),
+            lambda: self.context._run_in_new_loop(_live(self.context, started)),
             "application under test",
             self.context.request_stop,
         )

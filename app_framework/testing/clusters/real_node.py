@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.files.disk import replace_file
-from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Application, ApplicationContext
 from app_framework.testing.clusters.status import read_status
 
@@ -28,7 +27,7 @@ def run_node(folder: Path, ready_file: Path) -> int:
         profiles=launch["profiles"], environ=launch["environ"], properties=launch["properties"], manage_logging=True
     )
     try:
-        run_in_new_loop(_serve(context, folder / "status.json", ready_file), context._watches_sockets)
+        context._run_in_new_loop(_serve(context, folder / "status.json", ready_file))
     except Exception as error:  # the test shows the text
         sys.stderr.write(context.failure(error).to_text())
         return 1

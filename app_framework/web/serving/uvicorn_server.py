@@ -22,6 +22,7 @@ from starlette.types import ASGIApp
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
+from app_framework._internal.system.event_loops import is_uvloop
 from app_framework.web.problems import Problem
 
 _logger = logging.getLogger("app_framework.web.uvicorn_server")  # the name that users configure
@@ -79,8 +80,11 @@ class OwnedUvicorn(uvicorn.Server):
         loop = asyncio.get_running_loop()
         if self.started:
             for server in self.servers:
-                for listener in server.sockets:
-                    loop.remove_reader(listener)
+                if is_uvloop(loop):  # it accepts without a reader, and sets up each connection at once
+                    server.close()
+                else:
+                    for listener in server.sockets:
+                        loop.remove_reader(listener)
         until_s = loop.time() + HANDOVER_S
         while loop.time() < until_s:
             await asyncio.sleep(0.005)  # also the first time: an accepted socket gets its protocol in a later step
@@ -312,38 +316,30 @@ class PlainOrEncrypted(asyncio.Protocol):
         """Wait for the first byte without reading it."""
         self._connections.add(self)
         peeked: socket.socket = transport.get_extra_info("socket").dup()
-        deciding = self._loop.create_task(self._decide(cast("asyncio.Transport", transport), peeked), name="first-byte")
+        # This closes only its own descriptor. uvloop would read the first bytes before the transport can be paused.
+        cast("asyncio.Transport", transport).abort()
+        deciding = self._loop.create_task(self._decide(peeked), name="first-byte")
+        deciding.add_done_callback(functools.partial(self._finish, peeked))
         self._end = deciding.cancel
 
     def shutdown(self) -> None:
         """End the connection, because the server stops."""
         self._end()
 
-    async def _decide(self, transport: asyncio.Transport, peeked: socket.socket) -> None:
-        transport.pause_reading()  # before the next step of the event loop, which would read
+    async def _decide(self, peeked: socket.socket) -> None:
         try:
             async with asyncio.timeout(self._timeout_s):
-                if await self._first_byte(peeked) != TLS_RECORD:
-                    protocol = self._make()
-                    protocol.connection_made(transport)
-                    transport.set_protocol(protocol)
-                    transport.resume_reading()
-                    peeked.close()
-                    return
-                transport.abort()  # which closes only its own descriptor of the connection
-                await self._loop.connect_accepted_socket(
-                    functools.partial(self._make, of_node=True), peeked, ssl=self._tls
-                )
+                is_encrypted = await self._first_byte(peeked) == TLS_RECORD
+                make = functools.partial(self._make, of_node=is_encrypted)
+                await self._loop.connect_accepted_socket(make, peeked, ssl=self._tls if is_encrypted else None)
         except (OSError, TimeoutError) as error:  # among them those of TLS
             _logger.debug("a connection ended before its first request: %s", error)
-            transport.abort()
             peeked.close()
-        except asyncio.CancelledError:
-            transport.abort()
+
+    def _finish(self, peeked: socket.socket, deciding: asyncio.Task[None]) -> None:
+        self._connections.discard(self)
+        if deciding.cancelled():  # possibly before its first step
             peeked.close()
-            raise
-        finally:
-            self._connections.discard(self)
 
     async def _first_byte(self, peeked: socket.socket) -> bytes:
         readable = asyncio.Event()
@@ -372,6 +368,7 @@ class BufferedTransport:
         self._transport = transport
         self._tls = getattr(transport, "_ssl_protocol", None)  # asyncio has no public way to what is not sent yet
         self._loop = loop
+        self._is_closed = False
         self._head = b""
         self._turn: asyncio.Handle | None = None
 
@@ -390,10 +387,15 @@ class BufferedTransport:
 
     def close(self) -> None:
         """Send waiting data, and close the connection."""
+        if self._is_closed:  # a second call would separate a transport of asyncio from its TLS connection
+            return
+        self._is_closed = True
         self._flush()
         self._transport.close()
         if self._tls is not None:
             self._loop.call_later(TLS_END_S, self._end_tls)
+        elif is_uvloop(self._loop) and self._transport.get_extra_info("sslcontext") is not None:
+            self._loop.call_later(TLS_END_S, self._end_tls_of_uvloop)
 
     def _end_tls(self) -> None:
         """End a TLS connection when all data is sent. asyncio would wait 30 s for the client to confirm the end."""
@@ -404,6 +406,17 @@ class BufferedTransport:
             self._loop.call_later(TLS_END_S, self._end_tls)
         else:
             self._transport.abort()
+
+    def _end_tls_of_uvloop(self) -> None:
+        """Do the same on uvloop, which hides the last buffer. When reading ends, it sends that and then closes."""
+        connection = self._transport.get_extra_info("socket")
+        if connection is None:  # it has ended
+            return
+        if self._transport.get_write_buffer_size():
+            self._loop.call_later(TLS_END_S, self._end_tls_of_uvloop)
+        else:
+            with contextlib.suppress(OSError), connection.dup() as duplicate:
+                duplicate.shutdown(socket.SHUT_RD)
 
     def _with_head(self, data: bytes) -> bytes:
         if len(data) > TOGETHER_BYTES_MAX:
@@ -417,7 +430,8 @@ class BufferedTransport:
     def _flush(self) -> None:
         if self._head:
             head, self._head = self._head, b""
-            self._transport.write(head)
+            if not self._transport.is_closing():  # uvloop raises an error if the client has left meanwhile
+                self._transport.write(head)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)

@@ -162,9 +162,9 @@ app = Application(sources=[router, Slow])
 
 
 @pytest.mark.processes
-def test_no_request_fails_during_restarts(folder: Path, reloading: Callable[..., Reloading]) -> None:
+def test_no_request_fails_during_restarts(folder: Path, reloading: Callable[..., Reloading], loop_name: str) -> None:
     (folder / "main.py").write_text(MAIN + SLOW_PARTS)
-    run = reloading("main:app")
+    run = reloading("main:app", f"--app.event-loop={loop_name}")
     url, done = run.answers("/version", "1"), threading.Event()
 
     def connect() -> contextlib.closing[http.client.HTTPConnection]:
@@ -200,6 +200,7 @@ def test_no_request_fails_during_restarts(folder: Path, reloading: Callable[...,
         finally:
             done.set()
         assert [each.result() for each in clients] == [{200}, {200}]
+    assert ("with uvloop" in run.log.read_text()) == (loop_name == "uvloop")
     run.interrupt()
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import struct
 import time
@@ -14,6 +15,7 @@ import psycopg
 import pytest
 from psycopg import errors
 
+from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.security.tls import TlsFiles
 from app_framework.sql_endpoint.protocol import client_stream
 from app_framework.sql_endpoint.protocol.client_stream import StreamLimits
@@ -128,6 +130,20 @@ def test_a_statement_ends_when_its_client_leaves() -> None:
             client.sendall(framed(STARTUP) + b"Q" + framed(ENDLESS.encode() + b"\0"))
             until(lambda: server.connections == 1)
         until(lambda: server.connections == 0)
+
+
+def test_a_write_to_a_lost_connection_is_no_defect(loop_name: str) -> None:
+    async def write_too_late() -> None:
+        near, far = socket.socketpair()
+        far.close()
+        stream = client_stream.ClientStream(*await asyncio.open_connection(sock=near), StreamLimits())
+        await stream.close()
+        stream.send(b"a result")
+        with pytest.raises(ConnectionError):
+            await stream.flush()
+        await stream.drop_rest()
+
+    run_in_new_loop(write_too_late(), lambda: False, uses_uvloop=loop_name == "uvloop")
 
 
 def test_a_client_that_receives_nothing_is_disconnected() -> None:

@@ -34,6 +34,7 @@ COMMANDS = {
     "uvicorn with a mount": "uvicorn main:outer --host={host} --port={port}",
     "hypercorn without supervisor": "hypercorn main:app --bind={host}:{port} --workers=0",
 }
+ON_UVLOOP = pytest.param(f"{COMMANDS['af run']} --app.event-loop=uvloop", id="af run on uvloop")
 SERVERS = [*COMMANDS][:3]
 VARIANTS = [pytest.param(name, marks=pytest.mark.acceptance) for name in [*COMMANDS][3:]]
 LOSES_EXIT_CODES = "hypercorn"
@@ -181,7 +182,7 @@ def stop_with_open_requests(server: Server, begin_stop: Callable[[], object]) ->
     return code
 
 
-@pytest.mark.parametrize("name", [*SERVERS, *VARIANTS])
+@pytest.mark.parametrize("name", [*SERVERS, ON_UVLOOP, *VARIANTS])
 def test_sigterm_ends_streams_and_lets_requests_finish(start: Start, name: str) -> None:
     server = start(name)
     code = stop_with_open_requests(server, server.process.terminate)
@@ -212,7 +213,7 @@ def test_a_node_that_stops_by_itself_ends_its_server_without_a_failure(start: St
 
 
 @pytest.mark.acceptance
-@pytest.mark.parametrize("name", SERVERS)
+@pytest.mark.parametrize("name", [*SERVERS, ON_UVLOOP])
 def test_requests_that_never_finish_hold_the_stop_only_for_the_grace_period(start: Start, name: str) -> None:
     server = start(name, "app.lifecycle.timeout-per-phase: 4s")
     server.wait_until_ready()

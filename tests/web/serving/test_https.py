@@ -17,6 +17,7 @@ from starlette.types import Receive, Scope, Send
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
+from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Events
 from app_framework.security import ClusterSecret
 from app_framework.security.node_certificate import NodeCertificate
@@ -41,6 +42,11 @@ def certificates(tmp_path: Path) -> Certificates:
     return Certificates.made(tmp_path)
 
 
+@pytest.fixture
+def on_each_loop(listening: ContextRunner, loop_name: str) -> ContextRunner:
+    return listening.properties({"app.event-loop": loop_name})
+
+
 def name_of_server(url: str) -> str:
     """Return the name in the certificate that a server shows."""
     host, port = url.removeprefix("https://").split(":")
@@ -53,10 +59,10 @@ def name_of_server(url: str) -> str:
 
 @pytest.mark.over_budget
 def test_requests_are_encrypted_and_links_say_so(
-    listening: ContextRunner, certificates: Certificates, caplog: pytest.LogCaptureFixture
+    on_each_loop: ContextRunner, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     context_of_client = ssl.create_default_context(cafile=certificates.authority)
-    with listening.properties(certificates.settings).run() as context:
+    with on_each_loop.properties(certificates.settings).run() as context:
         url = context.addresses["http"]
         assert url.startswith("https://127.0.0.1:")
         with httpx.Client(verify=context_of_client, base_url=url) as client:
@@ -71,9 +77,9 @@ def test_requests_are_encrypted_and_links_say_so(
 
 @pytest.mark.slow
 def test_a_new_certificate_needs_no_restart(
-    listening: ContextRunner, certificates: Certificates, caplog: pytest.LogCaptureFixture
+    on_each_loop: ContextRunner, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with listening.properties(certificates.settings).run() as context:
+    with on_each_loop.properties(certificates.settings).run() as context:
         url = context.addresses["http"]
         assert name_of_server(url) == "node"
         certificates.sign("newer")
@@ -97,13 +103,13 @@ def test_the_health_warns_of_a_certificate_that_expires(listening: ContextRunner
 
 
 @pytest.mark.slow
-def test_clients_can_have_certificates(listening: ContextRunner, certificates: Certificates) -> None:
+def test_clients_can_have_certificates(on_each_loop: ContextRunner, certificates: Certificates) -> None:
     certificates.sign("client")
     stranger = ssl.create_default_context(cafile=certificates.authority)
     known = ssl.create_default_context(cafile=certificates.authority)
     known.load_cert_chain(certificates.folder / "client.crt", certificates.folder / "client.key")
     for wanted, strangers_served in (("need", False), ("want", True)):
-        with listening.properties({**certificates.settings, "server.ssl.client-auth": wanted}).run() as context:
+        with on_each_loop.properties({**certificates.settings, "server.ssl.client-auth": wanted}).run() as context:
             url = f"{context.addresses['http']}/actuator/health"
             assert httpx.get(url, verify=known).status_code == 200
             if strangers_served:
@@ -151,7 +157,7 @@ def test_what_cannot_be_used_is_refused_at_the_start(listening: ContextRunner, c
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [APIRouter, FastAPI])
 def test_streams_and_idle_connections_do_not_hold_the_stop(
-    listening: ContextRunner, certificates: Certificates, kind: type[APIRouter | FastAPI]
+    on_each_loop: ContextRunner, certificates: Certificates, kind: type[APIRouter | FastAPI]
 ) -> None:
     router = kind()
 
@@ -183,7 +189,7 @@ def test_streams_and_idle_connections_do_not_hold_the_stop(
     trusted = ssl.create_default_context(cafile=certificates.authority)
     with (
         httpx.Client(verify=trusted) as client,
-        listening.sources(router).properties(certificates.settings).run() as context,
+        on_each_loop.sources(router).properties(certificates.settings).run() as context,
     ):
         url = context.addresses["http"]
         client.get(f"{url}/actuator/health")  # leaves an idle connection
@@ -196,12 +202,29 @@ def test_streams_and_idle_connections_do_not_hold_the_stop(
 
 
 @pytest.mark.slow
-def test_a_slow_client_receives_all_of_a_large_response(listening: ContextRunner, certificates: Certificates) -> None:
+@pytest.mark.parametrize("connection", [b"close", b"keep-alive"])
+def test_a_client_that_never_confirms_the_end_does_not_hold_the_stop(
+    on_each_loop: ContextRunner, certificates: Certificates, connection: bytes
+) -> None:
+    trusted = ssl.create_default_context(cafile=certificates.authority)
+    with trusted.wrap_socket(socket.socket(), server_hostname="localhost") as client:
+        with on_each_loop.properties(certificates.settings).run() as context:
+            client.connect(("127.0.0.1", context[WebServer].port))
+            client.sendall(b"GET /actuator/health HTTP/1.1\r\nHost: localhost\r\nConnection: %b\r\n\r\n" % connection)
+            assert client.recv(1000).startswith(b"HTTP/1.1 200")
+            started_s = time.monotonic()
+        assert time.monotonic() - started_s < 8
+
+
+@pytest.mark.slow
+def test_a_slow_client_receives_all_of_a_large_response(
+    on_each_loop: ContextRunner, certificates: Certificates
+) -> None:
     """The end of a TLS connection does not wait for the client, but its data does."""
     router, size = APIRouter(), 30_000_000
     router.get("/large")(lambda: PlainTextResponse("x" * size, headers={"Connection": "close"}))
     trusted = ssl.create_default_context(cafile=certificates.authority)
-    with listening.sources(router).properties(certificates.settings).run() as context:
+    with on_each_loop.sources(router).properties(certificates.settings).run() as context:
         port = int(context.addresses["http"].rpartition(":")[2])
         with (
             socket.create_connection(("127.0.0.1", port)) as plain,
@@ -215,7 +238,7 @@ def test_a_slow_client_receives_all_of_a_large_response(listening: ContextRunner
     assert received > size
 
 
-def test_nodes_encrypt_their_calls_on_the_port_for_http(tmp_path: Path) -> None:
+def test_nodes_encrypt_their_calls_on_the_port_for_http(tmp_path: Path, loop_name: str) -> None:
     """Clients without encryption use the same port. Connections that send nothing do not delay the stop."""
     secret = ClusterSecret("the secret of this cluster")
     certificate = NodeCertificate(tmp_path / "a", ["localhost"], secret).files
@@ -231,6 +254,9 @@ def test_nodes_encrypt_their_calls_on_the_port_for_http(tmp_path: Path) -> None:
         async with httpx.AsyncClient(verify=certificate.client_context()) as node, httpx.AsyncClient() as client:
             assert (await client.get(f"http://{address}")).text == "http"
             assert (await node.get(f"https://{address}")).text == "http"
+        with socket.create_connection(("127.0.0.1", server.port), timeout=10) as early:
+            early.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")  # before the server accepts the connection
+            assert (await asyncio.to_thread(early.recv, 100)).startswith(b"HTTP/1.1 200")
         async with httpx.AsyncClient(verify=stranger.client_context()) as other:
             with pytest.raises(httpx.TransportError):
                 await other.get(f"https://{address}")
@@ -240,4 +266,4 @@ def test_nodes_encrypt_their_calls_on_the_port_for_http(tmp_path: Path) -> None:
             await server.stop()
         idle.close()
 
-    asyncio.run(scenario())
+    run_in_new_loop(scenario(), lambda: True, uses_uvloop=loop_name == "uvloop")
