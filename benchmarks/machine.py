@@ -18,6 +18,7 @@ LIBRARIES = (
     "fastapi",
     "starlette",
     "uvicorn",
+    "uvloop",
     "httptools",
     "pydantic",
     "dependency-injector",

@@ -49,7 +49,9 @@ def python(*arguments: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def served(command: Sequence[str], path: str, folder: Path = ROOT, *, checkout: Path = ROOT) -> Iterator[Served]:
+def served(
+    command: Sequence[str], path: str, folder: Path = ROOT, *, checkout: Path = ROOT, timeout_s: float = START_TIMEOUT_S
+) -> Iterator[Served]:
     """Start a server, wait until it responds, and end it.
 
     Args:
@@ -57,6 +59,7 @@ def served(command: Sequence[str], path: str, folder: Path = ROOT, *, checkout: 
         path: the path that is polled until the status is 200.
         folder: its working folder.
         checkout: the folder whose package `app_framework` it imports.
+        timeout_s: the time limit for its start.
 
     Raises:
         RuntimeError: it ended or did not respond in time; with what it said.
@@ -66,7 +69,7 @@ def served(command: Sequence[str], path: str, folder: Path = ROOT, *, checkout: 
         started = time.perf_counter()
         process = _start([argument.format(port=port) for argument in command], said, folder, checkout)
         try:
-            _wait_for_answer(process, port, path, said)
+            _wait_for_answer(process, port, path, said, timeout_s)
             yield Served(port, (time.perf_counter() - started) * 1000, process.pid)
         finally:
             _end(process)
@@ -106,8 +109,8 @@ def _start(
     )
 
 
-def _wait_for_answer(process: subprocess.Popen[bytes], port: int, path: str, said: IO[bytes]) -> None:
-    deadline = time.monotonic() + START_TIMEOUT_S
+def _wait_for_answer(process: subprocess.Popen[bytes], port: int, path: str, said: IO[bytes], timeout_s: float) -> None:
+    deadline = time.monotonic() + timeout_s
     while process.poll() is None and time.monotonic() < deadline:
         with contextlib.suppress(OSError), KeepAlive(port) as connection:
             if connection.get(path).status == 200:

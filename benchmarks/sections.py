@@ -13,7 +13,7 @@ from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.development import compare_web_start, request_during_reloads
 from benchmarks.applications.jobs import compare_job_queues
 from benchmarks.applications.listeners import compare_durable_events, compare_typed_messages
-from benchmarks.applications.routes import compare_with_frameworks
+from benchmarks.applications.routes import compare_instructions, compare_with_frameworks
 from benchmarks.calendar_table import compare_with_sums
 from benchmarks.comparison import Case
 from benchmarks.concurrency import dashboard, kept_answers, many_clients
@@ -151,13 +151,20 @@ answer is compared with that of SQL over the rows of its version.""",
         "applications",
         "Applications",
         """\
-The route with three components gets two singletons and one component that is opened and closed for each request. Each
-framework serves it in one process without an access log, to 8 connections. With FastAPI, it belongs to an `APIRouter`,
-as ours does; FastAPI is somewhat faster for routes that are declared on the application itself. A start is timed from
-launching the process to the first answer of a cube, or of the same SQL in a route. With only the starter `web`, it ends
-with the first answer of a route. The fixed costs of a start have no target: tests cap its modules and components.""",
+The routes belong to an application with 100 routes in ten routers. The first route gets two singletons and one
+component that is opened and closed for each request. The other two are in the middle, and get one singleton. Each
+framework serves them in one process without an access log, to 8 connections. Both sides of a row run on the same event
+loop, which is asyncio unless the row names another. Processor time varies by about 15 % between runs, so the target is
+about instructions. valgrind counts them in all threads of the server, without those of the kernel. They do not show
+cache misses, so their ratio is usually better than that of the times.
+
+A start is timed from launching the process to the first answer of a cube, or of the same SQL in a route. With only
+the starter `web`, it ends with the first answer of a route. The fixed costs of a start have no target: tests cap its
+modules and components.""",
         {
-            "routes": Comparison(lambda _: compare_with_frameworks(), 25),
+            "routes": Comparison(lambda _: compare_with_frameworks("asyncio"), 30),
+            "routes-uvloop": Comparison(lambda _: compare_with_frameworks("uvloop"), 30),
+            "route-instructions": _without_facts(compare_instructions, 1),
             "session": Comparison(lambda _: relational_request()),
             "web-start": Comparison(lambda _: compare_web_start(), 18),
             "start": Comparison(lambda _: node_start(), 25),

@@ -71,7 +71,9 @@ def main(port: int, file: str) -> None:
         body: bytes = sink.getvalue().to_pybytes()
         return body
 
-    uvicorn.run(api, host="127.0.0.1", port=port, log_config=None, access_log=False, timeout_keep_alive=75)
+    uvicorn.run(
+        api, host="127.0.0.1", port=port, loop="asyncio", log_config=None, access_log=False, timeout_keep_alive=75
+    )
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ def main(port: int, folder: Path) -> None:
             orjson.dumps({"rows": connection.cursor().execute(sql).fetchall()}), media_type="application/json"
         )
 
-    uvicorn.run(api, host="127.0.0.1", port=port, timeout_keep_alive=75)
+    uvicorn.run(api, host="127.0.0.1", port=port, loop="asyncio", timeout_keep_alive=75)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,7 @@ def main(port: int, *, edge: bool) -> None:
         api,
         host="127.0.0.1",
         port=port,
+        loop="asyncio",
         lifespan="off",
         log_config=None,
         access_log=False,

@@ -1,1 +1,1 @@
-"""One route with three components, in each framework that is compared. Start reading at `components.py`."""
+"""An application with 100 routes, in each framework that is compared. Start reading at `components.py`."""
