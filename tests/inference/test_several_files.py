@@ -167,4 +167,4 @@ def test_a_column_gets_the_name_of_its_table_only_beside_a_twin(infer: Infer) ->
         "shop_name": "Name (Shops)",
         "shop_City": "City (Shops)",
     }
-    assert cube.dimensions["Statu"]["caption"] == "Status"
+    assert cube.dimensions["Status"]["caption"] == "Status"
