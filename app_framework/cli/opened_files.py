@@ -62,7 +62,7 @@ def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.
     for place, warning in enumerate(opened.files.warnings):
         if warning.kind == "files" and warning.tables:
             text = opened.files.write_advice(warning.text, warning.tables[0])
-            opened.files.warnings[place] = replace(warning, text=text)
+            opened.files.warnings[place] = replace(warning, text=text, facts=warning.text)
 
     @configuration
     class OpenedFiles:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 COMPARED_BYTES_MAX = 100_000_000
 """The largest files that a start reads only to find out whether it should warn that they have changed."""
-_SOURCE_ERRORS = (FileRefusedError, ExpressionError, DatabaseError, ResultTooLargeError, OSError)
+SOURCE_ERRORS = (FileRefusedError, ExpressionError, DatabaseError, ResultTooLargeError, OSError)
 
 SourceReader = Callable[[], AbstractContextManager[tuple["Cursor", str]]]
 """Yields the query for the rows of a source, with a session of its own, whose errors do not end the start."""
@@ -88,14 +88,14 @@ class SourceComparison:
         if table.name not in tables_with_history(self._cursor):
             content = Content.of(self._cursor, quote(table.name))
         else:
-            with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
+            with suppress(*SOURCE_ERRORS), read() as (cursor, select):
                 content = Content.of(cursor, select_as_declared(table, select, cursor))
         self._contents.record(table.name, content)
 
     def record_retyped(self, table: Table, read: SourceReader) -> None:
         """Record the digest of an unchanged source with new types. As text, 31.12.2024 is not the converted date."""
         if self._needs_digest(table):
-            with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
+            with suppress(*SOURCE_ERRORS), read() as (cursor, select):
                 self._contents.record(table.name, Content.of(cursor, select_as_declared(table, select, cursor)))
 
     def compare_unloaded(self, table: Table, record: LoadRecord, read: SourceReader) -> bool:
@@ -104,7 +104,7 @@ class SourceComparison:
         if not self._needs_digest(table) or content.other_files == record.files:
             return False
         is_same = False
-        with suppress(*_SOURCE_ERRORS), read() as (cursor, select):
+        with suppress(*SOURCE_ERRORS), read() as (cursor, select):
             is_same = self._contents.matches(table.name, select_as_declared(table, select, cursor), cursor)
         if is_same:
             self._ledger.set_load(table.name, record)

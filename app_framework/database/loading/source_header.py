@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.files.formats import LAKES
 from app_framework.database.lakes.snapshot import open_snapshot
 from app_framework.database.loading.loaded_content import LoadedContents
-from app_framework.database.loading.source_comparison import _SOURCE_ERRORS, COMPARED_BYTES_MAX, SourceComparison
+from app_framework.database.loading.source_comparison import COMPARED_BYTES_MAX, SOURCE_ERRORS, SourceComparison
 from app_framework.database.loading.source_rows import add_former_names, count_bytes, rename_source_columns
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.schema import Table
@@ -19,7 +19,7 @@ from app_framework.database.versions.version import Ledger
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-_ERRORS = (*_SOURCE_ERRORS, MissingFileError)
+_ERRORS = (*SOURCE_ERRORS, MissingFileError)
 """The load reports these, if it needs the source."""
 
 

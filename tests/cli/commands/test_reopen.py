@@ -317,6 +317,7 @@ def test_accepted_warnings_stay_away_until_their_facts_change(folder: Path, open
     write_month(data / "sales 1.csv", 1)
     write_month(data / "sales 2.csv", 1)
     write_month(data / "sales 3.csv", 3, extra="note")
+    write_month(data / "sales 4.csv", 4, extra="remark")
     (data / "staff ${x}.csv").write_text("name,age\n" + "".join(f"n{age},{age}\n" for age in [*range(20, 50), "old"]))
     (data / "april.tar.gz").write_bytes(b"packed")
 

@@ -152,6 +152,15 @@ def test_files_may_give_a_former_name_to_another_column(node):
         assert node.start(replace(plan, renamed_columns={"amount": "cost"}), query=AMOUNTS) == [(7,), (8,)]
 
 
+def test_files_with_both_names_are_refused_until_the_setting_is_reversed(node, tmp_path):
+    node.declare_loaded()
+    (tmp_path / "plan 2.csv").write_text("id,net\n2,20\n")
+    plan = Table("plan", Source.of(csv=tmp_path / "*.csv", reload="if-changed"))
+    node.start(replace(plan, renamed_columns={"net": "amount"}))
+    assert "`amount: {renamed-from: net}`" in node.refuse(plan)
+    assert node.start(replace(plan, renamed_columns={"amount": "net"}), query=AMOUNTS) == [(10,), (20,)]
+
+
 def test_the_setting_can_go_once_the_files_have_the_new_name(node, monkeypatch):
     plan = node.declare_loaded()
     node.start(plan, write=(2, 20))
