@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from app_framework._internal.concurrency.late_imports import load_in_thread
 from app_framework.boot.autowiring.parameters import read_parameter
 from app_framework.boot.autowiring.selection import select
 from app_framework.boot.context_state import ContextState
@@ -33,6 +35,8 @@ class LateComponents:
         Raises:
             LateStartError: when one of them cannot be created or started. The next call tries again.
         """
+        if self.is_waiting(wanted) and self._beginning is None:
+            await load_in_thread(self._import_classes)
         if self.is_waiting(wanted):
             if self._beginning is None:  # it goes on when the request that needs it first is cancelled
                 self._beginning = asyncio.create_task(
@@ -81,6 +85,12 @@ class LateComponents:
         if self._beginning is not None:
             self._beginning.cancel()
             await asyncio.gather(self._beginning, return_exceptions=True)
+
+    def _import_classes(self) -> None:
+        """Read the type hints of the components, which imports their modules. Their start reports any error."""
+        for late in self._state.assembly.late:
+            with suppress(Exception):
+                late.completed()
 
     async def _start(self) -> None:
         state = self._state

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.concurrency.late_imports import ARROW, import_in_thread
 from app_framework._internal.features import ClusterFeatures
 from app_framework._internal.installation import MESSAGING, install_command
 from app_framework._internal.lazy_exports import lazy_exports
@@ -36,6 +37,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.graph.definition import Definitions
+from app_framework.boot.lifecycle import uncounted_time
 from app_framework.cluster.decision_store import decision_store
 from app_framework.database.autoconfigure import explain_model
 from app_framework.database.errors import ModelError
@@ -317,6 +319,8 @@ class DistributionAutoConfiguration:
         log_store: LogStore | None,
     ) -> AsyncIterator[Distribution]:
         """The data cubes and query cubes from the YAML and from user code."""
+        with uncounted_time():  # before the node joins its cluster, where others would wait for it
+            await import_in_thread(*ARROW)
         app = environment.bind(AppProperties)
         path = app.data_dir / STORE_FILE
 

@@ -16,6 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from app_framework._internal.backoff import backoff
+from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework._internal.deprecation import deprecated
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.messaging import defaults
@@ -227,6 +228,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
 
     async def _connect(self, connection: NatsConnection, timeout_s: float) -> NatsClient:
         """Return a connected client. nats-py would try without a limit, so this stops at the timeout or a refusal."""
+        await import_in_thread("app_framework.messaging.nats_client")
         from app_framework.messaging.nats_client import NatsClient
 
         client = NatsClient(connection, self._record_server_error)

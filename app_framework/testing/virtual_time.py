@@ -50,6 +50,8 @@ class StalledError(Exception):
 class VirtualLoop(asyncio.SelectorEventLoop):
     """An event loop with a virtual clock, which does not advance while there is work to do."""
 
+    _has_virtual_time = True  # read by `load_in_thread`
+
     def __init__(self) -> None:
         self._now_s = 0.0
         self._real_work = 0

@@ -12,6 +12,7 @@ from starlette.datastructures import Headers
 from starlette.responses import RedirectResponse, Response
 from typing_extensions import override
 
+from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework.web.content.encoding import dumps
 from app_framework.web.serving.guard import PREFIX_HEADER
 
@@ -77,6 +78,7 @@ class HtmlPage(Response):
 
     @override
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await import_in_thread("jinja2")
         if "node" not in self._values:
             self._values = {**self._values, "node": scope["app"].state.describe_node()}
         self._values = {**self._values, **scope.get(PAGE_VALUES, {})}

@@ -4,10 +4,12 @@
 `FastPath` serves the routes that get most requests without FastAPI's routing and dependencies. FastAPI has them too,
 and gets every request that does not match exactly. `HeadRequests` serves HEAD with the routes for GET. `LaterRoutes`
 creates a router with the first request below its paths, so that unused ones do not slow down the start.
+`RouteLoader` has it do so in a thread.
 """
 
 from __future__ import annotations
 
+import re
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -16,9 +18,10 @@ from starlette.convertors import PathConvertor, register_url_convertor
 from starlette.datastructures import URLPath
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.routing import BaseRoute, Match, NoMatchFound, Router, compile_path
+from starlette.routing import BaseRoute, Match, NoMatchFound, Route, Router, WebSocketRoute, compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from app_framework._internal.concurrency.late_imports import load_in_thread
 from app_framework.errors import FrameworkError, near_matches
 from app_framework.web.app import Direct, Later
 from app_framework.web.application.paths import covers, routed_path
@@ -106,7 +109,7 @@ class _Route:
     async def respond(self, scope: Scope, receive: Receive, parameters: Mapping[str, str]) -> Response:
         """Return the response of the handler."""
         if self._handler is None:
-            self._handler = self._load()
+            self._handler = await load_in_thread(self._load)
         scope["route"] = self
         scope["endpoint"] = self._handler
         scope["path_params"] = parameters
@@ -195,6 +198,12 @@ class LaterRoutes(BaseRoute):
         self._later: Later | None = later
         self._opening = threading.Lock()
 
+    @property
+    def pending_paths(self) -> tuple[str, ...]:
+        """The paths of the router, until its routes are added."""
+        later = self._later
+        return later.below if later else ()
+
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
         """Match nothing, but add the routes if the path is theirs. The search then continues with the new routes."""
         if self._later is not None and covers(self._later.below, routed_path(scope)):
@@ -231,6 +240,50 @@ class LaterRoutes(BaseRoute):
 
     def __repr__(self) -> str:
         return f"<LaterRoutes {'open' if self._later is None else 'below ' + ', '.join(self._later.below)}>"
+
+
+class RouteLoader:
+    """Creates the deferred routers that a request needs in a thread, before its routing would on the event loop.
+
+    Args:
+        routes: the routes of the node, with placeholders.
+        direct: the routes that are served without their routers.
+
+    Attributes:
+        prefixes: a path that begins with none of these needs no router that is still deferred.
+    """
+
+    def __init__(self, routes: list[BaseRoute], direct: Iterable[Direct]) -> None:
+        self._routes = routes
+        # Routers share prefixes, and the later ones may stay deferred for ever. Routes in use skip the search.
+        self._used: set[tuple[str | None, re.Pattern[str]]] = {
+            (route.method, compile_path(route.path)[0]) for route in direct
+        }
+        self.prefixes = self._list_prefixes()
+
+    async def load(self, scope: Scope) -> None:
+        """Create the routers up to the one that has the route of a request."""
+        path = routed_path(scope)
+        for method, pattern in self._used:
+            if method == scope.get("method") and pattern.match(path):
+                return
+        if not covers(self.prefixes, path):
+            return
+        for route in self._routes:  # which grows behind each placeholder
+            if isinstance(route, LaterRoutes):
+                if covers(route.pending_paths, path):
+                    try:
+                        await load_in_thread(route.open)
+                    except Exception:  # the routing tries again, where an error gets its response and its log line
+                        return
+            elif route.matches(scope)[0] is Match.FULL:
+                if isinstance(route, WebSocketRoute) or (isinstance(route, Route) and route.methods):
+                    self._used.add((scope.get("method"), route.path_regex))
+                break
+        self.prefixes = self._list_prefixes()
+
+    def _list_prefixes(self) -> tuple[str, ...]:
+        return tuple({path for route in self._routes if isinstance(route, LaterRoutes) for path in route.pending_paths})
 
 
 def _get_first_step(path: str) -> str:

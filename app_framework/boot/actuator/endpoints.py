@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Mapping
 
+from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework.boot.actuator.endpoint import (
     Endpoint,
     EndpointRequest,
@@ -343,6 +344,7 @@ class PrometheusEndpoint(Endpoint):
 
     async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all meters in this format."""
+        await import_in_thread("prometheus_client")
         await self._metrics._refresh()
         text, media_type = self._metrics.prometheus_text()
         return EndpointResponse(text=text, media_type=media_type)

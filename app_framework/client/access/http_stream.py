@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
+from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
 from app_framework.client.answer import Answer
 from app_framework.client.continued_stream import continued
@@ -81,6 +82,7 @@ class AnswerStream:
             await socket.close()
 
     async def _connected(self, attempt: Attempt) -> ClientConnection:
+        await import_in_thread("websockets.asyncio.client")
         from websockets.asyncio.client import connect
         from websockets.exceptions import InvalidStatus, WebSocketException
 

@@ -18,6 +18,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Message
 
+from app_framework._internal.concurrency.late_imports import HTTP_CLIENT, import_in_thread
 from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.cluster.state.view import DIVERGED
 from app_framework.errors import ServiceUnavailableError
@@ -158,6 +159,7 @@ class DatabaseForwarder:
         Raises:
             NodeUnavailableError: the node does not respond, or this one has another history than the majority.
         """
+        await import_in_thread(*HTTP_CLIENT)
         import httpx
 
         # Otherwise, a client would get the values of both histories from one address.

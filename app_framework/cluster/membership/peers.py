@@ -13,6 +13,7 @@ import secrets
 from collections.abc import Mapping
 from typing import Any, Protocol
 
+from app_framework._internal.concurrency.late_imports import HTTP_CLIENT, import_in_thread
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.cluster.errors import (
     ConflictError,
@@ -89,6 +90,7 @@ class HttpPeers:
 
     async def _request(self, url: str, path: str, body: Body | None, timeout_s: float) -> Body:
         """Send a POST with a body, or a GET without one, and return the response."""
+        await import_in_thread(*HTTP_CLIENT)
         import httpx
 
         try:

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.concurrency.late_imports import HTTP_CLIENT, import_in_thread
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework._internal.text.json_text import parse
 from app_framework.documents.tasks.definition import shorten_address
@@ -82,6 +83,7 @@ class OutgoingHttp:
         Raises:
             DeliveryError: there is no response.
         """
+        await import_in_thread(*HTTP_CLIENT)
         import httpx
 
         received = bytearray()

@@ -22,6 +22,7 @@ from starlette.types import ASGIApp
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
+from app_framework._internal.concurrency.late_imports import import_in_thread, is_imported
 from app_framework._internal.system.event_loops import is_uvloop
 from app_framework.web.problems import Problem
 
@@ -43,6 +44,8 @@ TOGETHER_BYTES_MAX = 64 * 1024
 
 HANDOVER_S = 1.0
 """Seconds that a new connection has for its request before a reload. Browsers open some that they never use."""
+
+_WEBSOCKETS = "uvicorn.protocols.websockets.auto"
 
 
 class OwnedUvicorn(uvicorn.Server):
@@ -139,7 +142,7 @@ def owned(
 
 
 def _create_websocket_protocol(*args: Any, **options: Any) -> asyncio.Protocol:
-    """Return the protocol of a new WebSocket. The first one imports the library."""
+    """Return the protocol of a new WebSocket."""
     from uvicorn.protocols.websockets.auto import AutoWebSocketsProtocol
 
     assert AutoWebSocketsProtocol is not None, "`websockets` is installed with the web server"
@@ -201,6 +204,23 @@ class BoundedHeads(HttpToolsProtocol):
             self._refuse(_describe_large_headers(self._limits))
         elif self._deadline is None:
             self._wait_for_head()
+
+    def handle_websocket_upgrade(self) -> None:
+        """Pass the connection on to the protocol of WebSockets. The first ones wait until it is imported."""
+        if is_imported(_WEBSOCKETS):
+            super().handle_websocket_upgrade()
+            return
+        self.flow.pause_reading()
+        task = self.loop.create_task(self._upgrade_after_import())
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+
+    async def _upgrade_after_import(self) -> None:
+        await import_in_thread(_WEBSOCKETS)
+        if not self.transport.is_closing():
+            self._stop_waiting()
+            self.flow.resume_reading()
+            super().handle_websocket_upgrade()
 
     @property
     def _is_idle(self) -> bool:
