@@ -92,8 +92,8 @@ def test_pages_show_what_differs_and_the_workbook_has_everything(chromium: Brows
         assert [text.partition("(")[2] for text in headings[2:]] == ["Coworkers)", "Management)"]
 
         page.get_by_label("Time grain").select_option("month")
-        note = "Incomplete. Data begins on Jan 4, 2021"
-        expect(tile(page, "Amount")).to_contain_text(f"No change Feb 2021 vs. Jan 2021 560 vs. 560 {note}")
+        note = "The earlier period is incomplete. Data begins on Jan 4, 2021"
+        expect(tile(page, "Amount")).to_contain_text(f"Feb 2021: 560 No change vs. 560 (Jan 2021) {note}")
 
         page.get_by_role("link", name="Pivot table").click()
         expect(page.locator("[data-pivot][data-ready]")).to_have_count(1)

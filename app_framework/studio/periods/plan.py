@@ -30,7 +30,7 @@ from app_framework.studio.periods.shifts import (
     move_range,
     write_moved,
 )
-from app_framework.studio.periods.trend import choose_grain, describe_trend
+from app_framework.studio.periods.trend import choose_grain, describe_last_periods, describe_trend, list_compared_grains
 from app_framework.web.content.request_body import RequestBody
 
 if TYPE_CHECKING:
@@ -84,6 +84,7 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
         GregorianLevel(TREND, choose_grain(wanted.trend, reader.date.unit, days, coverage)) if wanted.trend else None
     )
     shown = [trend] if trend else shown
+    whole_days = coverage
     if coverage and reader.has_times and any(level.length == 1 for level in shown):  # they may end in mid-day
         coverage = replace(coverage, complete=coverage.complete.intersect(DayRange(date.min, coverage.rows.last - DAY)))
     fiscal = None
@@ -92,9 +93,12 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     filtered_days = await reader.read_filtered_days() if coverage else None
     planner = _PeriodPlanner(reader, coverage, period, days, fiscal, filtered_days, shown, filtered)
     try:
-        return await asyncio.to_thread(planner.describe, wanted, trend)
+        plan = await asyncio.to_thread(planner.describe, wanted, trend)
     except (OverflowError, ValueError):
         raise refuse("compare", "the earlier period is not within the years 1 to 9998.") from None
+    if trend and whole_days and not days:
+        plan["lastPeriods"] = await asyncio.to_thread(planner.find_last_periods, wanted, trend, whole_days)
+    return plan
 
 
 async def _find_fiscal_partner(
@@ -151,10 +155,25 @@ class _PeriodPlanner:
         if wanted.members:
             plan["partners"] = self._list_partners(wanted.members)
         if trend:
-            plan[TREND] = describe_trend(trend, days, coverage, compare)
+            plan[TREND] = describe_trend(trend, days, coverage)
             if compare and days:  # a key figure does not depend on the grain of its trend
                 plan["earlierTotal"] = replace(self, shown=[])._describe_earlier(compare)
         return plan
+
+    def find_last_periods(
+        self, wanted: PeriodRequest, trend: GregorianLevel, whole_days: Coverage
+    ) -> dict[str, object] | None:
+        """Return the periods that key figures of all time compare.
+
+        `whole_days` counts a last day that may end early as complete, which it is for a week or a month.
+        """
+        if not wanted.compare or not self.coverage:
+            return None
+        for grain in list_compared_grains(wanted.trend, trend.unit, self.reader.date.unit):
+            coverage = self.coverage if grain == "day" else whole_days
+            if periods := describe_last_periods(grain, wanted.compare, coverage, self.kept):
+                return periods
+        return None
 
     def _ends_early(self, coverage: Coverage) -> bool:
         """Return whether the data ends before the range does, or within a member that a filter keeps."""

@@ -1,6 +1,9 @@
-"""The days, weeks or months along which a key figure is drawn."""
+"""The days, weeks or months along which a key figure is drawn, and the two that it compares."""
 
 from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import date
 
 from app_framework._internal.text.relative_period import span_of
 from app_framework.studio.field_traits import UNITS
@@ -24,31 +27,46 @@ def choose_grain(wanted: str, unit: str, days: DayRange | None, coverage: Covera
     return wanted if wanted in grains else unit
 
 
-def describe_trend(
-    level: GregorianLevel, days: DayRange | None, coverage: Coverage | None, compare: str | None
-) -> dict[str, object]:
-    """Return each point of a trend, also those without rows.
-
-    All time has nothing before it, so `latest` has the positions of its last complete point and of that one's partner.
-    """
-    points: dict[DayRange, bool] = {}
+def describe_trend(level: GregorianLevel, days: DayRange | None, coverage: Coverage | None) -> dict[str, object]:
+    """Return each point of a trend, also those without rows."""
+    points: list[dict[str, object]] = []
     if coverage:
         first, day = coverage.rows.intersect(days)
         complete = coverage.complete.intersect(days)
         while day >= first and len(points) < POINTS_MAX:
             point = DayRange(*span_of(day, level.unit))
-            points[point] = point.intersect(complete) == point
+            points.append({**point.describe(), "isComplete": point.intersect(complete) == point})
             day = point.first - DAY
-    ordered = sorted(points)
-    latest = None
-    if compare and not days and (now := next(filter(points.get, points), None)):
-        before = move_range(choose_for_levels(compare, [level]), now)
-        before = DayRange(*span_of(before.first, level.unit))
-        if (
-            coverage
-            and before in points
-            and is_mostly_covered(before.intersect(coverage.covered).length, before.length)
-        ):
-            latest = [ordered.index(now), ordered.index(before)]
-    described = [{**point.describe(), "isComplete": points[point]} for point in ordered]
-    return {"grain": level.unit, "points": described, "latest": latest}
+    return {"grain": level.unit, "points": points[::-1]}
+
+
+def list_compared_grains(wanted: str | None, grain: str, unit: str) -> Sequence[str]:
+    """Return the grains whose last periods are worth comparing, the best first.
+
+    A trend needs many points, but the change from one day to the next says little about months of data.
+    """
+    if wanted == grain or unit != "day":
+        return (grain,)
+    return {"day": ("month", "week", "day"), "week": ("month", "week")}.get(grain, (grain,))
+
+
+def describe_last_periods(
+    grain: str, compare: str, coverage: Coverage, filtered_days: Sequence[date] | None
+) -> dict[str, object] | None:
+    """Return the last complete period and its partner. None if the data or a filter by date lacks a part of them."""
+    days = coverage.days if filtered_days is None else filtered_days
+    if not days:
+        return None
+    now = DayRange(*span_of(min(days[-1], coverage.complete.last), grain))
+    if now.last > coverage.complete.last:
+        now = DayRange(*span_of(now.first - DAY, grain))
+    moved = move_range(choose_for_levels(compare, [GregorianLevel(grain, grain)]), now)
+    before = DayRange(*span_of(moved.first, grain))
+    covered_days = before.intersect(coverage.covered).length
+    if before.last < days[0] or not is_mostly_covered(covered_days, before.length):
+        return None
+    excluded = set(coverage.days).difference(days)
+    if not excluded.isdisjoint([*before.list_days(), *now.list_days()]):
+        return None
+    begins_late = covered_days < before.length
+    return {"grain": grain, "now": now.describe(), "before": before.describe(), "beginsLate": begins_late}

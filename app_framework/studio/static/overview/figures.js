@@ -1,7 +1,7 @@
 // The numbers of key figures: their totals, their trends, and their changes.
 //
-// A period with a range is compared with the earlier range. All time has nothing before it, so its last complete day, week or
-// month is compared instead: half a month against a whole one would look like a collapse.
+// A period with a range is compared with the earlier range. All time has nothing before it, so its total has no change. Its last complete
+// period is a second figure with a change of its own: half a month against a whole one would look like a collapse.
 import { cubeFor } from "../pivot/model/fields.js";
 import { writeDays, writerOf } from "../pivot/model/format.js";
 import { earlierLayoutOf } from "../pivot/period/comparison.js";
@@ -27,37 +27,38 @@ const split = ({ rows, grouping }, hasTrend) => {
 };
 
 // Returns {queries, read} for the values of a layout in a period. `read` takes the answers, and returns {figures, days, earlierDays, notes}.
-// A figure is {field, total, grain, periods, values, earlierValues, change}, and its change is {now, before, name, earlierName, note} or {reason}.
+// A figure is {field, total, grain, periods, values, earlierValues, change, latest}. The last two are null, {now, before, name, earlierName, note} or {reason}.
 export const planFigures = (model, wanted, period, plan) => {
   const cube = cubeFor(model, wanted);
-  const { days, data, earlier, earlierTotal, trend: { grain, points = [], latest } = {} } = plan ?? {};
+  const { days, data, earlier, earlierTotal, trend: { grain, points = [] } = {}, lastPeriods } = plan ?? {};
   const layout = withTrend(cube, wanted, period, grain);
-  const layouts = [layout, earlier && earlierLayoutOf(layout, cube, { ...earlier, moved: { ...earlier.moved, [layout.rows[0]]: earlier.moved.trend } })];
+  const layouts = [layout];
+  if (earlier) layouts.push(earlierLayoutOf(layout, cube, { ...earlier, moved: { ...earlier.moved, [layout.rows[0]]: earlier.moved.trend } }));
   // Weeks are compared with weeks, but a quarter with a quarter.
   if (earlier && JSON.stringify(earlier.days) !== JSON.stringify(earlierTotal.days)) layouts.push(earlierLayoutOf({ ...layout, rows: [] }, cube, earlierTotal));
-  const queries = layouts.filter(Boolean).map((each) => [each, cubeFor(model, each)]).map(([each, own]) => ({ cube: own, query: queriesOf({ ...each, period: each.period && { ...each.period, compare: undefined } }, own)[0].query }));
+  if (lastPeriods && lastPeriods.grain !== grain) layouts.push(withTrend(cube, wanted, period, lastPeriods.grain));
+  const queries = layouts.map((each) => [each, cubeFor(model, each)]).map(([each, own]) => ({ cube: own, query: queriesOf({ ...each, period: each.period && { ...each.period, compare: undefined } }, own)[0].query }));
   const read = (answers) => {
     const refusal = answers.find((each) => each instanceof Error);
     if (refusal) throw refusal;
-    const [now, before, whole = before] = answers.map((answer, at) => split(answer, layouts[at].rows.length > 0));
+    const results = answers.map((answer, at) => split(answer, layouts[at].rows.length > 0));
+    const [now, before, whole = before] = earlier ? results : results.slice(0, 1);
     const write = grain && writerOf(cube.fields.get(layout.rows[0]));
     const periods = points.map((point) => ({ ...point, day: point.from, name: write(point.from) }));
     const lacking = new Set(earlier && [...earlier.uncovered, ...earlier.unpaired].map(({ trend }) => trend));
     const [begins, ends] = data ? [["begins", data.from], ["ends", data.to]].map(([verb, day]) => `Data ${verb} on ${writeDays({ from: day, to: day })}`) : [];
     const reason = before && (!earlierTotal.hasData ? "No data for this period" : earlierTotal.running.length ? "Not compared. The period is not over" : earlierTotal.uncovered.length > 0 && `Not compared. ${begins}`);
-    const short = (point) => (grain === "month" ? new Date(point.day).toLocaleDateString(undefined, { timeZone: "UTC", month: "short", year: "numeric" }) : /day|week/.test(grain) ? writeDays(point) : null);
+    const writePeriod = (point) => (lastPeriods.grain === "month" ? new Date(point.from).toLocaleDateString(undefined, { timeZone: "UTC", month: "short", year: "numeric" }) : /day|week/.test(lastPeriods.grain) ? writeDays(point) : write(point.from));
     const figures = layout.values.map((name, at) => {
       const field = { ...cube.fields.get(name), type: answers[0].columns[at + (grain ? 1 : 0)].type };
       // A sum without rows is 0. A mean has no value there, and a closing balance has one that the answer lacks.
       const empty = (field.additive && !field.like && !field.formula) || /count/.test(field.kind) ? 0 : null;
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
       const [total, values] = [now.total[at] ?? empty, valuesOf(now)];
-      let change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}` } : null;
-      if (latest) {
-        const [own, earlierName] = latest.map((place) => short(periods[place]) ?? periods[place].name);
-        change = { now: values[latest[0]], before: values[latest[1]], name: own, earlierName, note: !periods[latest[1]].isComplete && `Incomplete. ${begins}` };
-      }
-      return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change };
+      const change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}` } : null;
+      const readValue = ({ from }) => results.at(-1).byDay.get(from)?.[at] ?? empty;
+      const latest = lastPeriods ? { now: readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}` } : null;
+      return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
     return { figures, days, earlierDays: earlierTotal?.days, notes: plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [ends] : [] };
   };

@@ -15,25 +15,33 @@ const describeChange = ({ now, before, name, earlierName, reason, note }, field)
   const sign = Math.sign(difference);
   const text = field.format?.includes("%") ? `${POINTS.format(difference * 100)} pp` : Number(before) ? PERCENT.format(difference / Math.abs(before)) : `${sign > 0 ? "+" : ""}${write(difference)}`;
   const chip = el("strong", { class: ["down", "flat", "up"][sign + 1] }, sign ? text : "No change");
-  // The number above covers all time if the change is that of its last period, so the change needs its own two values.
-  const compared = name ? [el("span", {}, `${name} vs. ${earlierName}`), " ", el("span", { class: "compared" }, `${write(now)} vs. ${write(before)}`)] : [el("span", { title: `In ${earlierName}` }, `vs. ${write(before)}`)];
-  return [chip, " ", ...compared, ...(note ? [" ", el("span", { class: "caveat" }, note)] : [])];
+  const compared = name ? el("span", {}, `vs. ${write(before)} (${earlierName})`) : el("span", { title: `In ${earlierName}` }, `vs. ${write(before)}`);
+  return [chip, " ", compared, ...(note ? [" ", el("span", { class: "caveat" }, note)] : [])];
+};
+
+// The last period of all time is a figure of its own, so that nobody takes its change for that of the total.
+const describeLatest = (latest, field) => {
+  const change = describeChange(latest, field);
+  if (latest.now === null) return change;
+  return [el("span", { class: "latest-value" }, `${latest.name}: `, el("b", {}, writerOf(field)(latest.now))), " ", ...change];
 };
 
 export class KeyFigure {
   constructor() {
     this.number = el("p", { class: "figure-number", "data-testid": "number" }, "\u00a0");
-    this.change = el("p", { class: "figure-change" });
+    this.change = el("p", { class: "figure-change", "data-testid": "change" });
     this.trend = el("div", { class: "trend", role: "img", hidden: true });
-    this.element = el("div", { class: "figure" }, this.number, this.change, this.trend);
+    this.latest = el("p", { class: "figure-change figure-latest", "data-testid": "latest" });
+    this.element = el("div", { class: "figure" }, this.number, this.change, this.trend, this.latest);
   }
 
   // Shows a figure of `planFigures`.
   show(figure) {
-    const { field, total, change, periods } = figure;
+    const { field, total, change, latest, periods } = figure;
     this.number.textContent = writerOf(field)(total) || "\u2013";
     this.number.style.setProperty("--letters", Math.max(8, this.number.textContent.length));
-    this.change.replaceChildren(...(change ? describeChange(change, field) : []));
+    this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? ["Overall"] : []));
+    this.latest.replaceChildren(...(latest ? describeLatest(latest, field) : []));
     this.trend.hidden = periods.length < 2;
     if (this.trend.hidden) return;
     this.trend.setAttribute("aria-label", `${field.caption} from ${periods[0].name} to ${periods.at(-1).name}`);
@@ -43,6 +51,7 @@ export class KeyFigure {
   clear() {
     this.number.textContent = "\u2013";
     this.change.replaceChildren();
+    this.latest.replaceChildren();
     this.trend.hidden = true;
   }
 }

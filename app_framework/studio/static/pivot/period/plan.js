@@ -10,7 +10,8 @@
 //                 begin before the data, and `unpaired` members of the `dayLevels` have none. `hasData`: the range meets the data.
 //                 `beginsLate`: one partner is compared although the data begins a few days into it.
 //                 `running` members are not over, in a cube without days at which their partners could end
-//   trend         {grain, points, latest} for key figures, whose totals are compared as `earlierTotal` says
+//   trend         {grain, points} for key figures, whose totals are compared as `earlierTotal` says
+//   lastPeriods   {grain, now, before, beginsLate}: the two periods that key figures of all time compare; null if there are none
 //   partners      the times with which a reader is likely to compare some members
 import { nameOfMembers } from "../model/format.js";
 import { post } from "../query/queries.js";
