@@ -15,10 +15,7 @@ from app_framework.boot.config.yaml_source import read_yaml
 from app_framework.database.files.errors import join_names
 from app_framework.inference.saved_application import FILE, VIEWS_FILE
 from app_framework.security.access_rules import VIEWS_DATABASE
-from app_framework.studio.views_file import NAME_CHARS_MAX, SavedView, ViewsFile, encode_views
-
-DASHBOARDS = "*"
-"""The cube of the views that are dashboards."""
+from app_framework.studio.views_file import DASHBOARDS, NAME_CHARS_MAX, SavedView, ViewsFile, encode_views
 
 
 class ApplicationViews:

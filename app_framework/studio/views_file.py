@@ -7,9 +7,11 @@ import json
 import threading
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
+from typing import Any, Self
+from urllib.parse import urlencode
 
 from fastapi import APIRouter
-from pydantic import BaseModel, Field, TypeAdapter, ValidationError
+from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_validator
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
@@ -21,6 +23,8 @@ from app_framework.web.access import access_of
 from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.pages import json_page
 
+DASHBOARDS = "*"
+"""The cube under which dashboards are stored."""
 VIEWS_MAX = 500
 NAME_CHARS_MAX = 200
 LAYOUT_CHARS_MAX = 200_000
@@ -33,7 +37,24 @@ class SavedView(BaseModel):
 
     cube: str
     name: str
-    layout: str  # the part of its address that begins with ``#``
+    layout: str | dict[str, Any]  # the part of its address from the ``#``; a dashboard may name the parts instead
+
+    @model_validator(mode="after")
+    def _check_parts(self) -> Self:
+        if isinstance(self.layout, str):
+            return self
+        if self.cube != DASHBOARDS:
+            raise ValueError(f"the layout of the view {self.name!r} must be the part of its address from the #")
+        if not isinstance(self.layout.get("cards"), list) or self.layout.keys() - {"cards", "period", "where"}:
+            raise ValueError(f"the layout of {self.name!r} needs the list `cards`, and may have `period` and `where`")
+        return self
+
+    @property
+    def address(self) -> str:
+        """The layout as the pages read it."""
+        if isinstance(self.layout, str):
+            return self.layout
+        return "#" + urlencode({name: json.dumps(part) for name, part in self.layout.items()})
 
 
 class ViewChange(RequestBody):
@@ -70,7 +91,7 @@ class ViewsFile:
         with self._changing:
             views = {(view.cube, view.name): view for view in self.read()}
             known = views.pop((change.cube, change.name), None)
-            if not change.overwrite and (known.layout if known else None) != change.before:
+            if not change.overwrite and (known.address if known else None) != change.before:
                 raise HTTPException(409, f"The view {change.name!r} has been saved by somebody else.")
             if change.layout is not None:
                 if len(views) >= VIEWS_MAX:
@@ -105,7 +126,8 @@ def add_file_routes(router: APIRouter, path: Path | None, on_change: Callable[[]
     @router.get(f"{VIEWS_PAGE}/file")
     async def list_views(request: Request) -> Response:
         """Return the views in the file."""
-        return json_page([view.model_dump() for view in await asyncio.to_thread(open_file(request, "GET").read)])
+        views = await asyncio.to_thread(open_file(request, "GET").read)
+        return json_page([{**view.model_dump(), "layout": view.address} for view in views])
 
     @router.post(f"{VIEWS_PAGE}/file")
     async def change_view(change: JsonBody[ViewChange], request: Request) -> Response:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -101,3 +102,19 @@ def test_the_button_saves_and_replaces_only_on_request(url: str, page: Page, tmp
     expect(dialog).to_have_count(0)
     assert "csv: ../sales.csv" in file.read_text()
     page.goto("about:blank")  # the shared page outlives this node, and would try to reconnect
+
+
+@pytest.mark.slow
+def test_a_dashboard_that_is_written_by_hand_keeps_its_form_and_can_be_replaced(url: str, tmp_path: Path) -> None:
+    address = f"{url}/studio/views/file"
+    file = tmp_path / "state" / "views.json"
+    file.parent.mkdir()
+    board = {"cube": "*", "name": "Board", "layout": {"cards": [{"cube": "sales", "view": "Mine"}]}}
+    for wrong in ({"cube": "sales"}, {"layout": {}}, {"layout": {"cards": [], "filter": {}}}):
+        file.write_text(json.dumps([board | wrong]))
+        assert "'Board'" in httpx.get(address).json()["detail"]
+    file.write_text(json.dumps([board]))
+    httpx.post(address, json={"cube": "sales", "name": "Mine", "layout": "#values=sales"}).raise_for_status()
+    assert json.loads(file.read_text())[0] == board
+    seen = httpx.get(address).json()[0]["layout"]
+    assert httpx.post(address, json=board | {"layout": "#cards=[]", "before": seen}).status_code == 200
