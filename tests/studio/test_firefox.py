@@ -19,7 +19,12 @@ SALES = pd.DataFrame(
     }
 )
 SHOPS = pd.DataFrame({"shop_id": [1, 2], "city": ["Graz", "Linz"], "budget": [1_000, 2_000]})
-SECTIONS = {"Databases": "No databases yet", "Tables": "No tables yet", "Application": "Components", "API": "/cubes"}
+SECTIONS = {
+    "Databases": "No databases yet",
+    "Keyed tables": "No tables yet",
+    "Application": "Components",
+    "API": "/cubes",
+}
 FAULT = """import("/assets/pivot/model/formula.js").then(({ piecesOf }) => {
   setTimeout(piecesOf);
   setTimeout(arguments[0]);

@@ -47,14 +47,16 @@ def in_month(year: int, month: int) -> Callable[[Sale], bool]:
 def test_a_cube_begins_with_an_overview_from_one_request(page: Page, url: str) -> None:
     """January 2026 has only eight days, so the change is that of December."""
     sent: list[str] = []
-    page.on("request", lambda request: sent.append(request.url))
     page.goto(f"{url}/studio")
+    expect(page.locator("[data-item][aria-busy=false]")).to_have_count(2)
+    page.on("request", lambda request: sent.append(request.url))
     page.get_by_role("link", name="sales", exact=True).click()
     expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
     december = amount(in_month(2025, 12))
     november = amount(in_month(2025, 11))
-    change = f"{december / november - 1:+.1%} Dec 2025 vs. Nov 2025 {december:,} vs. {november:,}"
-    expect(tile(page, "amount")).to_contain_text(change)
+    change = f"Dec 2025: {december:,} {december / november - 1:+.1%} vs. {november:,} (Nov 2025)"
+    expect(tile(page, "amount").get_by_test_id("latest")).to_have_text(change)
+    expect(tile(page, "amount").get_by_test_id("change")).to_have_text("Overall")
     expect(tile(page, "customers").get_by_test_id("number")).to_have_text("40")
     expect(page.get_by_role("img", name="from January 2024 to January 2026")).to_have_count(4)
     trend = tile(page, "amount").locator(".trend > div").evaluate(TIPS, 25)

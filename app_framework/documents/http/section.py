@@ -17,7 +17,7 @@ class DatabasesSection(StudioSection):
 
     title = "Document databases"
     order = 102
-    pages = (StudioPage("Databases", "/studio/databases"), StudioPage("Tables", "/studio/tables"))
+    pages = (StudioPage("Databases", "/studio/databases"), StudioPage("Keyed tables", "/studio/tables"))
 
     def __init__(self, databases: Callable[[], DocumentDatabases | None]) -> None:
         self._databases = databases

@@ -46,12 +46,13 @@ class CubesSection(StudioSection):
 
     title = "Cubes"
     order = 10
+    _style_sheets = ("overview/overview.css", "start/start.css")
 
     def __init__(self, manager: Callable[[], Manager], pages: CubePages | None = None) -> None:
         self._manager = manager
         self._pages = pages or CubePages(_build_discovery_url)
         self.pages = (StudioPage("Cubes", CUBES_PAGE), StudioPage("Dashboards", DASHBOARDS_PAGE)) if pages else ()
-        self._script = "pivot/start.js" if pages else ""
+        self._script = "start/page.js" if pages else ""
 
     def seen_by(self, principal: Principal | None) -> CubesSection:
         """Return the section with the cubes that a user may read."""

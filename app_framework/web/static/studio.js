@@ -26,7 +26,6 @@ const markCurrent = () => {
   const current = [...document.querySelectorAll(".pages a")].filter(({ pathname }) => location.pathname === pathname || location.pathname.startsWith(`${pathname}/`));
   const [page] = current.sort((a, b) => b.pathname.length - a.pathname.length);
   page?.setAttribute("aria-current", "page");
-  if (page) page.parentElement.scrollLeft = page.offsetLeft - page.parentElement.offsetLeft; // on a phone, not all fit
 };
 markCurrent();
 

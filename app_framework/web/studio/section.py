@@ -69,6 +69,7 @@ class StudioSection(ABC):
     order: int = 50
     pages: Sequence[StudioPage] = ()
     _script = ""  # an asset that completes the section in the browser
+    _style_sheets: Sequence[str] = ()  # the assets with the styles of what the script adds
 
     @abstractmethod
     async def items(self, base_url: str) -> Sequence[StudioItem]:

@@ -10,7 +10,7 @@ import { OpenView } from "../pivot/views/open_view.js";
 import { DASHBOARDS, fingerprintOf, listViews } from "../pivot/views/views.js";
 import { addressOfPath } from "../request.js";
 import { Card } from "./card.js";
-import { BLANK, CARDS_MAX, DISPLAYS, readDashboard, writeDashboard } from "./state.js";
+import { BLANK, CARDS_MAX, DISPLAYS, describeCards, readDashboard, writeDashboard } from "./state.js";
 
 const root = document.querySelector("[data-board]");
 const node = Object.assign(JSON.parse(root.dataset.board), { name: DASHBOARDS });
@@ -140,13 +140,7 @@ one("cards").addEventListener("loaded", () => {
 
 const showList = async () => {
   const entries = (await stored.list()).map(({ name, layout, isShared }) => {
-    let titles = [];
-    try {
-      titles = readDashboard(layout).cards.map(({ view, title }) => view ?? title);
-    } catch {
-      titles = ["It cannot be read."];
-    }
-    return el("li", {}, el("a", { href: writeDashboard({ ...BLANK, name }) }, el("strong", {}, name), el("span", {}, `${isShared ? "" : "In this browser \u00b7 "}${titles.join(", ")}`)));
+    return el("li", {}, el("a", { href: writeDashboard({ ...BLANK, name }) }, el("strong", {}, name), el("span", {}, `${isShared ? "" : "In this browser \u00b7 "}${describeCards(layout)}`)));
   });
   one("saved").replaceChildren(...entries);
   one("saved").hidden = !entries.length;
@@ -169,7 +163,7 @@ const change = (next, { isStep = true, keepAddress = false } = {}) => {
 
 const copyLink = async () => {
   // A link to an unchanged dashboard has only its name, so it shows later changes too.
-  const isSaved = stored.view?.isShared && stored.view.layout === writeDashboard({ ...state, name: null, base: null });
+  const isSaved = stored.view?.isShared && stored.write(stored.read(stored.view.layout)) === stored.write(state);
   await copyText(new URL(writeDashboard(isSaved ? { ...BLANK, name: state.name } : state), location.href).href);
   say("Link copied.");
 };

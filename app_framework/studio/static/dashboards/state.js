@@ -24,3 +24,12 @@ export const readDashboard = (hash) => {
   if (!state.cards.every(isCard) || !(state.name === null || isText(state.name))) throw new Error("A card is damaged.");
   return state;
 };
+
+// Returns the titles of the cards of a stored dashboard, for a list of dashboards.
+export const describeCards = (hash) => {
+  try {
+    return readDashboard(hash).cards.map(({ view, title }) => view ?? title).join(" \u00b7 ");
+  } catch {
+    return "It cannot be read.";
+  }
+};

@@ -58,7 +58,7 @@ const describeLeftOut = ({ table, source, count, conflicts }) => {
 export const describePeriods = ({ periods = [] }) => periods.map((period) => `${/^\d+-/.test(period.relative) ? "period" : period.relative}: ${describeDays(period)}`);
 
 const nodesOf = ({ missing }) => (missing ?? []).map(({ node, members }) => {
-  const which = Object.entries(members ?? {}).map(([level, names]) => `${level} ${names.map((name) => name ?? "N/A").join(", ")}`);
+  const which = Object.entries(members ?? {}).filter(([, names]) => names.length).map(([level, names]) => `${level} ${names.map((name) => name ?? "N/A").join(", ")}`);
   return which.length ? `${node} (${which.join("; ")})` : node;
 }).join(" and ");
 

@@ -1,0 +1,37 @@
+// The lists of saved dashboards and views on the start page.
+import { BLANK, describeCards, writeDashboard } from "../dashboards/state.js";
+import { pageOf } from "../overview/address.js";
+import { el } from "../pivot/dom.js";
+import { DASHBOARDS, fingerprintOf, listViews } from "../pivot/views/views.js";
+import { addressOfPath, request } from "../request.js";
+
+const PAGE = "/studio/dashboards";
+
+const drawLink = (href, name, about) => el("li", {}, el("a", { href, "aria-label": name, title: about }, el("strong", {}, name), el("span", {}, about)));
+const drawList = (title, links) => el("section", { class: "saved-links", "aria-label": title }, el("h2", {}, title), el("ul", { class: "links" }, links));
+const drawDashboard = ({ name, layout }) => drawLink(addressOfPath(PAGE) + writeDashboard({ ...BLANK, name }), name, describeCards(layout));
+
+const drawView = (view, caption) => {
+  const layout = String(view.layout).replace(/^#?/, "#"); // whatever is stored, it cannot change the path
+  const address = `${pageOf(view.cube)}${layout}&view=${encodeURIComponent(view.name)}&base=${fingerprintOf(view)}`;
+  return drawLink(address, view.name, caption);
+};
+
+// Returns the sections with what the reader may open. `captions` has those of the cubes by name.
+export const drawSaved = async (captions) => {
+  const response = await request(`${PAGE}?format=json`).catch(() => null);
+  if (!response?.ok) return [];
+  const node = await response.json();
+  const sections = [];
+  const showProblem = (text = "") => {
+    sections.push(el("p", { class: "notice", role: "status" }, text));
+  };
+  const saved = await listViews(node, [DASHBOARDS, ...node.cubes], showProblem);
+  const dashboards = saved.filter(({ cube }) => cube === DASHBOARDS).map(drawDashboard);
+  if (!dashboards.length) dashboards.push(drawLink(addressOfPath(PAGE), "Create a dashboard", "Key figures, charts and tables on one page"));
+  sections.push(drawList("Dashboards", dashboards));
+  // Only the page of its cube can convert an `old` view.
+  const views = saved.filter(({ cube, old }) => cube !== DASHBOARDS && !old);
+  if (views.length) sections.push(drawList("Saved views", views.map((view) => drawView(view, captions.get(view.cube) ?? view.cube))));
+  return sections;
+};
