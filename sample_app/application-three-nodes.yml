@@ -1,7 +1,11 @@
 # Three nodes on one machine; README.md has the commands. Each loads the flights out of the airport in the variable AIRPORT
 # as its data cube `flights`, and answers for all three as the query cube `nyc`.
+app:
+  lifecycle: {start-timeout: 5m}        # three nodes start at once on a machine that may be busy
 ops:
   cube: nyc
+studio:
+  views-file: views.json                # a dashboard and two views of `nyc`
 cluster:
   id: nyc-ops
 documents:
@@ -24,13 +28,15 @@ schemas:
     cubes:
       notes:
         caption: Notes
+        description: Counts the notes that you save in the database "ops"
         dimensions: {Origin: [origin], Plane: [tailnum]}
-        measures: {notes: {count: "*"}, minutes: {sum: minutes, caption: Minutes lost}}
+        measures: {notes: {count: "*", caption: Notes}, minutes: {sum: minutes, caption: Minutes lost}}
   Gates:
     base: gate_events
     cubes:
       gates:
         caption: Events at gates
+        description: Counts what you add to the keyed table "gates"
         dimensions: {Gate: [key]}
         measures: {events: {sum: value, caption: Events}, gates: {count: "*", caption: Gates}}
 distribution:

@@ -28,6 +28,7 @@ from app_framework._internal.system.processes import ChildProcess
 from app_framework._internal.system.signals import STOP_SIGNALS
 
 AF = Path(sys.executable).with_name("af")
+VIEWS = Path(__file__).with_name("views.json")
 TARGET = "sample_app.main:app"
 AIRPORTS = ("EWR", "JFK", "LGA")
 KEPT_IN = Path(".app") / "demo"
@@ -35,6 +36,7 @@ PORT = 8080
 PORT_OPTION = "--server.port="
 LOOK_AGAIN_S = 0.2
 ANSWER_S = 30.0
+JOIN_S = 120.0
 FLIGHTS = {"measures": ["flights"]}
 FLIGHT = '{"day": "2014-01-01", "origin": "JFK", "dest": "LAX", "carrier": "AA", "dep_time": 915, "dep_delay": 25}'
 BY_YEAR = "nyc --by year,origin --measure flights,avg_dep_delay"
@@ -75,7 +77,9 @@ class DemoNode:
         peer = () if self.peer is None else ("--peer", f"127.0.0.1:{self.peer.port}")
         named = ("--name", self.name, "--port", str(self.port), "--data-dir", str(self.folder))
         stored = f"--database.path={self.folder / 'flights.duckdb'}"  # so that reported flights survive a kill
-        return ("af", "node", "start", TARGET, "--profile", "three-nodes", *named, *peer, stored, *self.arguments)
+        views = f"--studio.views-file={self.folder.parent / VIEWS.name}"
+        options = (*named, *peer, stored, views, *self.arguments)
+        return ("af", "node", "start", TARGET, "--profile", "three-nodes", *options)
 
     def start(self) -> None:
         """Start the node. Only the demo receives a Ctrl+C, and passes it on once."""
@@ -98,6 +102,7 @@ class Demo:
     """The three nodes of the demo, in an empty folder."""
 
     def __init__(self, ports: Sequence[int], folder: Path, arguments: Sequence[str]) -> None:
+        self.folder = folder
         places = [(airport, port, folder / airport.lower()) for airport, port in zip(AIRPORTS, ports, strict=True)]
         founder = DemoNode(*places[0], arguments=arguments)
         self.nodes = (founder, *(DemoNode(*place, founder, arguments) for place in places[1:]))
@@ -108,6 +113,8 @@ class Demo:
         Return the exit code of a node that failed, or 0, also for a killed node.
         """
         print("Starting three nodes and loading their flights ...", flush=True)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(VIEWS, self.folder / VIEWS.name)  # saving a view must not change the sample
         with ExitStack() as stack:
             stack.callback(self.stop)
             for node in self.nodes:
@@ -146,7 +153,7 @@ class Demo:
                 time.sleep(LOOK_AGAIN_S)
             print(f"  {node.name} is ready", flush=True)
         print("Waiting until the cluster can survive the loss of a node ...", flush=True)
-        until_s = time.monotonic() + ANSWER_S
+        until_s = time.monotonic() + JOIN_S
         silent = list(self.nodes)
         while silent or not survives_one_death(self.nodes[0].url):
             silent = [node for node in silent if not answers(node.url)]
@@ -212,7 +219,7 @@ def survives_one_death(url: str) -> bool:
 
 
 def signpost(nodes: Sequence[DemoNode]) -> str:
-    """Return three things to try. The Studio comes last, because people notice the last line most."""
+    """Return the address of the Studio and things to try. The last line repeats it, for small terminals."""
     first = nodes[0]
     victim = nodes[1]
     pid = victim.process.pid if victim.process is not None else "PID"
@@ -221,6 +228,8 @@ def signpost(nodes: Sequence[DemoNode]) -> str:
         f"  {node.name}         {node.url}/cubes/flights   the flights out of {node.airport}" for node in nodes
     )
     return f"""
+Open the Studio: {first.url}/studio
+
 NYC Ops is running on three nodes, each with the flights out of one airport. Press Ctrl+C to stop.
 
 {listed}
