@@ -58,16 +58,22 @@ class SourceHeaders:
     def read(self, table: Table, former: Mapping[str, Sequence[str]]) -> list[str]:
         """Return the columns that a load would give a stored table; none if the source cannot be read.
 
-        `former` has the former names of the stored columns. It is open which of them is which, so all are read as text.
+        `former` has the former names of the stored columns.
         """
-        source = table.source
-        assert source is not None
+        if columns := self._read_with_types(table, {}):
+            return columns
+        # Some files need the types of the last load. It is open which renamed column is which, so these are text.
         stored = {column.name: column.type for column in self._cursor.columns_of(table.name)}
         of_renamed = [name for new, olds in former.items() if olds for name in (new, *olds)]
-        types = {**add_former_names(table, stored), **dict.fromkeys(of_renamed, DataType.parse("text"))}
+        texts = dict.fromkeys(of_renamed, DataType.parse("text"))
+        return self._read_with_types(table, {**add_former_names(table, stored), **texts})
+
+    def _read_with_types(self, table: Table, types: Mapping[str, DataType]) -> list[str]:
+        source = table.source
+        assert source is not None
         with suppress(*_ERRORS):
             if source.format in LAKES:
-                reading = self._comparison.read_lake(source, open_snapshot(source), {})
+                reading = self._comparison.read_lake(source, open_snapshot(source), types)
             else:
                 reading = self._comparison.read_files(table, source, types, source.found())
             with reading as (cursor, select):

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import duckdb
 import pytest
+from deltalake import write_deltalake
 
 from app_framework.database import Database, Insert, ModelError, Source, Table
 from app_framework.database.reading.file_table import FileReader
@@ -135,6 +136,20 @@ def test_a_loaded_column_gets_the_name_in_its_file_back_with_the_written_rows(no
     node.file.write_text("id,amount\n1,10\n\n")  # a deployment writes the files again
     assert node.start(plan, query=AMOUNTS) == [(10,), (20,), (30,)]
     assert node.columns == ["id", "amount"]
+
+
+@pytest.mark.parametrize("kind", ["csv", "json", "parquet", "delta"])
+def test_a_column_is_renamed_back_in_each_kind_of_source(node, tmp_path, kind):
+    path = tmp_path / f"plan.{kind}"
+    rows = "SELECT '01/02/2024' AS code, 10 AS amount"  # without its type, the code is an ambiguous date
+    with duckdb.connect() as connection:
+        if kind == "delta":
+            write_deltalake(path, connection.sql(rows).to_arrow_table())
+        else:
+            connection.execute(f"COPY ({rows}) TO '{path}'")
+    plan = Table("plan", Source.of(**{kind: path}), columns={"code": "text"})
+    node.start(replace(plan, renamed_columns={"net": "amount"}))
+    assert node.start(plan, query=AMOUNTS) == [(10,)]
 
 
 def test_a_loaded_column_makes_way_for_the_one_whose_name_it_has_taken(node):
