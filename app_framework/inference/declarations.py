@@ -62,7 +62,9 @@ def find_percentages(table: Table, profile: TableProfile) -> list[str]:
     # Only likely columns are worth opening the file again.
     if not small or source is None or format_of_files(source.format) == "parquet" or any(map(is_remote, source.files)):
         return []
-    head = read_head(str(next(iter(source.found())).path), format_of_files(source.format), source.settings)
+    head = read_head(
+        str(next(iter(source.found())).path), format_of_files(source.format), source.settings, with_values=True
+    )
     return [name for name in small if head and name.casefold() in head.percentages]
 
 

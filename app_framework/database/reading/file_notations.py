@@ -139,7 +139,7 @@ class FileNotations:
         """Return the notations of the columns about which single files reveal more than all of them together.
 
         Raises:
-            FileRefusedError: a file fits several notations, of which the other files have none.
+            FileRefusedError: in a declared column, a file fits several notations, of which the other files have none.
         """
         texts = ", ".join(f"{column.text} AS {quote(column.name)}" for column in columns)
         self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {_TEXTS} AS SELECT {_FILE}, {texts} FROM ({self.rows})")
@@ -206,6 +206,8 @@ class FileNotations:
             notation = options.get(proven.get(number, ""))
             if notation is None:
                 notation, is_doubtful = self._follow_others(column, self.files[number], values, votes)
+                if notation is None:
+                    return self._explain_ambiguity(column, self.files[number], values)
                 if is_doubtful:
                     doubtful[number] = notation
             files.setdefault(notation, []).append(number)
@@ -214,8 +216,8 @@ class FileNotations:
     @staticmethod
     def _follow_others(
         column: MixedColumn, file: FileStyle, values: _FileValues, votes: Counter[tuple[str, bool]]
-    ) -> tuple[Notation, bool]:
-        """Return the notation of a file that proves none, and whether the other files leave a doubt about it."""
+    ) -> tuple[Notation | None, bool]:
+        """Return the notation that other files suggest for one that proves none, and whether they leave a doubt."""
         if len(values.best) == 1 or (column.is_number and not values.signs):
             return values.best[0], False
         options = {_name_convention(notation): notation for notation in values.best}
@@ -223,14 +225,20 @@ class FileNotations:
         if not ranked and values.misfit is not None:
             return values.best[0], False  # the load reports the misfit
         if not ranked:
-            formats = " or ".join(setting("date-format", notation.day) for notation in values.best)
-            reason = f"{values.example!r} can be read in more than one way, and the other files have none of them"
-            advice = f"Set {formats}, or write its dates as 2024-12-31"
-            raise FileRefusedError(reason, file=file.name, column=column.name, advice=advice)
+            return None, True
         # Files with another separator come from a program with other regional settings.
         alike = [vote for vote in ranked if vote[1] == file.has_commas]
         convention, _ = (alike or ranked)[0]
         return options[convention], not alike or any(other != convention for other, _ in ranked)
+
+    @staticmethod
+    def _explain_ambiguity(column: MixedColumn, file: FileStyle, values: _FileValues) -> ChosenNotations:
+        formats = " or ".join(setting("date-format", notation.day) for notation in values.best)
+        reason = f"{values.example!r} can be read in more than one way, and the other files have none of them"
+        advice = f"Set {formats}, or write its dates as 2024-12-31"
+        if column.type is not None:
+            raise FileRefusedError(reason, file=file.name, column=column.name, advice=advice)
+        return ChosenNotations({}, ColumnNote(f"text because {reason}", advice, files=file.name))
 
     def _describe_doubt(self, column: MixedColumn, survey: _Survey, doubtful: Mapping[int, Notation]) -> ColumnNote:
         if not doubtful:

@@ -33,7 +33,7 @@ class FileHead:
 
     columns: frozenset[str]  # in lower case
     names: tuple[str, ...]  # the same as the file writes them, in its order
-    percentages: frozenset[str] = frozenset()  # the columns in which a value ends with a percent sign
+    percentages: frozenset[str] = frozenset()  # the columns in which a value ends with a percent sign, if asked for
     optional: frozenset[str] = frozenset()  # the columns that only some of its objects have
 
     def rename_columns(self, renamed: Mapping[str, str]) -> FileHead:
@@ -46,7 +46,7 @@ class FileHead:
         return replace(self, columns=frozenset(map(_fold_name, names)), names=names, optional=optional)
 
 
-def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHead | None:
+def read_head(file: str, written: FileFormat, settings: FileSettings, *, with_values: bool = False) -> FileHead | None:
     """Return the beginning of a file. It is None if the file is elsewhere, or if loading it will explain a problem."""
     if is_remote(file):
         return None
@@ -58,7 +58,7 @@ def read_head(file: str, written: FileFormat, settings: FileSettings) -> FileHea
                 return _read_parquet_head(path)
             if FORMATS[written].objects:
                 return _read_objects_head(path, written, settings)
-            return _read_rows_head(SourceFile(path, file), written, settings, Path(folder))
+            return _read_rows_head(SourceFile(path, file), written, settings, Path(folder), with_values)
     except (FileRefusedError, DatabaseError, OSError):
         return None
 
@@ -98,12 +98,14 @@ def _read_objects_head(path: Path, written: FileFormat, settings: FileSettings) 
     return FileHead(columns, names, percentages, columns.difference(shared)) if columns else None
 
 
-def _read_rows_head(source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path) -> FileHead | None:
+def _read_rows_head(
+    source: SourceFile, written: FileFormat, settings: FileSettings, folder: Path, with_values: bool
+) -> FileHead | None:
     for part, given in file_parts([source], written, settings, folder, is_one_of_several=True):
         cells, form, own, _ = as_csv(part, written, given, folder)
         layout = csv_layout(cells.path, form, own)
         names = [name for name in layout.names if name] or [f"column{place}" for place in range(len(layout.names))]
-        rows = filled_rows(FileRecords(cells.path, form, layout).sample, len(layout.names))
+        rows = filled_rows(FileRecords(cells.path, form, layout).sample, len(layout.names)) if with_values else ()
         first = [row.cells for row in islice(rows, OBJECTS)]
         percentages = _find_percentages(
             cell for row_cells in first for cell in zip(layout.names, row_cells, strict=False)

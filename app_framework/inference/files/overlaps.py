@@ -25,6 +25,8 @@ from app_framework.inference.roles import Use
 SETS_MAX = 5
 """The most sets of files with shared rows that get a warning each."""
 SETS_READ_MAX = 10_000
+OPEN_END_YEAR = 2099
+"""The year from which a date such as 9999-12-31 means that something has not ended."""
 
 _PERIOD_PARTS = ("year", "quarter", "month", "week", "day")
 _LABEL = "#file label"
@@ -128,10 +130,42 @@ class FileOverlaps:
             yield f"further rows ({bound}{count:,}) are in more than one of {_list_files(files)}. {advice}"
 
     def _describe_periods(self, reader: Reader, rows: str, shared: Sequence[_SharedRows]) -> Iterator[str]:
-        """Yield a warning about the files that have rows of the same period, although their names are no series."""
-        periods = self._list_periods()
-        if self._is_series or not (periods or self._roles.having(Use.SUM)):
+        """Yield a warning about the files that have rows of the same period, unless a series is meant to."""
+        dates = self._list_dates()
+        parts = [quote(role.column.name) for role in self._roles.having(Use.PART) if role.part in _PERIOD_PARTS]
+        periods = [*dates, *parts]
+        if not dates and (self._is_series or not (parts or self._roles.having(Use.SUM))):
             return
+        spans, count = self._select_spans(reader, rows, periods, shared)
+
+        def find(condition: str) -> list[str]:
+            pairs = f'"#spans" a JOIN "#spans" b ON a.original <> b.original AND {condition}'
+            order = "count(*) DESC, 1"  # a budget for twelve monthly files is named first
+            found = reader.rows(f'WITH "#spans" AS ({spans}) SELECT a.name FROM {pairs} GROUP BY 1 ORDER BY {order}')
+            return [str(name) for (name,) in found]
+
+        names: list[str] = []
+        if not self._is_series:
+            # Due dates reach into the next month, and times of exports never overlap, so no single date decides.
+            touching = (f"coalesce(a.low{n} <= b.high{n} AND b.low{n} <= a.high{n}, true)" for n in range(len(periods)))
+            overlapping = [" AND ".join(["true", *touching]), *(_share_half(n, "least") for n in range(len(dates)))]
+            names = find(f"a.series <> b.series AND ({' OR '.join(overlapping)})")
+        if dates:
+            twins = find(
+                f"a.series = b.series AND ({' OR '.join(_share_half(n, 'greatest') for n in range(len(dates)))})"
+            )
+            # Numbered stores all have the same period. Among numbered downloads, a repeated one is the exception.
+            if len(twins) < count and len(twins) <= max(2, count // 2):
+                names = [*dict.fromkeys([*names, *twins])]
+        if names:
+            cause = "although their periods overlap" if periods else "because they have the same columns"
+            hint = f"group or filter by the level {self._level}" if self._level else _ADD_LEVEL
+            yield f"{_list_files(names)} are added up, {cause}. To tell them apart, {hint}"
+
+    def _select_spans(
+        self, reader: Reader, rows: str, periods: Sequence[str], shared: Sequence[_SharedRows]
+    ) -> tuple[str, int]:
+        """Return a query for the series and the first and last periods of each file, and the number of files."""
         file = self._file
         counts = reader.rows(f"SELECT {file}, count(*) FROM {rows} WHERE {file} IS NOT NULL GROUP BY 1 ORDER BY 1")
         sizes = {str(name): int(str(count)) for name, count in counts}
@@ -139,29 +173,24 @@ class FileOverlaps:
         copies = [set(own.files) for own in shared[:SETS_MAX] if 2 * own.count > min(map(sizes.__getitem__, own.files))]
         series = [remove_periods(remove_suffixes(name)) for name in sizes]
         originals = [next((min(files) for files in copies if name in files), name) for name in sizes]
+        names = f"SELECT {_unnest(sizes)} AS name, {_unnest(series)} AS series, {_unnest(originals)} AS original"
         ends = "".join(f", min({sql}) AS low{place}, max({sql}) AS high{place}" for place, sql in enumerate(periods))
-        conditions = ["a.series <> b.series", "a.original <> b.original"]
-        # Birthdays overlap in any two files, so every date has to.
-        conditions += (
-            f"coalesce(a.low{place} <= b.high{place} AND b.low{place} <= a.high{place}, true)"
-            for place in range(len(periods))
-        )
-        found = reader.rows(
-            f'WITH "#spans" AS (FROM (SELECT {file} AS name{ends} FROM {rows} GROUP BY 1) JOIN (SELECT'
-            f" {_unnest(sizes)} AS name, {_unnest(series)} AS series, {_unnest(originals)} AS original) USING (name))"
-            f' SELECT a.name FROM "#spans" a JOIN "#spans" b ON {" AND ".join(conditions)}'
-            " GROUP BY 1 ORDER BY count(*) DESC, 1"  # a budget for twelve monthly files is named first
-        )
-        if found:
-            cause = "although their periods overlap" if periods else "because they have the same columns"
-            hint = f"group or filter by the level {self._level}" if self._level else _ADD_LEVEL
-            yield f"{_list_files([str(name) for (name,) in found])} are added up, {cause}. To tell them apart, {hint}"
+        return f"FROM (SELECT {file} AS name{ends} FROM {rows} GROUP BY 1) JOIN ({names}) USING (name)", len(sizes)
 
-    def _list_periods(self) -> list[str]:
-        """Return the SQL of the dates of a row, or of parts such as its year and month."""
-        roles = self._roles
-        dates = [f"try({roles.write_date(role, quote(role.column.name))})" for role in roles.having(Use.DATE)]
-        return [*dates, *(quote(role.column.name) for role in roles.having(Use.PART) if role.part in _PERIOD_PARTS)]
+    def _list_dates(self) -> list[str]:
+        """Return the SQL of the dates of a row in seconds, without those that end ten years early, as birthdays do."""
+        dates = [role for role in self._roles.having(Use.DATE) if str(role.column.high)[:4].isdecimal()]
+        years = [int(str(role.column.high)[:4]) for role in dates]
+        latest = max((year for year in years if year < OPEN_END_YEAR), default=0)
+        recent = (role for role, year in zip(dates, years, strict=True) if year > latest - 10)
+        return [f"try(epoch({self._roles.write_date(role, quote(role.column.name))}))" for role in recent]
+
+
+def _share_half(place: int, choose: str) -> str:
+    """Return the SQL condition that two files share more than half of the `least` or `greatest` of their spans."""
+    shared = f"least(a.high{place}, b.high{place}) - greatest(a.low{place}, b.low{place})"
+    span = f"{choose}(a.high{place} - a.low{place}, b.high{place} - b.low{place})"
+    return f"(a.low{place} + b.low{place} IS NOT NULL AND 2 * ({shared}) > {span})"
 
 
 def _list_shared_columns(columns: Collection[str], files: Sequence[DataFile]) -> list[str]:

@@ -189,8 +189,26 @@ def test_a_fixed_list_without_a_file_column_reads_nothing_more_and_warns(opened:
     Path("sales/staff.csv").write_text("name,age\nAna,30\n")
     totals, warnings = start_shop()
     assert [*totals] == [1, 2]
-    assert warnings.startswith("latest.csv, sales-2024-03.csv are not read")
+    assert ". latest.csv, sales-2024-03.csv are not read" in warnings
     assert "sales-2024-01.csv and sales-2024-02.csv share 3 rows" in warnings
+
+
+@pytest.mark.usefixtures("folder")
+@pytest.mark.parametrize(
+    ("months", "named"),
+    [
+        ({"export1": 1, "export2": 2, "export3": 2}, ["export2.csv and export3.csv"]),
+        ({"store1": 1, "store2": 1, "store3": 1}, []),
+        ({"first": 1, "second": 2, "second again": 2}, ["second again.csv and second.csv"]),
+    ],
+)
+def test_other_dates_neither_hide_nor_feign_a_repeated_period(
+    opened: Open, months: dict[str, int], named: list[str]
+) -> None:
+    for number, (name, month) in enumerate(months.items(), 1):
+        rows = make_month(month).assign(exported=f"2024-06-0{number}", born=["1960-01-01", "1999-01-01"] * 14)
+        export(rows.assign(due=rows.day + pd.to_timedelta([0, 10] * 14, unit="D")), f"sales/{name}.csv")
+    assert re.findall("warning: (.*) are added up", opened("sales")) == named
 
 
 def test_the_search_for_deeper_files_ends_and_says_so(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -135,10 +135,12 @@ def test_an_ambiguous_file_follows_the_others_and_is_named_if_they_disagree(capl
     assert "d.csv: column 'day' is read as %m/%d/%Y, but '04/01/2024' can be read in more than one way" in caplog.text
 
 
-def test_an_ambiguous_file_that_is_like_no_other_needs_a_setting() -> None:
+def test_an_ambiguous_file_that_is_like_no_other_needs_a_setting(caplog: pytest.LogCaptureFixture) -> None:
     write(a="id,day|1,2024-01-28", b="id,day|2,01/02/2024")
     with pytest.raises(ModelError, match=r"b\.csv, column 'day': '01/02/2024' can be read in more than one way"):
-        load("day")
+        load("day", {"day": "date"})
+    assert load("day") == ["2024-01-28", "01/02/2024"]
+    assert "b.csv: column 'day' is text because '01/02/2024' can be read in more than one way" in caplog.text
     assert load("month(day)", date_format="%d/%m/%Y") == [1, 2]
 
 
