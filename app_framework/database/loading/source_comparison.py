@@ -113,11 +113,13 @@ class SourceComparison:
             self._contents.record(table.name, replace(content, other_files=record.files))
         return is_same
 
+    @contextmanager
     def read_files(
         self, table: Table, source: Source, types: Mapping[str, DataType], files: Sequence[SourceFile]
-    ) -> AbstractContextManager[tuple[Cursor, str]]:
+    ) -> Iterator[tuple[Cursor, str]]:
         """Read files as a `SourceReader` does."""
-        return read_files(self._engine, self._open_reader, replace(table, source=source), types, files)
+        with read_files(self._engine, self._open_reader, replace(table, source=source), types, files) as rows:
+            yield rows
 
     @contextmanager
     def read_lake(

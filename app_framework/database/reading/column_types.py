@@ -192,10 +192,10 @@ class ColumnTypes:
             check(columns, doubtful)
             doubtful = _find_doubtful_columns(columns)
         decimal = self._decimal(columns)
-        chosen = self._choose_by_file(columns)
+        by_file = self._choose_by_file(columns)
         readings = []
         for column in columns:
-            own = chosen.get(column.name)
+            own = by_file.get(column.name)
             reading = self._read_mixed(column, own) if own and own.files else self._reading(column, decimal)
             if own and not own.files and reading.type == VARCHAR and not reading.note.advises_setting:
                 reading = replace(reading, note=own.note)

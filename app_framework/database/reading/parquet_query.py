@@ -67,11 +67,11 @@ def parquet_query(
     try:
         query = convert_columns(cursor, _select_all_rows(cursor, described, naming.file_column), types)
     except FileRefusedError:
-        for file in described:
+        for suspect in described:
             try:
-                convert_columns(cursor, _select_all_rows(cursor, [file], naming.file_column), types)
+                convert_columns(cursor, _select_all_rows(cursor, [suspect], naming.file_column), types)
             except FileRefusedError as refused:
-                raise FileRefusedError(refused.reason, file=file.source.name, column=refused.column) from None
+                raise FileRefusedError(refused.reason, file=suspect.source.name, column=refused.column) from None
         raise
     return replace(query, warnings=[*_describe_texts(cursor, described, types)])
 
