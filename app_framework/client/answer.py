@@ -19,7 +19,7 @@ from app_framework._internal.result_warnings import DOCUMENTS, count_left_out, h
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
 from app_framework.client.access.json_answer import JsonAnswer
 from app_framework.client.errors import UnavailableProblemError
-from app_framework.client.frames import pivot, to_arrow, to_index, to_pandas, to_polars, warn
+from app_framework.client.frames import pivot, to_arrow, to_index, to_pandas, to_polars, warn, warn_of_hints
 from app_framework.client.query_document import Names, names
 from app_framework.client.text import (
     ROLLED_UP,
@@ -141,9 +141,8 @@ class Rows(JsonAnswer, Sequence[Row]):
         return made
 
     def to_dicts(self) -> list[dict[str, Any]]:
-        """Return each row as a dictionary by column name. If the answer lacks data, an `AnswerWarning` says so."""
-        if self.note:
-            warn(self.note)
+        """Return each row as a dictionary by column name. An `AnswerWarning` reports missing data and hints."""
+        self._warn()
         names = [column.name for column in self.columns]
         return [dict(zip(names, row, strict=True)) for row in self.rows]
 
@@ -225,9 +224,13 @@ class Rows(JsonAnswer, Sequence[Row]):
 
     def _frame(self) -> pyarrow.Table:
         """Return the table that becomes a data frame."""
+        self._warn()
+        return self.to_arrow()
+
+    def _warn(self) -> None:
+        """Issue the remarks as warnings, for a form of the rows that cannot show them."""
         if self.note:
             warn(self.note)
-        return self.to_arrow()
 
     def _to_document(self) -> dict[str, object]:
         columns = [
@@ -397,6 +400,10 @@ class Answer(Rows):
 
     def _list_remarks(self) -> list[str]:
         return [*super()._list_remarks(), *self.hints]
+
+    def _warn(self) -> None:
+        super()._warn()
+        warn_of_hints(self.hints)
 
     def coordinates(self, index: int) -> dict[str, Any]:
         """Return the members of a row for `Cube.drillthrough`, for each level that is not rolled up in it."""

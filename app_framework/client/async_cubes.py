@@ -16,7 +16,7 @@ from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
 from app_framework.client.description import Document, LevelTypes, MeasureNames, levels_of
 from app_framework.client.errors import ProblemError
 from app_framework.client.following import AsyncFollowing
-from app_framework.client.frames import read_arrow, warn
+from app_framework.client.frames import read_arrow, warn, warn_of_hints
 from app_framework.client.query_document import (
     CubeQueryOptions,
     Names,
@@ -349,11 +349,13 @@ class AsyncCube:
         return await self._access.export(self.name, endpoint, query, accept)
 
     async def _ask_arrow(self, endpoint: str, query: Document) -> pyarrow.Table:
-        """Return a result as Arrow. Few people read its metadata, so unrequested partial data causes a warning."""
+        """Return a result as Arrow. Few people read its metadata, so hints and unrequested gaps cause warnings."""
         body, note = await self._ask(endpoint, query, ARROW)
         if note and query.get("unavailable") != "partial":
             warn(note)
-        return read_arrow(body)
+        table = read_arrow(body)
+        warn_of_hints(json.loads((table.schema.metadata or {}).get(b"hints", "[]")))
+        return table
 
     def _attach(self, answer: Answer, query: Document) -> Answer:
         """Let an answer know its cube and its query."""

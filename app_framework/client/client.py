@@ -378,7 +378,7 @@ class Client:
         response = self._request("POST", path, _content(query), replaces=True, headers=headers, timeout_s=timeout_s)
         names = ("x-missing", "x-notices", "x-hints")
         missing, notices, hints = (json.loads(response.headers.get(name, "[]")) for name in names)
-        if accept == ARROW:  # its metadata has them, and a note would become a warning
+        if accept == ARROW:  # its metadata has them
             hints = []
         return response.content, " ".join([*([missing_text(missing)] if missing else []), *notices, *hints])
 

@@ -44,7 +44,7 @@ class MissingLibraryError(UserError):
 
 
 class AnswerWarning(UserWarning):
-    """Issued when a data frame or a list cannot show that it is incomplete, or that its numbers have lost digits."""
+    """Issued when a data frame or a list cannot show a hint, that it is incomplete, or that numbers lost digits."""
 
 
 class ProblemError(UserError):

@@ -246,6 +246,12 @@ def _convert_decimals(table: pyarrow.Table, levels: int) -> pyarrow.Table:
     return table
 
 
+def warn_of_hints(hints: Iterable[str]) -> None:
+    """Issue a warning for each hint. Their first word lets a filter tell them from warnings about missing data."""
+    for hint in hints:
+        warn(f"Hint: {hint}")
+
+
 def warn(text: str) -> None:
     """Issue an `AnswerWarning` at the line that called the client."""
     depth = 2

@@ -113,4 +113,4 @@ def tabulate(answer: Answer, down: int, across: int) -> PlainTable:
         heads = [*heads[:down], *(f"{heads[at]} ({', '.join(columns[column])})" for column, at in places)]
         numbers = {down + place for place, (_, at) in enumerate(places) if at in numbers}
     cut = f"Only the first {ROWS_MAX} rows are shown." if len(cells) > ROWS_MAX else ""
-    return PlainTable(heads, cells[:ROWS_MAX], numbers, f"{answer.note} {cut}".strip())
+    return PlainTable(heads, cells[:ROWS_MAX], numbers, " ".join([*answer._list_remarks(), cut]).strip())

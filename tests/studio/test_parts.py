@@ -57,8 +57,10 @@ def url(tmp_path_factory):
 def test_a_pivot_counts_each_fact_once_and_shows_hints(page, url):
     pivot = Pivot(page, url, "saas").open(rows=["tag"], values=["billed", "events"])
     assert sorted(pivot.rows) == [["Total", "15", "3"], ["sso", "10", "2"], ["vip", "15", "3"]]
+    assert {len(line) for line in pivot.export_csv()} == {3}
     pivot.open(rows=["plan"], values=["billed", "events"])
     expect(page.get_by_text("has no level 'plan'")).to_be_visible()
+    assert pivot.export_csv()[-1] == [page.get_by_test_id("hints").inner_text()]
 
 
 @pytest.mark.parametrize(("level", "members"), [("plan", ["free", "team"]), ("account", ["a", "b", "c"])])

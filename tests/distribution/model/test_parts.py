@@ -3,9 +3,10 @@
 import json
 
 import httpx
+import pyarrow as pa
 import pytest
 
-from app_framework.client import Client
+from app_framework.client import AnswerWarning, Client
 from app_framework.database.errors import ModelError
 from app_framework.olap import Manager
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
@@ -121,6 +122,25 @@ def test_a_count_is_null_beside_a_level_of_another_part(node):
     assert "has no level 'kind'" in answer.hints[0]
     assert answer.hints[0] in repr(answer)
     assert json.loads(answer.to_arrow().schema.metadata[b"hints"]) == list(answer.hints)
+
+
+@pytest.mark.parametrize(
+    "convert",
+    [
+        lambda cube, *query: cube.query(*query).to_pandas(),
+        lambda cube, *query: cube.query(*query).to_polars(),
+        lambda cube, *query: cube.query(*query).to_dicts(),
+        lambda cube, *query: cube.query(*query).pivot("kind"),
+        lambda cube, *query: pa.table(cube.query(*query)),
+        lambda cube, *query: cube.query_arrow(*query),
+    ],
+)
+def test_a_frame_comes_with_the_hints_as_warnings(node, convert):
+    with Client(node.addresses["http"], token=TOKENS["staff"]) as client:
+        convert(client.cubes["saas"], ["users"], ["kind"])
+        with pytest.warns(AnswerWarning, match="^Hint: .* has no level 'kind'") as caught:
+            convert(client.cubes["saas"], ["invoices", "users"], ["kind"])
+    assert [warning.filename for warning in caught] == [__file__]
 
 
 def test_a_change_is_explained_only_by_levels_that_all_its_parts_have(ask):

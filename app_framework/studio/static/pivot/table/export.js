@@ -55,7 +55,7 @@ const headsOf = ({ columns, layout, fields }) => {
 // What an answer lacks, as a sentence; empty if it lacks nothing.
 const remarkOf = (answer, { marks } = {}) => [answer.partial && `Partial. ${describeMissing(answer)}`, ...(marks?.notes ?? [])].filter(Boolean).join(" ");
 // Programs read plain cells, so these have a line about periods only if it explains a comparison.
-const lastLineOf = (answer, { grid }) => remarkOf(answer, grid.earlier ? grid : {});
+const lastLineOf = (answer, { grid }) => [remarkOf(answer, grid.earlier ? grid : {}), ...listHints([answer])].filter(Boolean).join(" ");
 
 const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ["cube", cube.caption],
