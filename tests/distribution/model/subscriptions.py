@@ -44,6 +44,15 @@ MEASURES: dict[str, tuple[str, Document, str]] = {
 }
 """The part, the definition and the SQL of each measure."""
 TOKENS = {name: f"{name}-0123456789abcdef" for name in ("staff", "north")}
+USERS = {
+    "staff": {"token": TOKENS["staff"], "roles": ["admin"], "groups": ["staff"]},
+    "north": {
+        "token": TOKENS["north"],
+        "roles": ["writer"],
+        "groups": ["customer"],
+        "attributes": {"tenant": ["north"]},
+    },
+}
 
 
 def log_in(name: str) -> dict[str, str]:
@@ -109,19 +118,10 @@ class Business:
             "Tag": {"through": "tags", "levels": ["tag"]},
             "Time": {"date": dict.fromkeys(self.parts, "day"), "levels": ["month"]},
         }
-        tokens = {
-            "staff": {"token": TOKENS["staff"], "roles": ["admin"], "groups": ["staff"]},
-            "north": {
-                "token": TOKENS["north"],
-                "roles": ["writer"],
-                "groups": ["customer"],
-                "attributes": {"tenant": ["north"]},
-            },
-        }
         return {
             "database": {"tables": tables, "references": references},
             "schemas": {"Saas": {"cubes": {"saas": {"dimensions": dimensions, "parts": parts}}}},
-            "security": {"tokens": tokens, "cube-rules": write_rules("saas")},
+            "security": {"tokens": USERS, "cube-rules": write_rules("saas")},
         }
 
     def draw_query(self, part: str = "") -> Document:
