@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 from app_framework._internal.system.machine import data_memory_bytes, data_threads
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
-from app_framework.olap.model.dimension import Join, JoinTree, Level, Path
+from app_framework.olap.model.calendar import TIMES
+from app_framework.olap.model.dimension import Join, JoinTree, Level, Path, levels_of
 from app_framework.olap.optimizer.date_ranges import DateRanges, find_date_ranges
 from app_framework.olap.optimizer.estimates import ScanEstimates
 from app_framework.olap.optimizer.grouped_rows import FirstGrouping, GroupedRows
@@ -23,6 +24,7 @@ from app_framework.olap.optimizer.member_codes import ColumnTexts, TextColumn, a
 from app_framework.olap.optimizer.scan import Scan
 from app_framework.olap.optimizer.scanned_rows import ScannedRows
 from app_framework.olap.optimizer.statistics import CubeStatistics, Run
+from app_framework.olap.optimizer.utc_dates import list_zoned_columns, write_in_utc
 from app_framework.olap.planner.cells import BaseRows, RowSource
 from app_framework.olap.planner.cuboids import Cuboid
 from app_framework.olap.planner.merged_rows import count_bitmap_bytes
@@ -128,7 +130,7 @@ class ScanRewriter:
         tree, codes = self._choose_codes(scan, estimates, grouping)
         self._choose_arrays(scan, estimates, grouping, codes)
         tree, members = self._choose_early_levels(tree, scan.levels if grouping is None else grouping.levels, estimates)
-        rows = ScannedRows(tree, ranges, codes, members, masks_lists=masks_lists)
+        rows = ScannedRows(tree, ranges, codes, members, self._choose_utc_columns(scan), masks_lists=masks_lists)
         return rows if grouping is None else GroupedRows(rows, scan.tree, grouping)
 
     def _choose_inner_joins(self, scan: Scan) -> frozenset[Path]:
@@ -160,6 +162,20 @@ class ScanRewriter:
         if early:
             self.record("levels-before-join", ", ".join(level.full_name for level in early))
         return add_columns(tree, "level", early)
+
+    def _choose_utc_columns(self, scan: Scan) -> frozenset[str]:
+        """Return the columns with a time zone whose parts are computed without its calendar."""
+        if not scan.is_in_utc or not self.allows("utc-dates"):
+            return frozenset()
+        zoned = list_zoned_columns(scan.tree)
+        filtered = [level for condition in scan.conditions for level in levels_of(condition)]
+        filtered = [level for level in filtered if level.type.family not in TIMES and not level.derived]
+        written = {level.full_name: level.sql for level in (*scan.levels, *filtered)}
+        names = [name for name, sql in written.items() if write_in_utc(sql, zoned) != sql]
+        if not names:
+            return frozenset()
+        self.record("utc-dates", ", ".join(names))
+        return zoned
 
     def _choose_ranges(self, scan: Scan) -> list[DateRanges]:
         ranges = find_date_ranges(scan.conditions, scan.tree) if self.allows("date-ranges") else []
@@ -329,10 +345,11 @@ def _find_scan(plan: QueryPlan, cuboid: Cuboid, within: DateRanges | None) -> Sc
     """Return the scan of a cuboid, None if the statement may not read its rows at all."""
     keys = tuple(key.level for key in cuboid.keys)
     conditions = cuboid.held(plan.conditions)
+    is_in_utc = not plan.time_zone
     if plan.spans is not None:
-        return Scan(plan.tree, keys, plan.spans.conditions, plan.aggregates, needs_rows=True)
+        return Scan(plan.tree, keys, plan.spans.conditions, plan.aggregates, needs_rows=True, is_in_utc=is_in_utc)
     if plan.calculations is None:
-        return Scan(plan.tree, keys, conditions, plan.aggregates, has_totals=plan.totals != "none")
+        return Scan(plan.tree, keys, conditions, plan.aggregates, has_totals=plan.totals != "none", is_in_utc=is_in_utc)
     needs = plan.calculations.cuboids[cuboid]
     if not needs.aggregates and cuboid != plan.calculations.top.cuboid:
         return None
@@ -345,6 +362,7 @@ def _find_scan(plan: QueryPlan, cuboid: Cuboid, within: DateRanges | None) -> Sc
         has_totals=needs.groupings != {0},
         needs_rows=cuboid.ends is not None or cuboid.members,
         within=within if cuboid.without or cuboid.instead else None,
+        is_in_utc=is_in_utc,
     )
 
 

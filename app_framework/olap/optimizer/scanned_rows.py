@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path
 from app_framework.olap.optimizer.date_ranges import DateRanges
 from app_framework.olap.optimizer.integer_lists import write_integer_list
+from app_framework.olap.optimizer.utc_dates import write_in_utc
 from app_framework.olap.planner.cells import BaseRows, ConditionWriter
 
 
@@ -18,6 +20,7 @@ class ScannedRows(BaseRows):
         ranges: the days outside of which the cuboid needs no row.
         codes: the SQL of the codes of some levels, see `member_codes.py`.
         members: the columns of joined tables that have the members of some levels.
+        in_utc: the columns whose parts are computed without a time zone, see `utc_dates.py`.
         masks_lists: whether lists of integers become ranges and bit masks.
     """
 
@@ -27,12 +30,14 @@ class ScannedRows(BaseRows):
         ranges: Sequence[DateRanges],
         codes: Mapping[Level, str],
         members: Mapping[Level, str],
+        in_utc: frozenset[str],
         *,
         masks_lists: bool,
     ) -> None:
         super().__init__(tree)
         self._codes = codes
         self._members = members
+        self._in_utc = in_utc
         self._ranges = ranges
         self._masks_lists = masks_lists
 
@@ -49,7 +54,15 @@ class ScannedRows(BaseRows):
 
     def level(self, level: Level) -> str:
         """Return the SQL of a level's member over a row."""
-        return self._members.get(level, level.sql)
+        return self._members.get(level) or self.rewrite_member(level.sql)
+
+    def write_compared(self, level: Level) -> str:
+        """Return the SQL of a member for a filter. The engine skips blocks by dates and times that it recognizes."""
+        return self._members.get(level, level.sql) if level.type.family in TIMES else self.level(level)
+
+    def rewrite_member(self, sql: str) -> str:
+        """Return the fastest form of an expression over a row."""
+        return write_in_utc(sql, self._in_utc)
 
     def code(self, level: Level) -> str:
         """Return the SQL of the codes of a level, "" if it has none."""

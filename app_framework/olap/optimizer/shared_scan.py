@@ -226,7 +226,15 @@ class SharedScan:
     def find_scan(self) -> Scan:
         """Return what the queries need from the rows together."""
         measures = {measure.sql: measure for need in self.needs for measure in need.measures}
-        return Scan(self.needs[0].plan.tree, tuple(self.levels), self.common, tuple(measures.values()), self.flags)
+        plan = self.needs[0].plan
+        return Scan(
+            plan.tree,
+            tuple(self.levels),
+            self.common,
+            tuple(measures.values()),
+            self.flags,
+            is_in_utc=not plan.time_zone,
+        )
 
     def write(self, facts: RowSource) -> tuple[str, list[object]]:
         """Return the query for the groups with its bound values, given the source of the rows."""

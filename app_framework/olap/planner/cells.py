@@ -58,6 +58,14 @@ class RowSource(Protocol):
         """Return the SQL of a level's member over a row."""
         return level.sql
 
+    def write_compared(self, level: Level) -> str:
+        """Return the SQL of a level's member for a comparison with constants."""
+        return self.level(level)
+
+    def rewrite_member(self, sql: str) -> str:
+        """Return the fastest form of an expression over a row."""
+        return sql
+
     def code(self, level: Level) -> str:
         """Return the SQL of an ENUM with the texts of a level, by which to group faster; "" if there is none."""
         return ""
@@ -248,7 +256,7 @@ class ConditionWriter:
 
     def _in(self, level: Level, members: Sequence[object]) -> str:
         possible = _keep_possible_members(level.type, members)
-        sql = self._facts.level(level)
+        sql = self._facts.write_compared(level)
         parts = []
         if len(possible) == 1:
             parts.append(f"{sql} = {self._bind_as(level.type, possible[0])}")
@@ -262,7 +270,7 @@ class ConditionWriter:
 
     def _not_in(self, level: Level, members: Sequence[object]) -> str:
         possible = _keep_possible_members(level.type, members)
-        sql = self._facts.level(level)
+        sql = self._facts.write_compared(level)
         if among := self._facts.among(level, possible):
             listed = f"NOT {among}"
         elif len(possible) == 1:  # unlike NOT IN, the engine tests this while it scans
@@ -289,7 +297,7 @@ class ConditionWriter:
     def _beyond(self, level: Level, sign: str, bound: object) -> str:
         """Compare with a bound. The engine would round one that the type cannot hold, or fail."""
         kind = level.type
-        sql = self._facts.level(level)
+        sql = self._facts.write_compared(level)
         is_lower = sign in (">=", ">")
         near = _approach(kind, bound)
         if near is not bound and near != bound:

@@ -39,8 +39,14 @@ class MeasuredRows(RowSource):
     def level(self, level: Level) -> str:
         """Return the SQL of a level's member over a row."""
         if level.computed is not None:
-            return level.computed.over(self.level)
+            return self._rows.rewrite_member(level.computed.over(self.level))
         return level.sql if level in self._levels else self._rows.level(level)
+
+    def write_compared(self, level: Level) -> str:
+        """Return the SQL of a level's member for a comparison with constants."""
+        if level.computed is not None:
+            return level.computed.over(self.write_compared)
+        return level.sql if level in self._levels else self._rows.write_compared(level)
 
     def rule_sql(self) -> str:
         """Return the SQL that tests whether the user may read a row."""

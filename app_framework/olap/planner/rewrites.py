@@ -22,6 +22,7 @@ Rewrite = Literal[
     "array-grouping",
     "member-codes",
     "top-cells",
+    "utc-dates",
 ]
 REWRITES: tuple[Rewrite, ...] = get_args(Rewrite)
 
