@@ -44,6 +44,7 @@ from app_framework.olap.model.definition import (
     TreeDefinition,
 )
 from app_framework.olap.model.tree import find_owner
+from app_framework.olap.partial.gathered_calendars import GatheredCalendars
 from app_framework.olap.partial.plan_splitter import ApplicationModel, Replication
 from app_framework.security.cube_rules import CubeRule
 
@@ -72,6 +73,7 @@ class FederatedModel:
         self.problems = problems
         columns = {name: published_model.columns for name, published_model in applications.items()}
         self.defined = DefinedMeasures(model, database, columns=columns)
+        self._calendars = GatheredCalendars()
 
     @staticmethod
     def of(

@@ -197,7 +197,8 @@ class QueryRunner:
         model = view.federated.model
         database = view.federated.database
         known = self.gatherer.dictionaries
-        merger = CellMerger(model, database, self.rows_max, dictionaries=known, lookups=lookups)
+        calendars = view.federated._calendars
+        merger = CellMerger(model, database, self.rows_max, dictionaries=known, lookups=lookups, calendars=calendars)
         left = replace(query, timeout=left_s(deadline_s, query.timeout_s))
         cells = await (merger.cells_arrow if arrow else merger.cells)(split_plan, gathered.parts, left)
         cells.cube = self._name

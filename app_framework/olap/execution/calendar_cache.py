@@ -135,7 +135,7 @@ class CalendarReader:
             placed = {move: self._find_days(plan, source, ()) for move, source in steps.placed.items()}
             spans = None
             if days and all(placed.values()):
-                chosen = self._filter_days(days, steps.filters)
+                chosen = _filter_days(self.cursor, days, steps.filters)
                 spans = find_spans(
                     days, chosen, shown, routes, lambda move, single: self._pair(placed.get(move) or days, move, single)
                 )
@@ -158,29 +158,6 @@ class CalendarReader:
             found = days.pairs.keep((move, is_single), dict(rows))
         return found
 
-    def _filter_days(self, days: DayTable, filters: Sequence[Condition]) -> Sequence[int]:
-        """Return the positions of the days that pass some filters."""
-        numbers = days.columns[NUMBER]
-        if not filters:
-            return range(len(numbers))
-        if (known := days.chosen.get(tuple(filters))) is not None:
-            return known
-        where = ConditionWriter(CalendarRows(days.calendar, {}))
-        source = f"({days.write_table(where.bind)}) AS t"
-        sql = select_cells([f"CAST({NUMBER} AS VARCHAR)"], source, [*map(where.write, filters)], "")
-        passing = {number for (number,) in self.cursor.rows(sql, where.parameters)}
-        return days.chosen.keep(tuple(filters), [day for day, number in enumerate(numbers) if number in passing])
-
-    def _selects_later_days(self, days: DayTable, filters: Sequence[Condition]) -> bool:
-        """Return whether filters select no day from the first to the last one with facts."""
-        numbers = days.columns[NUMBER]
-        counts = days.columns[COUNTS]
-        chosen = self._filter_days(days, filters)
-        if any(counts[day] == TRUE for day in chosen):
-            return False
-        dated = [day for day, text in enumerate(counts) if text == TRUE and int(numbers[day] or 0) < UNDATED]
-        return bool(dated) and not any(dated[0] <= day <= dated[-1] for day in chosen)
-
     def _name_days(self, plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]) -> Hashable:
         """Return everything on which the rows of a calendar depend."""
         return self.branch, self.view.version, _name_calendar(plan, source, valued)
@@ -192,7 +169,7 @@ class CalendarReader:
             return None
         if selected := source.calendar.selected:  # most filters select days of the calendar that all queries share
             shared = self._find_days(plan, replace(source, calendar=replace(source.calendar, selected=())), valued)
-            if shared is None or not self._selects_later_days(shared, selected):
+            if shared is None or not selects_later_days(self.cursor, shared, selected):
                 return shared
         key = self._name_days(plan, source, valued)
         if (found := self._days.get(key) or self.cache.days.get(key)) is None:
@@ -215,24 +192,51 @@ class CalendarReader:
             days = known.days if members == known.members else None
         members = reader.read() if members is None else members
         if days is None and len(members) <= DAYS_MAX:
-            days = self._compute_days(rows, source, partial(reader.write_table, members))
+            days = compute_days(self.cursor, rows, source, partial(reader.write_table, members))
         # Under a rule, the facts also decide which rows a calendar table has.
         if days is not None and is_newest and not (source.listed and plan.tree.rule and rows.conditions):
             hold = core_of(database).snapshots.holds.add([plan.tree.base.name], self.view.version)
             self._members[name] = _KnownMembers(hold, members, days)
         return days
 
-    def _compute_days(
-        self, rows: QueryPlan, source: CalendarSource, write_facts: Callable[[Bind], str]
-    ) -> DayTable | None:
-        where = ConditionWriter(BaseRows(rows.tree))
-        names = tuple(measure.name for measure in rows.aggregates)
-        found = self.cursor.rows(_write_days(rows, source, write_facts(where.bind), where), where.parameters)
-        if len(found) > DAYS_MAX:
-            return None
-        columns = enumerate(list_columns(source.calendar, names))
-        texts = {name: [None if row[i] is None else str(row[i]) for row in found] for i, name in columns}
-        return DayTable(source.calendar, names, texts)
+
+def compute_days(
+    cursor: Cursor, rows: QueryPlan, source: CalendarSource, write_facts: Callable[[Bind], str]
+) -> DayTable | None:
+    """Return the calendar of the members that a plan groups by, None if it has too many days to be cached."""
+    where = ConditionWriter(BaseRows(rows.tree))
+    names = tuple(measure.name for measure in rows.aggregates)
+    found = cursor.rows(_write_days(rows, source, write_facts(where.bind), where), where.parameters)
+    if len(found) > DAYS_MAX:
+        return None
+    columns = enumerate(list_columns(source.calendar, names))
+    texts = {name: [None if row[i] is None else str(row[i]) for row in found] for i, name in columns}
+    return DayTable(source.calendar, names, texts)
+
+
+def selects_later_days(cursor: Cursor, days: DayTable, filters: Sequence[Condition]) -> bool:
+    """Return whether filters select no day from the first to the last one with facts."""
+    numbers = days.columns[NUMBER]
+    counts = days.columns[COUNTS]
+    chosen = _filter_days(cursor, days, filters)
+    if any(counts[day] == TRUE for day in chosen):
+        return False
+    dated = [day for day, text in enumerate(counts) if text == TRUE and int(numbers[day] or 0) < UNDATED]
+    return bool(dated) and not any(dated[0] <= day <= dated[-1] for day in chosen)
+
+
+def _filter_days(cursor: Cursor, days: DayTable, filters: Sequence[Condition]) -> Sequence[int]:
+    """Return the positions of the days that pass some filters."""
+    numbers = days.columns[NUMBER]
+    if not filters:
+        return range(len(numbers))
+    if (known := days.chosen.get(tuple(filters))) is not None:
+        return known
+    where = ConditionWriter(CalendarRows(days.calendar, {}))
+    source = f"({days.write_table(where.bind)}) AS t"
+    sql = select_cells([f"CAST({NUMBER} AS VARCHAR)"], source, [*map(where.write, filters)], "")
+    passing = {number for (number,) in cursor.rows(sql, where.parameters)}
+    return days.chosen.keep(tuple(filters), [day for day, number in enumerate(numbers) if number in passing])
 
 
 def _name_calendar(plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]) -> Hashable:

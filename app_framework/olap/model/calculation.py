@@ -319,6 +319,7 @@ class Earlier:
     window: DateShift | AtEnd
     without: tuple[Condition, ...] = ()  # the filters of the query that it ignores
     empty: bool = False  # whether the measure may have a value in a cell that reads no rows
+    only_beside: bool = False  # whether the measure needs neither the rows nor the members of the earlier period
 
 
 @dataclass(frozen=True, slots=True)

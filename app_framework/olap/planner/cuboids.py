@@ -241,6 +241,7 @@ class Cuboid:
     windows: tuple[Window, ...] = ()
     # the cuboid whose cells it has, too, although they may read no rows: a day without rows has a balance
     beside_of: Cuboid | None = None
+    only_beside: bool = False  # whether it has no cells but those of `beside_of`, and reads no rows
     only_listed: bool = False  # whether, of its members, only those in a referenced table are needed
     kept: frozenset[str] = frozenset()  # the full names of levels that are treated as if they were not levels of time
     _hash: int = field(default=0, init=False, compare=False, repr=False)
@@ -375,9 +376,13 @@ class Cuboid:
         """Return the cuboid whose cells have their own days of the calendar of a level."""
         moves = self.moves_along(way)
         keys = tuple(replace(key, shifts=0) if key.shifts and is_along(key.level, way) else key for key in self.keys)
-        return replace(
-            self, keys=keys, windows=tuple(window for window in self.windows if window not in moves), beside_of=None
-        )
+        windows = tuple(window for window in self.windows if window not in moves)
+        return replace(self, keys=keys, windows=windows, beside_of=None, only_beside=False)
+
+    @property
+    def origin(self) -> Cuboid:
+        """The cuboid that decides which cells this one has."""
+        return self.beside_of if self.beside_of is not None and self.only_beside else self
 
     def beyond(self, calculation: Ancestor | Unfiltered | AtEnd) -> Cuboid:
         """Return the cuboid of the same cells without the filters that a calculation leaves behind."""
@@ -479,13 +484,15 @@ class CuboidView:
         if isinstance(calculation, AtEnd):
             finer = self.cuboid.unmoved(calculation.last.level).plus(calculation.last.path).beyond(calculation)
             finer = finer.of(calculation.applications)
-            return replace(self, cuboid=replace(finer, ends=(self.cuboid, calculation.last), reached=None))
+            return replace(self, cuboid=replace(finer, ends=(self.cuboid.origin, calculation.last), reached=None))
         if isinstance(calculation, Cumulative) and calculation.merged:
             return replace(self, cuboid=self.cuboid.over(calculation))
         if isinstance(calculation, Earlier):
             cuboid = self.cuboid.over(calculation.window)
             cuboid = replace(cuboid, without=(*cuboid.without, *calculation.without))
-            return replace(self, cuboid=replace(cuboid, beside_of=self.cuboid) if calculation.empty else cuboid)
+            if calculation.empty:
+                cuboid = replace(cuboid, beside_of=self.cuboid, only_beside=calculation.only_beside)
+            return replace(self, cuboid=cuboid)
         if isinstance(calculation, Per | ExtremeMember):
             finer = self.cuboid.divided_by(calculation.levels).of(calculation.applications)
             reached = (self.cuboid, replace(calculation, of="")) if calculation.reach else None

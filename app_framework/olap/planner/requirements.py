@@ -100,6 +100,7 @@ from app_framework.olap.planner.reach import (
     mask_for_window,
     needs_no_rows,
 )
+from app_framework.olap.planner.running_totals import has_only_running_totals, is_running_total
 from app_framework.olap.planner.signs import write_signed
 
 
@@ -138,6 +139,7 @@ class CalculationPlan:
         time: finds calendars.
         calendars: the calendars, each with the aggregates for which it can say on which days they have a value.
         ordered: for each cuboid, the columns that its cells take from a calendar.
+        end_readers: for the `ends` of a cuboid, the cuboids that read it at their last members.
     """
 
     def __init__(
@@ -167,6 +169,7 @@ class CalculationPlan:
         self.calendars: dict[CalendarSource, dict[str, AggregateMeasure]] = {}
         self.time = TimePlanner(filters, complete, known)
         self.ordered: dict[Cuboid, dict[TimeOrder, None]] = {}
+        self.end_readers: dict[tuple[Cuboid, LastMember], dict[Cuboid, None]] = {}
         self.filters = filters
         self._required: dict[tuple[CuboidView, str], set[int]] = {}
         self._final: set[str] = set()  # derived measures that are computed from the cells of their view as they are
@@ -315,7 +318,7 @@ class CalculationPlan:
         needs = cuboids.setdefault(cuboid, CuboidNeeds())
         groupings = set(groupings)
         needs.groupings.update(groupings)
-        if cuboid.windows:
+        if cuboid.windows and not cuboid.only_beside:
             self._need(*self._rows_of(view, groupings))
         if cuboid.beside_of is not None:
             self._need(CuboidView(cuboid.beside_of), groupings)
@@ -725,7 +728,9 @@ class CalculationPlan:
                 self._check_unmovable_details(cuboid, measure, walk, obstacle)
             return False
         read = self._over_own_cells(cuboid, walk).of
-        earlier = Earlier(f"#each {name}", read, walk, ignored, has_value_without_rows)
+        is_plain = has_value_without_rows and not (cuboid.windows or cuboid.kept or view.context)
+        only_beside = is_plain and has_only_running_totals(walk.of, self._known, walk.level)
+        earlier = Earlier(f"#each {name}", read, walk, ignored, has_value_without_rows, only_beside)
         if joined:
             self._derive(replace(measure, name=earlier.of))
             self._require(view, earlier.of, joined)
@@ -888,7 +893,8 @@ class CalculationPlan:
         end = AtEnd(f"#each {name}", read, last)
         if not (is_balance or moves or cuboid.windows):  # each cell gets its last day anyway, whoever has rows on it
             end = replace(end, applications=self._find_own_applications(cuboid, name))
-        if is_balance or moves:  # otherwise the measure leaves them behind itself
+        # Otherwise, the measure leaves the filters behind itself, in a further view.
+        if is_balance or moves or (is_running_total(walk, self._known) and not cuboid.windows):
             without, instead = self._find_left_filters(cuboid, walk, cuboid.plus(last.path).path(walk.level), moves)
             end = replace(end, without=without, instead=instead)
         if isinstance(walk, Closing) and walk.merged:
@@ -973,6 +979,7 @@ class CalculationPlan:
     def _require_at(self, view: CuboidView, name: str, measure: CalculatedMeasure, end: AtEnd, shown: set[int]) -> None:
         """Require a measure at the last member of each cell, except in the groupings that show it themselves."""
         self._require_last(view.cuboid, end.last)
+        self.end_readers.setdefault((view.cuboid.origin, end.last), {})[view.cuboid] = None
         if shown:
             self._derive(replace(measure, name=end.of))
             self._require(view, end.of, shown)

@@ -351,11 +351,22 @@ class StageWriter:
         if self._spans is not None:
             self._cells_of[cuboid] = self._add_table("cells", self._spans.write(self._facts(cuboid), self._where))
             return self._cells_of[cuboid]
+        if cuboid.only_beside:
+            self._cells_of[cuboid] = self._add_table("shown", self._copy_members(cuboid))
+            return self._cells_of[cuboid]
         if cuboid.windows:
             self._cells_of[cuboid] = self._add_table("merged", self._merge_cells(cuboid))
             return self._with_others(cuboid)
         self._cells_of[cuboid] = self._with_rows(cuboid)
         return self._with_others(cuboid)
+
+    def _copy_members(self, cuboid: Cuboid) -> str:
+        """Write the cells of a cuboid that has those of another one, without their measures."""
+        columns = [column for key in cuboid.keys for column in columns_of(key)]
+        columns += [quote(GROUPING), f"true AS {quote(EMPTY)}"]
+        cells = self._share(self._with_arrays(cuboid.origin))
+        groupings = _numbers(self._plan.needs(cuboid).groupings)
+        return f"SELECT {', '.join(columns)} FROM {cells} WHERE {quote(GROUPING)} IN ({groupings})"
 
     def _with_rows(self, cuboid: Cuboid) -> str:
         """Write only the cells of a cuboid that have rows, unless they exist."""
@@ -684,8 +695,11 @@ class StageWriter:
             for grouping in sorted(self._plan.needs(coarse).groupings)
             if target(end, coarse, grouping) in known
         ]
-        names = self._share(self._cells_of[cuboid]), self._share(self._cells(coarse)), self._last_members(coarse, last)
-        return write_empty_ends(last, coarse, groupings, cuboid, names)
+        own = self._share(self._cells_of[cuboid])
+        rough = self._share(self._cells(coarse))
+        tables = [self._last_members(reader, last) for reader in self._plan.end_readers[coarse, last]]
+        ends = tables[0] if len(tables) == 1 else f"(FROM {' UNION ALL BY NAME FROM '.join(tables)})"
+        return write_empty_ends(last, coarse, groupings, cuboid, (own, rough, ends))
 
     def _add_rowless_members(
         self, cuboid: Cuboid, cells: str, completing: Sequence[Cuboid], members: Sequence[str]
@@ -808,11 +822,25 @@ class StageWriter:
         for measure in measures:
             if isinstance(measure.calculation, AtEnd):
                 columns += self._join_end(view, measure.calculation, measure, name, joins)
+            elif (earlier := self._find_earlier_end(view, measure)) is not None:
+                columns += self._join_end(*earlier, name, joins, measure.name)
             else:
                 value = self._blank_zero(view, measure, self._join(view, measure, name, joins), "c.")
                 columns.append(f"{value} AS {quote(measure.name)}")
         source = "\n".join([f"{self._read(name)} AS c", *joins.write()])
         return self._add_table("step", f"SELECT{listed(columns)}\nFROM {source}")
+
+    def _find_earlier_end(
+        self, view: CuboidView, measure: CalculatedMeasure
+    ) -> tuple[CuboidView, AtEnd, Measure] | None:
+        """Return where a shift reads a running total, if the cells of a view can be joined with that directly."""
+        earlier = measure.calculation
+        if not isinstance(earlier, Earlier) or not earlier.only_beside or self._plan.list_excluded(view, measure.name):
+            return None
+        moved = view.of(earlier)
+        total = self._plan.views[moved][earlier.read]
+        end = total.calculation if isinstance(total, CalculatedMeasure) else None
+        return (moved, end, total) if isinstance(end, AtEnd) else None
 
     def _join(self, view: CuboidView, measure: CalculatedMeasure, own: str, joins: SharedJoins) -> str:
         """Join the table that a measure reads, and return the value of the measure."""
@@ -861,16 +889,26 @@ class StageWriter:
         is_count = isinstance(calculation, Per) and calculation.aggregation.name in COUNTS
         return f"coalesce({value}, 0)" if is_count else value
 
-    def _join_end(self, view: CuboidView, end: AtEnd, measure: Measure, own: str, joins: SharedJoins) -> list[str]:
-        """Join the cell at the last member, and return the columns of the measure."""
-        inner = view.of(end)
+    def _join_end(
+        self, view: CuboidView, end: AtEnd, measure: Measure, own: str, joins: SharedJoins, name: str = ""
+    ) -> list[str]:
+        """Join the cell at the last member, and return the columns of the measure, which may get another name."""
+        inner, column = self._find_merged(view.of(end), end.read)
         groupings = self._groupings(view)
         table = own if inner == view else self._write_view(inner)
         tables = self._last_members(view.cuboid, end.last), table
         alias = joins.add(partial(join_last_cell, end.last, tables, view.cuboid, inner.cuboid, groupings), *tables)
         found = [f"{alias}.{quote(GROUPING)} IS NOT NULL AS {name_found(measure.name)}"] if end.last.whole else []
-        value = self._blank_zero(view, measure, self._write_value_at_end(view, end, measure, alias, groupings), "c.")
-        return [f"{value} AS {quote(measure.name)}", *found]
+        value = self._blank_zero(view, measure, self._write_value_at_end(view, end, measure, alias, column), "c.")
+        return [f"{value} AS {quote(name or measure.name)}", *found]
+
+    def _find_merged(self, view: CuboidView, name: str) -> tuple[CuboidView, str]:
+        """Return a view and a measure with the values of another one. Reading merged cells directly saves a join."""
+        measure = self._plan.views[view].get(name)
+        window = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if isinstance(window, Cumulative) and window.merged and not self._plan.list_excluded(view, name):
+            return view.of(window), window.of
+        return view, name
 
     def _members_before(self, shift: Shift, members: Cuboid) -> str:
         """Write the members of a level with those that a strict shift reads, unless that table exists."""
@@ -881,14 +919,14 @@ class StageWriter:
             self._shifted_members[sql] = self._add_table("members", sql)
         return self._shifted_members[sql]
 
-    def _write_value_at_end(
-        self, view: CuboidView, end: AtEnd, measure: Measure, alias: str, groupings: Sequence[int]
-    ) -> str:
+    def _write_value_at_end(self, view: CuboidView, end: AtEnd, measure: Measure, alias: str, column: str) -> str:
         """Write the value at the last member, or in the cell itself where it shows the level."""
-        found = f"{alias}.{quote(end.read)}"
+        found = f"{alias}.{quote(column)}"
+        if column != end.read:
+            found = f"CAST({found} AS {self._plan.measure(end.read).type.sql})"
         if counts_nothing(self._plan.measure(measure.name), self._plan.valued(end.last.base)):
             found = f"CASE WHEN {alias}.{quote(GROUPING)} IS NULL THEN 0 ELSE {found} END"
-        return self._choose_own_or_found(view, end.of, found, groupings)
+        return self._choose_own_or_found(view, end.of, found, self._groupings(view))
 
     def _choose_own_or_found(self, view: CuboidView, name: str, found: str, groupings: Sequence[int]) -> str:
         """Write a value found elsewhere, or that of a measure of the cell itself at the groupings that need it."""

@@ -239,7 +239,8 @@ class TimeStageWriter:
         """Write the places of the members at which a measure has a value, for each account."""
         known = self.known.get(source)
         base = self.plan.measure(last.base)
-        if known and isinstance(base, AggregateMeasure) and is_valued_by_day(source, last, base):
+        is_by_day = isinstance(base, AggregateMeasure) and is_valued_by_day(source, last, base)
+        if known and is_by_day and base.name in known.valued:
             return f"SELECT DISTINCT {PLACE} FROM {places} WHERE {valued_column(known.valued.index(base.name))}"
         calendar = source.calendar
         names = _name_keys(view.cuboid)

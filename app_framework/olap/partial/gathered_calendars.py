@@ -1,0 +1,58 @@
+"""The calendars of a query cube. Each is computed again only when the data cubes send other members for it."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from app_framework._internal.recent import RecentValues
+from app_framework.olap.calendars.days import DAYS_MAX, DayTable, can_keep
+from app_framework.olap.execution.calendar_cache import CALENDARS_MAX, compute_days, selects_later_days
+from app_framework.olap.partial.arrangement import GatheredRows
+from app_framework.olap.planner.along_time import CalendarSource
+from app_framework.olap.planner.cells import key_expressions, select_cells, write_key_columns
+from app_framework.olap.planner.plan import QueryPlan
+
+if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
+
+
+class GatheredCalendars:
+    """The calendars of one model that were used last, by the members from which they were made."""
+
+    def __init__(self) -> None:
+        self._days = RecentValues[Hashable, tuple[DayTable | None]](CALENDARS_MAX)
+
+    def add_to(self, plan: QueryPlan, cursor: Cursor) -> QueryPlan:
+        """Return a plan over received rows with the calendars that its statement need not compute."""
+        if plan.calculations is None:
+            return plan
+        calendars = {}
+        for source in plan.calculations.calendars:
+            rows = plan.facts_of(source.facts)
+            is_plain = can_keep(source.calendar) and not source.listed and not source.facts.held(plan.conditions)
+            if not is_plain or not isinstance(rows, GatheredRows):
+                continue
+            members = rows.list_members(DAYS_MAX)
+            if members is not None and (days := self._find_days(plan, source, members, cursor)):
+                calendars[source] = days
+        return replace(plan, calendars=calendars)
+
+    def _find_days(self, plan: QueryPlan, source: CalendarSource, members: Hashable, cursor: Cursor) -> DayTable | None:
+        if selected := source.calendar.selected:  # most filters select days of the calendar that all queries share
+            unfiltered = replace(source, calendar=replace(source.calendar, selected=()))
+            shared = self._find_days(plan, unfiltered, members, cursor)
+            if shared is None or not selects_later_days(cursor, shared, selected):
+                return shared
+        key = plan._roles, plan.time_zone, source.calendar, source.facts.keys, members
+        found = self._days.get(key) or self._days.keep(key, (_compute_days(plan, source, cursor),))
+        return found[0]
+
+
+def _compute_days(plan: QueryPlan, source: CalendarSource, cursor: Cursor) -> DayTable | None:
+    rows = plan.facts_of(source.facts)
+    keys = source.facts.keys
+    members = key_expressions(keys, rows)
+    facts = select_cells(write_key_columns(keys, members, rows, grouped=False), rows.source(()), (), ", ".join(members))
+    return compute_days(cursor, replace(plan, keys=keys, aggregates=()), source, lambda _: facts)
