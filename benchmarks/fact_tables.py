@@ -1,4 +1,4 @@
-"""A subscription business with seven parts: its start and four questions, against an earlier release and SQL."""
+"""A subscription business with seven parts: its start and typical questions, against an earlier release and SQL."""
 
 from __future__ import annotations
 
@@ -78,13 +78,29 @@ PARTS: Mapping[str, Document] = {
 }
 DATES = {"usage": "ts", "billing": "issued_on", "payments": "paid_on", "starts": "started_on", "ends": "ended_on"}
 PERIODS = ["year", "month", "date"]
+BY_ACCOUNT = {
+    "won": "case when coalesce(before, 0) = 0 then mrr end",
+    "grown": "case when before > 0 and mrr > before then mrr - before end",
+    "shrunk": "case when mrr > 0 and mrr < before then before - mrr end",
+    "lost": "case when before > 0 and mrr = 0 then before end",
+    "payers": "case when before > 0 then 1 end",
+    "retained": "case when year_ago > 0 then mrr end",
+}
 MEASURES = {
     "change": {"formula": "coalesce(started, 0) - coalesce(ended, 0)"},
     "mrr": {"cumulative": "change", "level": "date"},
     "activation": {"formula": "activated / people"},
     "is_silent": {"formula": "case when mrr > 0 and coalesce(events, 0) = 0 then 1 end"},
     "silent": {"per": ["account"], "aggregate": "count", "of": "is_silent"},
+    "before": {"date_shift": "mrr", "level": "month", "by": "P1M"},
+    "year_ago": {"date_shift": "mrr", "level": "month", "by": "P1Y"},
+    **{f"if_{name}": {"formula": formula} for name, formula in BY_ACCOUNT.items()},
+    **{name: {"per": ["account"], "aggregate": "sum", "of": f"if_{name}"} for name in BY_ACCOUNT},
+    "leavers": {"per": ["account"], "aggregate": "count", "of": "if_lost"},
+    "churn": {"formula": "leavers / payers"},
+    "retention": {"formula": "retained / year_ago"},
 }
+MONTHS = {"levels": ["year", "month"], "where": {"year": 2025}}
 QUESTIONS: Mapping[str, tuple[str, float, Document]] = {
     "mrr": (
         "recurring revenue by month",
@@ -101,6 +117,13 @@ QUESTIONS: Mapping[str, tuple[str, float, Document]] = {
         1 / 5,
         {"measures": ["mrr"], "levels": ["country", "month"], "all-members": ["month"], "where": {"year": 2025}},
     ),
+    "movements": (
+        "won, grown, shrunk and lost revenue by month",
+        1 / 2,
+        {"measures": ["won", "grown", "shrunk", "lost"], **MONTHS},
+    ),
+    "churn": ("churn of accounts by month", 1 / 2, {"measures": ["churn"], **MONTHS}),
+    "retention": ("revenue retained from a year ago, by month", 1 / 2, {"measures": ["retention"], **MONTHS}),
     "activation": ("activation by cohort", 1 / 3, {"measures": ["activation"], "levels": ["cohort"]}),
     "silent": (
         "paying accounts without an event in a month",
@@ -109,6 +132,8 @@ QUESTIONS: Mapping[str, tuple[str, float, Document]] = {
     ),
 }
 """The title, the target ratio and the query of each question."""
+DAILY = {"measures": ["events"], "levels": ["date"]}
+ZONES = {"utc-days": ("UTC", Target(1 / 3)), "local-days": ("Europe/Berlin", None)}
 TAGGED = {"measures": ["active"], "levels": ["month"], "where": {"year": 2025, "tag": ["tag 0", "tag 1"]}}
 TAGGED_SQL = """
 SELECT month(ts), count(DISTINCT person) FROM events
@@ -135,12 +160,16 @@ def compare_fact_tables(ground: Ground) -> Iterator[Sequence[Case]]:
         title = f"Processor time: start a cube with {len(PARTS)} parts"
         cases = [Case("parts-start", title, partial(start, ours), {release: partial(start, theirs)}, Target(0.7))]
         new, old = (stack.enter_context(serve()) for serve in (ours, theirs))
+
+        def add_case(name: str, title: str, target: Target | None, query: Document, cube: str = "saas") -> None:
+            _compare(title, _ask(new, query, cube), _ask(old, query, cube))
+            reference = {release: partial(_measure_ms, old, query, cube)}
+            cases.append(Case(f"parts-{name}", f"… {title}", partial(_measure_ms, new, query, cube), reference, target))
+
         for name, (title, limit, query) in QUESTIONS.items():
-            _compare(title, _ask(new, query), _ask(old, query))
-            reference = {release: partial(_measure_ms, old, query)}
-            cases.append(
-                Case(f"parts-{name}", f"… {title}", partial(_measure_ms, new, query), reference, Target(limit))
-            )
+            add_case(name, title, Target(limit), query)
+        for name, (zone, target) in ZONES.items():
+            add_case(name, f"events of one part by day in {zone}", target, {**DAILY, "time-zone": zone}, "usage")
         title = "… active users of the accounts with one of two tags"
         _compare(title, _ask(new, TAGGED), connection.execute(TAGGED_SQL).fetchall())
         reference = {"SQL written by hand": partial(_measure_sql_ms, connection)}
@@ -190,9 +219,9 @@ def _serve(folder: Path, model: Document, checkout: Path) -> Iterator[Served]:
             yield node
 
 
-def _ask(node: Served, query: Document) -> Sequence[Sequence[Any]]:
+def _ask(node: Served, query: Document, cube: str = "saas") -> Sequence[Sequence[Any]]:
     with KeepAlive(node.port) as connection:
-        response = connection.exchange(post("/cubes/saas/query", query))
+        response = connection.exchange(post(f"/cubes/{cube}/query", query))
     if response.status != 200:
         raise RuntimeError(f"the node answered {response.status}: {response.body[:500].decode(errors='replace')}")
     rows: list[list[Any]] = json.loads(response.body)["rows"]
@@ -207,9 +236,9 @@ def _compare(title: str, found: Sequence[Sequence[Any]], expected: Sequence[Sequ
         raise RuntimeError(f"{title}: {found} and not {expected}")
 
 
-def _measure_ms(node: Served, query: Document) -> float:
+def _measure_ms(node: Served, query: Document, cube: str = "saas") -> float:
     before_s = read_processor_time_s(node.pid)
-    _ask(node, query)
+    _ask(node, query, cube)
     return (read_processor_time_s(node.pid) - before_s) * 1000
 
 

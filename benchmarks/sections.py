@@ -115,7 +115,7 @@ the node does in the pauses, such as building aggregates. A first visit has thre
 Three more kinds of visit go to the star. One has 12 steps, and each of its queries also counts the distinct buyers. A
 quick user pauses for 0.5 s, so the time of a step includes any build that runs beside it. The visit to ten times the
 rows has one seed, and its pauses last until the node is idle. The commits of the first minute go to the wide table, and
-begin without waiting for an idle node.
+begin without waiting for an idle node. They have no target, because only a database in memory makes them wait.
 
 DuckDB has its tables in memory, compressed by a `CHECKPOINT`, and Polars has categorical texts. Both run in the
 measuring process, without HTTP and without summary tables. Every answer of the node and of Polars is compared with that
@@ -301,7 +301,7 @@ measures, and the age of their user as a computed one, whose members are most of
 This checkout serves it as one cube with `parts`, and the earlier release as a query cube over the same cubes and one
 for the tags. All times are the processor time of the node, without aggregates and the response cache. A start lasts
 until the node is idle. The answers of both nodes are compared, and that for the tags with SQL in DuckDB alone.""",
-        {"parts": Comparison(compare_fact_tables, 40)},
+        {"parts": Comparison(compare_fact_tables, 60)},
     ),
     Section(
         "distribution",

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import pyarrow as pa
 
 from benchmarks.facts import Ground
-from benchmarks.trials import Bound, Figure, Tell, merge_trials
+from benchmarks.trials import Figure, Tell, merge_trials
 from benchmarks.visits.nodes import start_node
 from benchmarks.visits.shop import Shop
 from benchmarks.wire import post_arrow
@@ -16,7 +16,6 @@ from benchmarks.wire import post_arrow
 FEED_S = range(0, 60, 5)
 UNANNOUNCED_S = (1.5,)
 """The moments of commits, after the first response. Without earlier commits, compression begins after a second."""
-TARGET = Bound(0.5, noisy=True)
 
 
 def measure_first_commits(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
@@ -33,7 +32,7 @@ def measure_first_commits(ground: Ground, trials: int, tell: Tell) -> Sequence[F
         for title, moments_s in moments.items():
             waits_s = _time_commits(shop, order, moments_s)
             tell(f"{title}: {', '.join(f'{wait_s:.2f} s' for wait_s in waits_s)}")
-            figures.append(Figure(title, [max(waits_s)], "s", TARGET))
+            figures.append(Figure(title, [max(waits_s)], "s"))
         tried.append(figures)
     return merge_trials(tried)
 

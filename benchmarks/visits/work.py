@@ -104,7 +104,11 @@ def measure_distinct_counts(ground: Ground, trials: int, tell: Tell) -> Sequence
             (steps,) = generate_visits(1, DISTINCT_STEPS, seed=seed, always=("buyers",))
             with start_node(shop) as node:
                 visit = _time_visit(node, steps, {BY_HAND: partial(_ask_here, sql.answer)}, node.pause, tell)
-            tried.append(_describe_visit("Step of a first visit with a distinct count", visit, 0.3))
+            # The few slow steps are what such a user waits for, and a geometric mean hides them.
+            ratio = _add_up(visit.times, OURS) / _add_up(visit.times, BY_HAND)
+            total = Figure("… the total time of its steps, against DuckDB", [ratio], "x", Bound(0.3, noisy=True))
+            step, *details = _describe_visit("Step of a first visit with a distinct count", visit)
+            tried.append([step, total, *details])
     return merge_trials(tried)
 
 
@@ -136,9 +140,10 @@ def measure_large_visit(ground: Ground, trials: int, tell: Tell) -> Sequence[Fig
     return merge_trials(tried)
 
 
-def _describe_visit(title: str, visit: _Visit, ratio_max: float) -> Sequence[Figure]:
+def _describe_visit(title: str, visit: _Visit, ratio_max: float | None = None) -> Sequence[Figure]:
+    target = None if ratio_max is None else Bound(ratio_max, noisy=True)
     return [
-        Figure(f"{title}, against DuckDB", [_divide(visit.times, BY_HAND)], "x", Bound(ratio_max, noisy=True)),
+        Figure(f"{title}, against DuckDB", [_divide(visit.times, BY_HAND)], "x", target),
         *_describe_steps(visit),
         Figure("… all work of the visit, against DuckDB", [visit.work_ratio], "x"),
     ]
