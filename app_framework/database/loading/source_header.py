@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from typing import TYPE_CHECKING
 
 from app_framework.database.files.formats import LAKES
@@ -71,6 +71,7 @@ class SourceHeaders:
     def _read_with_types(self, table: Table, types: Mapping[str, DataType]) -> list[str]:
         source = table.source
         assert source is not None
+        reading: AbstractContextManager[tuple[Cursor, str]]
         with suppress(*_ERRORS):
             if source.format in LAKES:
                 reading = self._comparison.read_lake(source, open_snapshot(source), types)
