@@ -44,3 +44,22 @@ def test_each_request_has_its_own_time(timeout_s: float) -> None:
     for _ in range(2):  # also on another event loop than the first
         with asyncio.Runner(loop_factory=VirtualLoop) as runner:
             assert runner.run(main()) == [*expected.values()] * 3
+
+
+@pytest.mark.parametrize(
+    ("causes", "expected"),
+    [({"own"}, TimeoutError), ({"other"}, asyncio.CancelledError), ({"own", "other"}, asyncio.CancelledError)],
+)
+def test_only_its_own_cancellation_becomes_a_timeout(causes: set[str], expected: type[BaseException]) -> None:
+    async def serve() -> None:
+        with Cancellation() as ended_in_time:
+            ended_in_time.request()
+        await asyncio.sleep(0)
+        with pytest.raises(expected), Cancellation() as cancellation:  # noqa: PT012
+            if "own" in causes:
+                cancellation.request()
+            if "other" in causes:
+                asyncio.current_task().cancel()
+            await asyncio.sleep(10)
+
+    asyncio.run(serve())
