@@ -108,6 +108,7 @@ ALONE_MAY_IMPORT = (
     *(f"_internal.{name}" for name in ("problems", "result_warnings")),  # they are as on nodes
     *(f"_internal.text.{name}" for name in ("format", "json_text", "json_values", "row_json")),
     *(f"_internal.{name}" for name in ("backoff", "foreign_names", "wrong_names")),
+    "_internal.concurrency.late_imports",
     "_internal.system",
     "_internal.system.authorities",
     "_internal.system.files",

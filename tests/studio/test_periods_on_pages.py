@@ -92,7 +92,7 @@ def test_the_time_axis_is_in_view(page: Page, url: str, panels: int) -> None:
 def test_the_controls_fold_into_one_line_on_a_phone(page: Page, url: str) -> None:
     page.set_viewport_size({"width": 390, "height": 844})
     Pivot(page, url).open(**WEEKS)
-    controls = page.locator(":is(.tools, .period) :is(button, select:not(.cube)):visible")
+    controls = page.locator(":is(.tools, .period) :is(button, select:not(.cube *)):visible")
     assert len({*controls.evaluate_all("all => all.map((each) => each.offsetTop)")}) == 1
     page.get_by_role("button", name="Options").click()
     expect(page.get_by_label("Time grain")).to_be_visible()
