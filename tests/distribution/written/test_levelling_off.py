@@ -55,7 +55,8 @@ def run_scenario(http, draw, number):
     follows = number % 2 == 0
     http.post("/database/branches", json={"name": name, "follow": follows}).raise_for_status()
     for at in range(COMMITS // SCENARIOS):
-        http.post("/commit", json=draw_commit(draw, name if at < 5 else "master")).raise_for_status()
+        response = http.post("/commit", json=draw_commit(draw, name if at < 5 else "master"))
+        assert response.is_success, f"{name}, after {response.elapsed}: {response.text}"
         if at == 4 and not follows:
             http.post(f"/database/branches/{name}/fast-forward", json={}).raise_for_status()
     assert read_total(http, branch=name) == read_total(http, "events") == KEYS
@@ -85,6 +86,7 @@ def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
             run_scenario(http, draw, number)
             for node, client in clients.items():
                 samples[node].append(take_sample(node, client))
+    growing = []
     for node, own in samples.items():
         length = SCENARIOS // PERIODS
         periods = [own[start : start + length] for start in range(0, SCENARIOS, length)]
@@ -93,5 +95,5 @@ def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
         commit_ms = [1e3 * PERIODS / COMMITS * (period[-1].processor_s - period[0].processor_s) for period in periods]
         figures = {"disk": disk_mb, "memory": memory_mb, "time": commit_ms}
         print(node.name, {what: [round(value, 1) for value in means] for what, means in figures.items()})
-        for what, means in figures.items():
-            assert means[-1] <= GROWTH_MAX[what] * means[2], (node.name, what, means)
+        growing += [(node.name, what) for what, means in figures.items() if means[-1] > GROWTH_MAX[what] * means[2]]
+    assert not growing
