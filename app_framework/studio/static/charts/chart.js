@@ -1,7 +1,7 @@
 // Draws the chart of a shown table, with its title, legend and notes, and exports it as a picture.
 import { el } from "../pivot/dom.js";
 import { CHARTS } from "../pivot/model/layout.js";
-import { describeMissing, describePeriods } from "../pivot/query/answer.js";
+import { describeMissing, describePeriods, listHints } from "../pivot/query/answer.js";
 import { describeFilters, describeTitle } from "./caption.js";
 import { loadColors } from "./colors.js";
 import { UndrawableError, buildFigure } from "./figure.js";
@@ -26,7 +26,7 @@ class Chart {
 
   async draw(kind, table, { cube, shown, hasTitle = true }) {
     const [{ layout, fields }, [answer]] = [table, shown.answers];
-    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...(table.grid.marks?.notes ?? [])].filter(Boolean);
+    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints([answer]), ...(table.grid.marks?.notes ?? [])].filter(Boolean);
     const filters = describeFilters(layout, fields); // the page names the periods above the chart
     const about = [...filters, ...describePeriods(answer)].join(" \u00b7 ");
     const content = { kind, series: readSeries(kind, table), title: describeTitle(layout, fields), about, remarks };
