@@ -107,9 +107,9 @@ class OpenedFiles(FileSelection):
     def check_files(self) -> None:
         """Add the warnings about missing columns, split tables, skipped rows and files that are not read."""
         for name, group in self.groups.items():
-            remarks = islice(describe_missing_columns(group), REMARKS_MAX)
-            self.warnings += (ModelWarning("files", text, (name,)) for text in remarks)
-        self.warnings += islice(self._describe_split_tables(), REMARKS_MAX)
+            remarks = (ModelWarning("files", text, (name,)) for text in describe_missing_columns(group))
+            self.warnings += _limit_remarks(remarks)
+        self.warnings += _limit_remarks(self._describe_split_tables())
         self.warnings += self._describe_skipped_rows()
         self.warnings += self._describe_unsupported_files()
         self.warnings += self._describe_near_misses()
@@ -192,3 +192,13 @@ def shorten_paths(paths: Iterable[str]) -> dict[str, str]:
     except ValueError:  # there are none, or they are on several drives
         return names | {str(path): path.name for path in local}
     return names | {str(path): path.relative_to(common).as_posix() for path in local}
+
+
+def _limit_remarks(remarks: Iterator[ModelWarning]) -> Iterator[ModelWarning]:
+    """Yield the first remarks, and count the others, so that a new one shows also when the first are accepted."""
+    yield from islice(remarks, REMARKS_MAX - 1)
+    last = next(remarks, None)
+    if last is None:
+        return
+    count = sum(1 for _ in remarks)
+    yield replace(last, text=f"{last.text}. Further warnings of this kind are left out: {count:,}") if count else last

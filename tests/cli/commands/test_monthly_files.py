@@ -250,3 +250,13 @@ def test_names_of_joined_fields_are_not_clipped_unless_stored_work_uses_them(ope
     printed = opened("data")
     assert "Loyalty" in printed
     assert "skipped" not in printed
+
+
+@pytest.mark.usefixtures("folder")
+def test_a_further_file_changes_the_warnings_also_beyond_their_limit() -> None:
+    for month in range(1, 13):
+        export(make_month(month).rename(columns={"region": f"region_{month}"}), f"sales/sales-2024-{month:02}.csv")
+    remarks = open_tables(["sales"], []).remarks
+    Path("sales/sales-2024-12.csv").unlink()
+    assert open_tables(["sales"], []).remarks != remarks
+    assert len(remarks) == 10
