@@ -67,6 +67,7 @@ def test_a_missing_package_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "uvloop", None)
     description = RUNNER.properties({"app.event-loop": "uvloop"}).fails().description
     assert "the package uvloop is not installed. Run `pip install uvloop`" in description
+    assert "Did you mean" not in description
 
 
 @pytest.mark.processes

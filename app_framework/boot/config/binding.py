@@ -258,7 +258,7 @@ class _Translation:
         value = self._context.root.find(path)
         shape = self._context.shape.at(path)
         near: tuple[str, ...] = ()
-        if shape and value and isinstance(value.value, str):
+        if shape and value and isinstance(value.value, str) and value.value not in choices(shape):
             near = near_matches(value.value, choices(shape))
         shown = self._shown(path, value, first["input"])
         reason = self._reason(details, shape)
