@@ -109,7 +109,10 @@ class _Route:
     async def respond(self, scope: Scope, receive: Receive, parameters: Mapping[str, str]) -> Response:
         """Return the response of the handler."""
         if self._handler is None:
-            self._handler = await load_in_thread(self._load)
+            try:
+                self._handler = await load_in_thread(self._load)
+            except RuntimeError:  # the function of a starter may need the running event loop
+                self._handler = self._load()
         scope["route"] = self
         scope["endpoint"] = self._handler
         scope["path_params"] = parameters

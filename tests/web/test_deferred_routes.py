@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
-from fastapi import APIRouter
+from fastapi import APIRouter, Response
 
 from app_framework.boot import ApplicationContext, bean
 from app_framework.errors import FrameworkError
 from app_framework.testing import Client, ContextRunner
-from app_framework.web import Later, Routes, WebApp
+from app_framework.web import Direct, Later, Routes, WebApp
 from app_framework.web.routing import LaterRoutes
 
 pytestmark = pytest.mark.over_budget
@@ -107,3 +109,17 @@ def test_every_router_of_the_framework_is_below_its_paths() -> None:
         assert len(waiting(context)) >= 7
         assert context[WebApp].mappings
         assert waiting(context) == []
+
+
+def test_the_functions_of_a_starter_may_need_the_event_loop(web: ContextRunner) -> None:
+    async def respond(request):
+        return Response("direct")
+
+    @bean
+    def routes() -> Routes:
+        direct = Direct("GET", "/notes/first", lambda: asyncio.get_running_loop() and respond)
+        later = Later(lambda: asyncio.get_running_loop() and make_notes(), ("/notes",))
+        return Routes(later, ("notes", "What somebody wrote."), (direct,))
+
+    with web.sources(routes).run() as context:
+        assert [Client(context).get(f"/notes/{name}").text for name in ("first", "b")] == ["direct", '"note b"']
