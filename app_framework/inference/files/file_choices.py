@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 
@@ -29,7 +30,11 @@ class FileChoice:
 
 
 def choice_for(files: Sequence[str], choices: Iterable[FileChoice]) -> FileChoice:
-    """Return all choices for the files of one table. Those that name a file take precedence, then later ones."""
+    """Return all choices for the files of one table. Those that name a file take precedence, then later ones.
+
+    Raises:
+        FileRefusedError: they give a column two previous names.
+    """
     settings = RECOGNISED
     columns = dict[str, str]()
     renamed = dict[str, str]()
@@ -37,7 +42,10 @@ def choice_for(files: Sequence[str], choices: Iterable[FileChoice]) -> FileChoic
         if any(map(choice.concerns, files)):
             settings = choice.settings.over(settings)
             columns = columns | dict(choice.columns)
-            renamed |= choice.renamed
+            for new, old in choice.renamed.items():
+                if renamed.setdefault(new, old) != old:
+                    reason = f"column {new!r} can have one `renamed-from`, but has {renamed[new]!r} and {old!r}"
+                    raise FileRefusedError(reason, advice=f"Rename {old!r} in the header of its files")
     return FileChoice("", settings, columns, renamed)
 
 

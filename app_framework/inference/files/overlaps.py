@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -29,6 +30,7 @@ OPEN_END_YEAR = 2099
 """The year from which a date such as 9999-12-31 means that something has not ended."""
 
 _PERIOD_PARTS = ("year", "quarter", "month", "week", "day")
+_VERSION = re.compile(r"(?<![^\W\d_])v\d+(?:\.\d+)*")
 _LABEL = "#file label"
 _ADD_LEVEL = "give the source `file-column: file` and the cube a level for that column"
 
@@ -54,15 +56,21 @@ class FileOverlaps:
         self._table = table
         self._source = table.source
         self._roles = roles
-        self._is_series = len({file.series for file in files}) == 1
+        self._is_series = len({(file.series, _name_series(file.name)) for file in files}) == 1
         self._level = level
         self._file = quote(table.source.file_column or _LABEL)
-        self._values = ", ".join(map(quote, _list_shared_columns(roles.profile.columns, files)))
+        export_dates = _list_export_dates(roles, len(files))
+        compared = [name for name in roles.profile.columns if name not in export_dates]
+        self._values = ", ".join(map(quote, _list_shared_columns(compared, files)))
 
     def describe(self, reader: Reader, rows: str) -> list[str]:
         """Return the warnings about loaded rows that have the file column."""
         shared = self._find_shared_rows(reader, rows)
         return [*self._describe_shared(shared), *self._describe_periods(reader, rows, shared)]
+
+    def describe_shared_rows(self, reader: Reader, rows: str) -> list[str]:
+        """Return only the warnings about equal rows, for a table whose amounts are not added up."""
+        return list(self._describe_shared(self._find_shared_rows(reader, rows)))
 
     def describe_unlabelled(self, reader: Reader, rows: str) -> list[str]:
         """Return the same for rows without that column. If there is a doubt, the files are read beside the database."""
@@ -119,6 +127,8 @@ class FileOverlaps:
         filtering = f", or filter it out by the level {self._level}" if self._level else ""
         advice = f"If one file replaces another, move the old one away{filtering}"
         advice += ". If exports overlap, delete these rows from all files but one"
+        if not self._list_dates():
+            advice += ". If they recur in each period, as a rent does, the total is right"
         for rows in shared[:SETS_MAX]:
             subject = "1 row, which is" if rows.count == 1 else f"{rows.count:,} rows, which are"
             times = "twice" if len(rows.files) == 2 else f"{len(rows.files):,} times"
@@ -171,7 +181,7 @@ class FileOverlaps:
         sizes = {str(name): int(str(count)) for name, count in counts}
         # The warning about their shared rows says more about a copy and its original.
         copies = [set(own.files) for own in shared[:SETS_MAX] if 2 * own.count > min(map(sizes.__getitem__, own.files))]
-        series = [remove_periods(remove_suffixes(name)) for name in sizes]
+        series = [_name_series(name) for name in sizes]
         originals = [next((min(files) for files in copies if name in files), name) for name in sizes]
         names = f"SELECT {_unnest(sizes)} AS name, {_unnest(series)} AS series, {_unnest(originals)} AS original"
         ends = "".join(f", min({sql}) AS low{place}, max({sql}) AS high{place}" for place, sql in enumerate(periods))
@@ -191,6 +201,19 @@ def _share_half(place: int, choose: str) -> str:
     shared = f"least(a.high{place}, b.high{place}) - greatest(a.low{place}, b.low{place})"
     span = f"{choose}(a.high{place} - a.low{place}, b.high{place} - b.low{place})"
     return f"(a.low{place} + b.low{place} IS NOT NULL AND 2 * ({shared}) > {span})"
+
+
+def _name_series(file: str) -> str:
+    """Return what the names of a series have in common. Versions of one file, such as `plan_v2.csv`, are no series."""
+    name = remove_suffixes(file)
+    return " ".join([remove_periods(name), *_VERSION.findall(name)])
+
+
+def _list_export_dates(roles: TableRoles, file_count: int) -> list[str]:
+    """Return the dates with at most one value for each file, such as the time of its export, if rows have their own."""
+    dates = [role.column for role in roles.having(Use.DATE)]
+    of_files = [column.name for column in dates if column.distinct <= file_count]
+    return of_files if len(of_files) < len(dates) else []
 
 
 def _list_shared_columns(columns: Collection[str], files: Sequence[DataFile]) -> list[str]:

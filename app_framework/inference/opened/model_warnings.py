@@ -141,6 +141,8 @@ class WarningFinder:
         yield from _describe_unmatched(model, joins, counts)
         yield from _describe_repeated_sums(model, counts)
         own = dict.fromkeys([tree.base.name, *(join.table.name for join in joins)])
+        for name in sorted(roles.keys() - own.keys()):
+            yield from self._describe_copies(reader, roles[name])
         yield from self._describe_values(reader, [roles[name] for name in own], inferred)
         converted = self._converted
         if inferred is not None:
@@ -172,6 +174,15 @@ class WarningFinder:
             self._unlabelled[name] = overlaps.describe_unlabelled(reader, rows)
         texts = overlaps.describe(reader, rows) if column else self._unlabelled[name]
         return [ModelWarning("overlap", text, (name,)) for text in texts]
+
+    def _describe_copies(self, reader: Reader, roles: TableRoles) -> Iterator[ModelWarning]:
+        """Yield the shared rows of a table outside the cube. They may be the reason why it has no key to join it by."""
+        name = roles.profile.name
+        files = self.files.groups.get(name, ())
+        if len(files) > 1 and find_file_column(self.files.tables[name], self._database.tables[name]):
+            overlaps = FileOverlaps(self.files.tables[name], roles, files, "")
+            for text in overlaps.describe_shared_rows(reader, quote(name)):
+                yield ModelWarning("overlap", text, (name,))
 
     def _name_files(self, reader: Reader, table: str, rows: str) -> str:
         """Return the files of some rows as a part of a warning, if they are known."""

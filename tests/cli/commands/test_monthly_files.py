@@ -15,8 +15,10 @@ import pytest
 import yaml
 
 from app_framework.cli.opened_state import OpenedState
+from app_framework.database.files.errors import FileRefusedError
 from app_framework.inference.files import folder_tree
 from app_framework.inference.files.data_files import open_tables
+from app_framework.inference.files.file_choices import FileChoice
 from tests.cli.commands.opened_files import correct, list_warnings, opened as opened, query, read, run_saved
 
 pytestmark = pytest.mark.slow
@@ -260,3 +262,35 @@ def test_a_further_file_changes_the_warnings_also_beyond_their_limit() -> None:
     Path("sales/sales-2024-12.csv").unlink()
     assert open_tables(["sales"], []).remarks != remarks
     assert len(remarks) == 10
+
+
+@pytest.mark.usefixtures("folder")
+def test_rows_are_shared_although_each_file_has_its_time_of_export(opened: Open) -> None:
+    for month in (2, 3, 4):
+        rows = pd.concat([make_month(month - 1).tail(3), make_month(month)])
+        export(rows.assign(exported=f"2024-{month + 1:02}-02 08:15"), f"sales/{month}.csv")
+    assert "3.csv and 4.csv share 3 rows" in opened("sales")
+
+
+@pytest.mark.usefixtures("folder")
+def test_versions_of_a_file_are_no_series(opened: Open) -> None:
+    for version in (1, 2):
+        export(make_month(1, version), f"plans/plan_v{version}.csv")
+    assert "plan_v1.csv and plan_v2.csv are added up" in opened("plans")
+
+
+@pytest.mark.usefixtures("folder")
+def test_a_copy_that_prevents_a_join_is_named(opened: Open) -> None:
+    export_months(1, 2, name="shop/invoices-{}.csv")
+    export(make_month(2), "shop/invoices-2 (1).csv")
+    lines = [make_month(month)[["invoice_id"]].assign(quantity=count) for month in (1, 2) for count in (1, 2, 3)]
+    export(pd.concat(lines), "shop/lines.csv")
+    assert "invoices-2 (1).csv and invoices-2.csv share 28 rows" in opened("shop")
+
+
+@pytest.mark.usefixtures("folder")
+def test_a_third_name_of_a_column_is_refused() -> None:
+    export_months(1, 2)
+    choices = [FileChoice(renamed={"amount": old}) for old in ("net", "revenue")]
+    with pytest.raises(FileRefusedError, match="one `renamed-from`, but has 'net' and 'revenue'"):
+        open_tables(["sales"], choices)
