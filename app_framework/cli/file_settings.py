@@ -148,6 +148,8 @@ def _columns(column: str | None, text: str) -> tuple[dict[str, str], dict[str, s
         raise ValueError(problem)
     bodies = {name: body if isinstance(body, dict) else {"type": body} for name, body in declared.items()}
     for body in bodies.values():
+        if isinstance(body.get("renamed-from"), list):
+            raise ValueError("columns: `renamed-from` takes one name. Change the other names in the files")
         are_texts = all(value and isinstance(value, str) for value in body.values())
         if not body or not are_texts or body.keys() - {"type", "renamed-from"}:
             raise ValueError(f"{problem}, or columns.NAME.renamed-from=OTHER")

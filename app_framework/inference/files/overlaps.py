@@ -31,6 +31,7 @@ OPEN_END_YEAR = 2099
 
 _PERIOD_PARTS = ("year", "quarter", "month", "week", "day")
 _VERSION = re.compile(r"(?<![^\W\d_])v\d+(?:\.\d+)*")
+_DATE_OR_COPY = re.compile(r"(?:19|20)\d\d[-_./]?\d\d(?:[-_./]?\d\d)?|\(\d+\)")
 _LABEL = "#file label"
 _ADD_LEVEL = "give the source `file-column: file` and the cube a level for that column"
 
@@ -167,6 +168,11 @@ class FileOverlaps:
             # Numbered stores all have the same period. Among numbered downloads, a repeated one is the exception.
             if len(twins) < count and len(twins) <= max(2, count // 2):
                 names = [*dict.fromkeys([*names, *twins])]
+            elif len({tuple(_DATE_OR_COPY.findall(name)) for name in twins}) == len(twins):
+                # Dated exports are no stores. They repeat a period unless some date that varies in them moves on.
+                same = (f"(a.low{n} = a.high{n} OR {_share_half(n, 'greatest')})" for n in range(len(dates)))
+                repeated = find(f"a.series = b.series AND {' AND '.join(same)}")
+                names = [*dict.fromkeys([*names, *(name for name in repeated if name in twins)])]
         if names:
             cause = "although their periods overlap" if periods else "because they have the same columns"
             hint = f"group or filter by the level {self._level}" if self._level else _ADD_LEVEL

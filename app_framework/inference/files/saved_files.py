@@ -88,6 +88,10 @@ def find_saved_files(
         names = shorten_paths(expected)
         subject = "fits no table, so it is" if len(unread) == 1 else "fit no table, so they are"
         hint = "The files of a table need its columns, its format, and a path that its source matches"
+        if local := sorted(
+            {Path(pattern).name for own in patterns.values() for pattern in own if not is_remote(pattern)}
+        ):
+            hint += f" ({join_names(local)})"
         text = f"{join_names(names[path] for path in unread)} {subject} not read. {hint}"
         files.warnings.append(ModelWarning("files", text))
     files.warnings += _describe_unlisted_files(files, finder, expected | used)

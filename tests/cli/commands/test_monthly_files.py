@@ -200,6 +200,7 @@ def test_a_fixed_list_without_a_file_column_reads_nothing_more_and_warns(opened:
     ("months", "named"),
     [
         ({"export1": 1, "export2": 2, "export3": 2}, ["export2.csv and export3.csv"]),
+        ({"2024-03-01": 2, "2024-03-05": 2}, ["2024-03-01.csv and 2024-03-05.csv"]),
         ({"store1": 1, "store2": 1, "store3": 1}, []),
         ({"first": 1, "second": 2, "second again": 2}, ["second again.csv and second.csv"]),
     ],
@@ -208,7 +209,7 @@ def test_other_dates_neither_hide_nor_feign_a_repeated_period(
     opened: Open, months: dict[str, int], named: list[str]
 ) -> None:
     for number, (name, month) in enumerate(months.items(), 1):
-        rows = make_month(month).assign(exported=f"2024-06-0{number}", born=["1960-01-01", "1999-01-01"] * 14)
+        rows = make_month(month, number).assign(exported=f"2024-06-0{number}", born=["1960-01-01", "1999-01-01"] * 14)
         export(rows.assign(due=rows.day + pd.to_timedelta([0, 10] * 14, unit="D")), f"sales/{name}.csv")
     assert re.findall("warning: (.*) are added up", opened("sales")) == named
 
