@@ -81,7 +81,10 @@ def command(
         with progress("Comparing the columns of the files"):
             opened = state.open_tables(files, read_settings(settings))
     except FileRefusedError as refused:
-        raise CommandError(str(refused), "Specify an existing file, folder or pattern.") from None
+        action = (
+            "Correct the files or the options." if refused.advice else "Specify an existing file, folder or pattern."
+        )
+        raise CommandError(str(refused), action) from None
     if save is not None and (save / "application.yml").exists() and not overwrite:
         raise CommandError(f"{save} already has an application.", "Choose another folder, or add --overwrite.")
     tables = opened.tables
