@@ -37,10 +37,10 @@ def run_in_new_loop(
     work: Coroutine[Any, Any, T], watches_sockets: Callable[[], bool], *, uses_uvloop: bool = False
 ) -> T:
     """Run a coroutine as `asyncio.run` does, in the loop of `create_runner`."""
-    if uses_uvloop or sys.platform == "win32":
-        with create_runner(watches_sockets, uses_uvloop=uses_uvloop) as runner:
-            return runner.run(work)
-    return asyncio.run(work)
+    if sys.platform != "win32" and not uses_uvloop:
+        return asyncio.run(work)
+    with create_runner(watches_sockets, uses_uvloop=uses_uvloop) as runner:
+        return runner.run(work)
 
 
 def import_uvloop() -> Callable[[], asyncio.AbstractEventLoop]:
