@@ -253,7 +253,7 @@ class RouteLoader:
         direct: the routes that are served without their routers.
 
     Attributes:
-        prefixes: a path that begins with none of these needs no router that is still deferred.
+        prefixes: the paths of the deferred routers, each with a further slash, so that "/" covers no other.
     """
 
     def __init__(self, routes: list[BaseRoute], direct: Iterable[Direct]) -> None:
@@ -270,8 +270,6 @@ class RouteLoader:
         for method, pattern in self._used:
             if method == scope.get("method") and pattern.match(path):
                 return
-        if not covers(self.prefixes, path):
-            return
         for route in self._routes:  # which grows behind each placeholder
             if isinstance(route, LaterRoutes):
                 if covers(route.pending_paths, path):
@@ -286,7 +284,9 @@ class RouteLoader:
         self.prefixes = self._list_prefixes()
 
     def _list_prefixes(self) -> tuple[str, ...]:
-        return tuple({path for route in self._routes if isinstance(route, LaterRoutes) for path in route.pending_paths})
+        return tuple(
+            {f"{path}/" for route in self._routes if isinstance(route, LaterRoutes) for path in route.pending_paths}
+        )
 
 
 def _get_first_step(path: str) -> str:
