@@ -1,8 +1,11 @@
 """Under a steady load on tables of a steady size, a real node needs no more disk, memory or time than before."""
 
+import json
+import re
 import shutil
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from pathlib import Path
 from random import Random
 from statistics import mean
 
@@ -20,6 +23,19 @@ PERIODS = 5
 """Each has several checkpoints and compactions. The first two fill the caches and the outcomes of recent requests."""
 GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
 """From the mean of the third period to that of the last. Processor time varies with the load of the machine."""
+QUEUED_BYTES = 300
+"""What DuckDB holds for a freed buffer. It purges a queue of these only at 32,768 entries."""
+QUEUED_MAX = 2 * (32_768 + 4_096)
+"""Commits fill two queues, whose sizes DuckDB checks at intervals."""
+MAIN = """
+from committing import Application, Autowired, Database, router
+
+@router.get("/freed-buffers")
+def count_freed_buffers(database: Autowired[Database]) -> int:
+    return sum(size for _, _, size, *_ in database.query("FROM duckdb_eviction_queues()"))
+
+app = Application("plans", sources=[router])
+"""
 
 
 @dataclass(frozen=True)
@@ -37,7 +53,13 @@ def take_sample(node, http):
     for file in node.folder.rglob("*"):
         with suppress(FileNotFoundError):
             disk_bytes += file.stat().st_size
-    return Sample(disk_bytes, read_metric("process.memory.rss"), read_metric("process.cpu.time"))
+    memory_bytes = read_metric("process.memory.rss")
+    with suppress(FileNotFoundError):  # Linux reclaims the pages of libraries over time, which would hide a leak
+        status = Path(f"/proc/{json.loads((node.folder / 'ready.json').read_text())['pid']}/status").read_text()
+        memory_bytes = 1024 * int(re.search(r"RssAnon:\s*(\d+)", status)[1])
+    queued = http.get("/freed-buffers").raise_for_status().json()
+    assert queued <= QUEUED_MAX
+    return Sample(disk_bytes, memory_bytes - QUEUED_BYTES * queued, read_metric("process.cpu.time"))
 
 
 def draw_commit(draw, branch):
@@ -73,7 +95,8 @@ def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
         for name in names:
             (tmp_path / name).mkdir()
             save(tmp_path / name, settings)
-            shutil.copy(committing.__file__, tmp_path / name / "main.py")
+            shutil.copy(committing.__file__, tmp_path / name)
+            (tmp_path / name / "main.py").write_text(MAIN)
             peers = ("--peer", nodes["a"].url) if clients else ()
             node = nodes.start(name, "main:app", *peers).ready()
             clients[node] = stack.enter_context(httpx.Client(base_url=node.url, timeout=90, trust_env=False))
