@@ -71,7 +71,9 @@ def window(browser: Browser, errors: list[str] | None = None, answer: str = "", 
     page.context.clear_cookies()
     page.set_viewport_size(settings.get("viewport", SIZE))  # type: ignore[arg-type]
     free.append(page)
-    complaints = [*foreign, *(each for each in errors if "Failed to load resource" not in each)]
+    # The node of a module may stop before its shared page is closed, and the page then tries to reconnect.
+    unreachable = re.compile("Failed to load resource|ERR_CONNECTION_REFUSED")
+    complaints = [*foreign, *(each for each in errors if not unreachable.search(each))]
     assert not complaints, complaints
 
 
