@@ -25,14 +25,14 @@ GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
 """From the mean of the third period to that of the last. Processor time varies with the load of the machine."""
 QUEUED_BYTES = 300
 """What DuckDB holds for a freed buffer. It purges a queue of these only at 32,768 entries."""
-QUEUED_MAX = 2 * (32_768 + 4_096)
-"""Commits fill two queues, whose sizes DuckDB checks at intervals."""
+QUEUED_MAX = 32_768 + 4_096
+"""The largest size of one queue, which DuckDB checks at intervals."""
 MAIN = """
 from committing import Application, Autowired, Database, router
 
 @router.get("/freed-buffers")
-def count_freed_buffers(database: Autowired[Database]) -> int:
-    return sum(size for _, _, size, *_ in database.query("FROM duckdb_eviction_queues()"))
+def count_freed_buffers(database: Autowired[Database]) -> list[int]:
+    return [size for _, _, size, *_ in database.query("FROM duckdb_eviction_queues()")]
 
 app = Application("plans", sources=[router])
 """
@@ -58,8 +58,8 @@ def take_sample(node, http):
         status = Path(f"/proc/{json.loads((node.folder / 'ready.json').read_text())['pid']}/status").read_text()
         memory_bytes = 1024 * int(re.search(r"RssAnon:\s*(\d+)", status)[1])
     queued = http.get("/freed-buffers").raise_for_status().json()
-    assert queued <= QUEUED_MAX
-    return Sample(disk_bytes, memory_bytes - QUEUED_BYTES * queued, read_metric("process.cpu.time"))
+    assert max(queued) <= QUEUED_MAX
+    return Sample(disk_bytes, memory_bytes - QUEUED_BYTES * sum(queued), read_metric("process.cpu.time"))
 
 
 def draw_commit(draw, branch):
