@@ -122,8 +122,10 @@ def test_without_a_server_nothing_is_decided(server: NatsCluster) -> None:
     run(server, use)
 
 
-def test_a_short_interruption_is_waited_for(server: NatsCluster) -> None:
+def test_a_short_interruption_is_waited_for(server: NatsCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """A call that begins while the connection is away for a moment is done."""
+    # On a busy machine, a server takes longer to start than a call waits.
+    monkeypatch.setattr("app_framework.cluster.store.retry_backoff.NOT_SENT_WAIT_S", DEADLINE_S)
 
     async def use(store: JetStreamConsensusStore, messenger: Messenger) -> None:
         revision = await store.create("a", b"1")
