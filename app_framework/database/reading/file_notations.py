@@ -34,7 +34,7 @@ _FILE = quote(FILE_NUMBER)
 
 @dataclass(frozen=True, slots=True)
 class FileStyle:
-    """What is known about a file before its values are read."""
+    """The traits of a file that are known before its values are read."""
 
     name: str  # for messages
     choice: NotationChoice

@@ -24,7 +24,7 @@ PERIODS = 5
 GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
 """From the mean of the third period to that of the last. Processor time varies with the load of the machine."""
 QUEUED_BYTES = 300
-"""What DuckDB holds for a freed buffer. It purges a queue of these only at 32,768 entries."""
+"""The memory that DuckDB holds for a freed buffer. It purges a queue of these only at 32,768 entries."""
 QUEUED_MAX = 32_768 + 4_096
 """The largest size of one queue, which DuckDB checks at intervals."""
 MAIN = """
