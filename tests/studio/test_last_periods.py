@@ -6,6 +6,7 @@ from datetime import date, timedelta
 from pathlib import Path
 
 import pytest
+import time_machine
 from playwright.sync_api import Browser, expect
 
 from app_framework.testing import Client, ContextRunner
@@ -60,6 +61,18 @@ def test_the_longest_complete_periods_up_to_months_are_compared(
         plan = client.post("/studio/cubes/sales/period", json={"trend": "auto", "compare": "previous", **options})
     periods = plan.raise_for_status().json()["lastPeriods"]
     assert (periods and (periods["grain"], periods["now"]["from"], periods["before"]["from"])) == expected
+
+
+@pytest.mark.parametrize("days_ahead", [1, 70, 400])
+@pytest.mark.parametrize("days_back", [0, 45])
+def test_an_advance_order_does_not_change_the_compared_months(tmp_path: Path, days_back: int, days_ahead: int) -> None:
+    today = date(2014, 6, 1) + timedelta(days_back)
+    runner = prepare_shop(tmp_path, 152)  # until 1 June
+    with (tmp_path / "sales.csv").open("a") as file:
+        file.write(f"{today + timedelta(days_ahead)} 12:00:00,1\n")
+    with time_machine.travel(f"{today} 13:00:00+00:00"), runner.run() as context, Client(context) as client:
+        plan = client.post("/studio/cubes/sales/period", json={"trend": "month", "compare": "previous"})
+    assert plan.raise_for_status().json()["lastPeriods"]["now"] == {"from": "2014-05-01", "to": "2014-05-31"}
 
 
 @pytest.mark.browser

@@ -169,9 +169,15 @@ class _PeriodPlanner:
         """
         if not wanted.compare or not self.coverage:
             return None
+        today = self.reader.today
+        kept = self.kept
+        if (kept or whole_days.days)[0] <= today < whole_days.days[-1]:  # an advance order does not end this month
+            whole_days = Coverage.of([day for day in whole_days.days if day <= today], self.reader.date.unit, today)
+            kept = kept and [day for day in kept if day <= today]
+        ended_days = replace(whole_days, complete=whole_days.complete.intersect(self.coverage.complete))
         for grain in list_compared_grains(wanted.trend, trend.unit, self.reader.date.unit):
-            coverage = self.coverage if grain == "day" else whole_days
-            if periods := describe_last_periods(grain, wanted.compare, coverage, self.kept):
+            coverage = ended_days if grain == "day" else whole_days
+            if periods := describe_last_periods(grain, wanted.compare, coverage, kept):
                 return periods
         return None
 
