@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 class DatabasesSection(StudioSection):
     """The section about document databases on the start page."""
 
-    title = "Document databases"
+    title = "Documents and keyed tables"
     order = 102
     pages = (StudioPage("Databases", "/studio/databases"), StudioPage("Keyed tables", "/studio/tables"))
 

@@ -12,7 +12,8 @@ const describeChange = ({ now, before, name, earlierName, reason, note }, field)
   const write = writerOf(field);
   if (now === null || before === null) return [el("span", {}, `No data for ${now === null ? name ?? "this period" : earlierName}`)];
   const difference = subtract(now, before);
-  const sign = Math.sign(difference);
+  // Sums of floats differ in their last digits.
+  const sign = write(now) === write(before) && Math.abs(difference) < Math.abs(before) * 1e-12 ? 0 : Math.sign(difference);
   const text = field.format?.includes("%") ? `${POINTS.format(difference * 100)} pp` : Number(before) ? PERCENT.format(difference / Math.abs(before)) : `${sign > 0 ? "+" : ""}${write(difference)}`;
   const chip = el("strong", { class: ["down", "flat", "up"][sign + 1] }, sign ? text : "No change");
   const compared = name ? el("span", {}, `vs. ${write(before)} (${earlierName})`) : el("span", { title: `In ${earlierName}` }, `vs. ${write(before)}`);

@@ -59,7 +59,7 @@ export class CubeFigures {
     const { cube } = this;
     if (!cube.measures?.length) Object.assign(cube, await readCube(cube.name, signal));
     // A query cube gets its measures from the first data cube that joins.
-    if (!cube.measures.length) throw new RefusedError({ detail: "This cube has no measures yet.", retryable: true }, 0);
+    if (!cube.measures.length) throw new RefusedError({ detail: "This cube has no measures yet, or none that you may see.", retryable: true }, 0);
     const layout = { ...EMPTY, values: cube.overview.measures };
     if (!layout.values.length) {
       this.#showNotes([]);
