@@ -95,7 +95,7 @@ def _merge_views(own: Sequence[SavedView], opened: Sequence[SavedView], warn: Ca
     for view in opened:
         numbers = count(2)
         name = view.name
-        while merged.get((view.cube, name), view).layout != view.layout:
+        while merged.get((view.cube, name), view).address != view.address:
             suffix = f" ({next(numbers)})"
             name = view.name[: NAME_CHARS_MAX - len(suffix)] + suffix
         if (view.cube, name) not in merged:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
-from urllib.parse import urlencode
+from urllib.parse import parse_qsl, urlencode
 
 from fastapi import APIRouter
 from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_validator
@@ -32,7 +34,7 @@ _DOCUMENTS = f"/databases/{VIEWS_DATABASE}/docs/views"
 """The address of views in a database. Its access rules also hold for the file."""
 
 
-class SavedView(BaseModel):
+class SavedView(BaseModel, extra="forbid"):
     """A view in the file."""
 
     cube: str
@@ -51,10 +53,13 @@ class SavedView(BaseModel):
 
     @property
     def address(self) -> str:
-        """The layout as the pages read it."""
+        """The layout as the pages write it, with `JSON.stringify` and `URLSearchParams`."""
         if isinstance(self.layout, str):
             return self.layout
-        return "#" + urlencode({name: json.dumps(part) for name, part in self.layout.items()})
+        parts = {
+            name: json.dumps(part, separators=(",", ":"), ensure_ascii=False) for name, part in self.layout.items()
+        }
+        return "#" + urlencode(parts, safe="*").replace("~", "%7E")
 
 
 class ViewChange(RequestBody):
@@ -77,11 +82,11 @@ class ViewsFile:
     def read(self) -> list[SavedView]:
         """Return the views. A file that does not exist has none."""
         try:
-            return TypeAdapter(list[SavedView]).validate_json(self._path.read_bytes())
+            return _decode_views(self._path.read_bytes())
         except FileNotFoundError:
             return []
-        except (OSError, ValidationError) as error:
-            reason = error.errors()[0]["msg"] if isinstance(error, ValidationError) else error.strerror
+        except (OSError, ValueError) as error:
+            reason = error.strerror if isinstance(error, OSError) else error
             raise HTTPException(
                 500, f"The views in {self._path} (studio.views-file) cannot be read: {reason}"
             ) from None
@@ -96,7 +101,9 @@ class ViewsFile:
             if change.layout is not None:
                 if len(views) >= VIEWS_MAX:
                     raise HTTPException(413, f"A file has at most {VIEWS_MAX} views. Delete one first.")
-                views[change.cube, change.name] = SavedView(cube=change.cube, name=change.name, layout=change.layout)
+                view = SavedView(cube=change.cube, name=change.name, layout=change.layout)
+                has_parts = known is not None and isinstance(known.layout, dict)
+                views[change.cube, change.name] = _split_layout(view) if has_parts else view
             try:
                 self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
                 replace_file(self._path, encode_views(views.values()))
@@ -104,6 +111,33 @@ class ViewsFile:
                 raise HTTPException(
                     500, f"{self._path} (studio.views-file) cannot be written: {error.strerror}"
                 ) from None
+
+
+def _decode_views(content: bytes) -> list[SavedView]:
+    """Return the views in the content of a file, or raise a `ValueError` that names the wrong entry."""
+    try:
+        views = TypeAdapter(list[SavedView]).validate_json(content)
+    except ValidationError as error:
+        first = error.errors()[0]
+        place = ", ".join(f"entry {step + 1}" if isinstance(step, int) else f"`{step}`" for step in first["loc"][:2])
+        reason = first["msg"].removeprefix("Value error, ")
+        if first["type"] in ("missing", "extra_forbidden"):
+            reason = "an entry has exactly the keys `cube`, `name` and `layout`"
+        raise ValueError(f"{place}: {reason}" if place else reason) from None
+    for (cube, name), count in Counter((view.cube, view.name) for view in views).items():
+        if count > 1:
+            raise ValueError(f"{count} entries have the cube {cube!r} and the name {name!r}; rename all but one")
+    return views
+
+
+def _split_layout(view: SavedView) -> SavedView:
+    """Return a dashboard with its parts as an object, if the file then gives the same address back."""
+    with suppress(ValueError, RecursionError):
+        parts = {name: json.loads(part) for name, part in parse_qsl(view.address.removeprefix("#"))}
+        (split,) = _decode_views(encode_views([SavedView(cube=view.cube, name=view.name, layout=parts)]))
+        if split.address == view.address:
+            return split
+    return view
 
 
 def encode_views(views: Iterable[SavedView]) -> bytes:

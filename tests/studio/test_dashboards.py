@@ -143,3 +143,20 @@ def test_cards_with_the_same_filters_follow_new_rows_through_one_connection(page
     assert page.request.post(f"{url}/database/tables/sales/rows", data=[row]).ok
     expect(page.get_by_test_id("number")).to_have_text([f"{len(SALES) + 1:,}"] * 3)
     assert len(sockets) == 1
+
+
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [
+        ({"where": {"year": 2025}}, "Card 1 has “where”, but may only have: cube, title, layout, as, wide."),
+        ({"view": "By item, 2025/I"}, "Card 1 has “title”"),
+        ({"as": "kpi"}, "Card 1 needs one of these for “as”: figure,"),
+        ({"cube": None}, "Card 1 needs a “cube”."),
+        ({"layout": "values=amount"}, "A layout must begin with #."),
+        ({"layout": "#values=amount&were={}"}, "The layout cannot be read at “were={}”."),
+        ({"layout": "#where={year}&values=amount"}, "The layout cannot be read at “where={year}”."),
+    ],
+)
+def test_a_wrong_card_names_its_fault(page: Page, url: str, fault: dict[str, object], message: str) -> None:
+    open_dashboard(page, url, cards=[{"cube": "sales", "title": "Amount", "layout": "#values=amount"} | fault])
+    expect(page.get_by_text(message)).to_be_visible()

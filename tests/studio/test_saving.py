@@ -15,6 +15,7 @@ from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.olap import CubeQuery, Manager
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium
+from tests.studio.actions.dashboards import choose, open_dashboard
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO, ROWS
 
@@ -118,3 +119,37 @@ def test_a_dashboard_that_is_written_by_hand_keeps_its_form_and_can_be_replaced(
     assert json.loads(file.read_text())[0] == board
     seen = httpx.get(address).json()[0]["layout"]
     assert httpx.post(address, json=board | {"layout": "#cards=[]", "before": seen}).status_code == 200
+
+
+@pytest.mark.slow
+def test_a_file_with_a_wrong_entry_is_refused_and_never_rewritten(url: str, tmp_path: Path) -> None:
+    file = tmp_path / "state" / "views.json"
+    file.parent.mkdir()
+    view = {"cube": "sales", "name": "Mine", "layout": "#values=sales"}
+    faults = {
+        "2 entries have the cube 'sales' and the name 'Mine'": view,
+        "entry 2, `where`: an entry has exactly": view | {"name": "North", "where": {"region": "north"}},
+        "entry 2, `name`: an entry has exactly": {"cube": "sales", "layout": "#values=sales"},
+    }
+    for message, entry in faults.items():
+        file.write_text(json.dumps([view, entry]))
+        assert message in httpx.post(f"{url}/studio/views/file", json=view | {"name": "New"}).text
+        assert json.loads(file.read_text()) == [view, entry]
+
+
+@pytest.mark.browser
+@needs_chromium
+def test_a_dashboard_stays_an_object_when_the_page_saves_it(url: str, tmp_path: Path, page: Page) -> None:
+    file = tmp_path / "state" / "views.json"
+    file.parent.mkdir()
+    card = {"cube": "sales", "title": "Größe ~ * + 'a' & (b)! 😀", "layout": "#values=sales"}
+    file.write_text(json.dumps([{"cube": "*", "name": "Board", "layout": {"cards": [card]}}]))
+    open_dashboard(page, url, name="Board")
+    for choice, saved in (("Make wider", card | {"wide": True}), ("Make narrower", card)):
+        choose(page, "Options of", choice)
+        with page.expect_response(
+            lambda response: response.url.endswith("/file") and response.request.method == "POST"
+        ):
+            page.get_by_test_id("view").get_by_role("button").first.click()
+        expect(page.get_by_test_id("view").get_by_role("button").first).to_be_disabled()
+        assert json.loads(file.read_bytes())[0]["layout"] == {"cards": [saved]}

@@ -46,7 +46,7 @@ const filters = new FilterBar(one("filters"), listCubes, (where) => change({ ...
 
 const findSource = async ({ cube, view: name, layout }) => {
   const [found, view] = await Promise.all([cubeOf(cube), name === undefined ? { layout } : views.then((all) => all.find((each) => each.cube === cube && each.name === name))]);
-  if (!view) throw new Error(`The view \u201c${name}\u201d has been deleted, or is in somebody else\u2019s browser.`);
+  if (!view) throw new Error(`The view \u201c${name}\u201d of the cube \u201c${cube}\u201d is misspelt, has been deleted, or is in somebody else\u2019s browser.`);
   return { cube: found, view };
 };
 
@@ -191,12 +191,13 @@ const open = async () => {
   try {
     found = readDashboard(location.hash);
     if (found.name !== null && !found.cards.length) {
-      const view = (await stored.list()).find(({ name }) => name === found.name);
-      if (!view) problem = `There is no dashboard \u201c${found.name}\u201d.`;
+      const view = (await listViews(node, [DASHBOARDS], (text) => (problem = text))).find(({ name }) => name === found.name);
+      if (view) problem = "";
+      else problem ||= `There is no dashboard \u201c${found.name}\u201d, or you may not see shared dashboards.`;
       found = view ? { ...readDashboard(view.layout), name: view.name, base: fingerprintOf(view) } : BLANK;
     }
-  } catch {
-    [found, problem] = [BLANK, "The dashboard in this link cannot be read."];
+  } catch (error) {
+    [found, problem] = [BLANK, `The dashboard in this link cannot be read. ${error instanceof SyntaxError ? "The link may be incomplete." : error.message}`];
   }
   change(found, { keepAddress: true });
   if (problem) say(problem);

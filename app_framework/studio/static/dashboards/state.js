@@ -12,7 +12,17 @@ export const DISPLAYS = { figure: "key figure", chart: "chart", table: "table", 
 export const BLANK = { cards: [], where: {}, period: COMPARED, name: null, base: null };
 
 const isText = (value) => typeof value === "string";
-const isCard = (card) => isObject(card) && isText(card.cube) && (isText(card.view) || (isText(card.layout) && isText(card.title))) && (card.as === undefined || Object.hasOwn(DISPLAYS, card.as));
+
+// Returns what is wrong with a card, or nothing. An ignored key could be a filter, without which the number is wrong.
+const findFault = (card) => {
+  if (!isObject(card) || !isText(card.cube)) return "needs a \u201ccube\u201d";
+  const own = isText(card.view) ? ["view"] : ["title", "layout"];
+  if (!own.every((key) => isText(card[key]))) return "needs a \u201cview\u201d, or a \u201ctitle\u201d and a \u201clayout\u201d";
+  const keys = ["cube", ...own, "as", "wide"];
+  const unknown = Object.keys(card).find((key) => !keys.includes(key));
+  if (unknown !== undefined) return `has \u201c${unknown}\u201d, but may only have: ${keys.join(", ")}`;
+  if (card.as !== undefined && !Object.hasOwn(DISPLAYS, card.as)) return `needs one of these for \u201cas\u201d: ${Object.keys(DISPLAYS).join(", ")}`;
+};
 
 export const writeDashboard = (state) => writeState(state, BLANK);
 
@@ -21,7 +31,9 @@ export const readDashboard = (hash) => {
   const state = readState(hash, BLANK);
   const shown = /[#&]show=([^&]*)/.exec(hash)?.[1].split(",").filter(Boolean).map((key) => key.split("/").map(decodeURIComponent));
   if (shown) state.cards = shown.map(([cube, view]) => ({ cube, view }));
-  if (!state.cards.every(isCard) || !(state.name === null || isText(state.name))) throw new Error("A card is damaged.");
+  if (!Array.isArray(state.cards) || !(state.name === null || isText(state.name))) throw new Error("Its cards or its name are damaged.");
+  const faulty = state.cards.findIndex(findFault);
+  if (faulty >= 0) throw new Error(`Card ${faulty + 1} ${findFault(state.cards[faulty])}.`);
   return state;
 };
 

@@ -17,7 +17,8 @@ export const writeState = (state, defaults) => {
 export const readState = (hash, defaults) => {
   const parts = new URLSearchParams(hash.slice(1));
   const state = Object.fromEntries(Object.entries(defaults).map(([name, value]) => [name, parts.has(name) ? JSON.parse(parts.get(name)) : value]));
-  if (!isObject(state.where) || !isObject(state.period) || !isPeriod(state.period)) throw new Error("The filters or the period are damaged.");
+  if (!isObject(state.where)) throw new Error('The filters must be like {"region": ["north"]}.');
+  if (!isObject(state.period) || !isPeriod(state.period)) throw new Error('The period must be like {"range": {"from": "2026-01-01", "to": "2026-03-31"}, "compare": "previous"}.');
   return state;
 };
 

@@ -65,9 +65,11 @@ const unescaped = (text) => decodeURIComponent(text.replaceAll("+", " "));
 // Returns the layout in an address, null if it has none.
 export const fromHash = (hash) => {
   if (hash.length < 2) return null;
+  if (!hash.startsWith("#")) throw new UnreadableLayoutError("A layout must begin with #.");
   const layout = structuredClone(EMPTY);
+  let part;
   try {
-    for (const part of hash.slice(1).split("&")) {
+    for (part of hash.slice(1).split("&")) {
       const [name, text] = [part.slice(0, part.indexOf("=")), part.slice(part.indexOf("=") + 1)];
       if (LISTS.includes(name)) layout[name] = [...new Set(text.split(",").filter(Boolean).map(unescaped))];
       else if (DOCUMENTS.includes(name)) layout[name] = JSON.parse(unescaped(text));
@@ -80,9 +82,10 @@ export const fromHash = (hash) => {
       else if (name === "partial") layout.partial = text === "yes";
       else throw new UnreadableLayoutError(name);
     }
+    part = hash;
     if (!isSound(layout)) throw new UnreadableLayoutError(hash);
-  } catch (error) {
-    throw new UnreadableLayoutError(String(error));
+  } catch {
+    throw new UnreadableLayoutError(`The layout cannot be read at \u201c${part.slice(0, 200)}\u201d.`);
   }
   return layout;
 };
