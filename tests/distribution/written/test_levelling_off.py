@@ -23,16 +23,21 @@ PERIODS = 5
 """Each has several checkpoints and compactions. The first two fill the caches and the outcomes of recent requests."""
 GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
 """From the mean of the third period to that of the last. Processor time varies with the load of the machine."""
-QUEUED_BYTES = 300
-"""The memory that DuckDB holds for a freed buffer. It purges a queue of these only at 32,768 entries."""
-QUEUED_MAX = 32_768 + 4_096
-"""The largest size of one queue, which DuckDB checks at intervals."""
+# DuckDB keeps a record of each freed buffer in one of several queues, and purges a queue only at 32,768 records. The
+# slowest needs 40,000 commits to get there. A refused memory limit empties them, so that any other growth shows.
 MAIN = """
+from contextlib import closing, suppress
+
+from app_framework.database import ResultTooLargeError
+from app_framework.database.database import core_of
 from committing import Application, Autowired, Database, router
 
-@router.get("/freed-buffers")
-def count_freed_buffers(database: Autowired[Database]) -> list[int]:
-    return [size for _, _, size, *_ in database.query("FROM duckdb_eviction_queues()")]
+@router.post("/purge")
+def purge_and_count_spilled_bytes(database: Autowired[Database]) -> int:
+    with closing(core_of(database).engine.cursor()) as cursor:
+        with suppress(ResultTooLargeError):
+            cursor.execute("SET GLOBAL memory_limit = '1kB'")
+        return cursor.count("SELECT sum(temporary_storage_bytes) FROM duckdb_memory()")
 
 app = Application("plans", sources=[router])
 """
@@ -57,9 +62,8 @@ def take_sample(node, http):
     with suppress(FileNotFoundError):  # Linux reclaims the pages of libraries over time, which would hide a leak
         status = Path(f"/proc/{json.loads((node.folder / 'ready.json').read_text())['pid']}/status").read_text()
         memory_bytes = 1024 * int(re.search(r"RssAnon:\s*(\d+)", status)[1])
-    queued = http.get("/freed-buffers").raise_for_status().json()
-    assert max(queued) <= QUEUED_MAX
-    return Sample(disk_bytes, memory_bytes - QUEUED_BYTES * sum(queued), read_metric("process.cpu.time"))
+    spilled_bytes = http.post("/purge").raise_for_status().json()
+    return Sample(disk_bytes, memory_bytes + spilled_bytes, read_metric("process.cpu.time"))
 
 
 def draw_commit(draw, branch):
