@@ -140,6 +140,7 @@ class ClusterAgent:
         self._joining: asyncio.Task[None] | None = None
         self._changing = asyncio.Lock()
         self._waiting_reason = "the node has just started"
+        self._has_started_alone = False
         self._failed: Exception | None = None
         self._has_started = False
 
@@ -389,9 +390,12 @@ class ClusterAgent:
                         return
                     if self.expects:
                         continue  # the others may be new as well; the reason for waiting is set below
+                    is_first = seed not in failures
                     failures[seed] = error.fact if isinstance(error, UnreachableNodeError) else str(error).rstrip(".")
                     shown = "; ".join([*failures.values()][:FAILURES_SHOWN_MAX])
                     self._waiting_reason = f"no member could be reached to join: {shown}; retrying"
+                    if is_first and self._has_started_alone:  # the warning of the start could not name this cause
+                        _logger.warning("%s", brief(self._waiting_reason))
             try:
                 if self.expects and await self._founded_with_others():
                     return
@@ -505,6 +509,7 @@ class ClusterAgent:
             if self.ready_reason() is None or (self._session and self._session.status.divergence):
                 return
             await asyncio.sleep(ACTIVE_POLL_S)
+        self._has_started_alone = True
         _logger.warning("the node serves what it can alone: %s", brief(self.ready_reason()))
 
     def ready_reason(self) -> str | None:

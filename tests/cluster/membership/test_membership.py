@@ -407,6 +407,23 @@ def test_a_peer_that_never_responds_does_not_hold_up_the_start_for_ever(tmp_path
     run(tmp_path, scenario)
 
 
+def test_a_join_that_fails_after_the_start_logs_its_cause_once(tmp_path, monkeypatch, caplog) -> None:
+    async def fail_late(self, url, operation, body, *, timeout_s):
+        await asyncio.sleep(timeout_s)
+        raise UnreachableNodeError(url, "no response")
+
+    async def scenario(nodes: World) -> None:
+        nodes.url("a")
+        late = nodes.url("c")
+        await nodes.start("b", "a", "c")
+        assert late not in caplog.text
+        await asyncio.sleep(120)
+        assert caplog.text.count(f"no node responds at {late}") == 1
+
+    monkeypatch.setattr(MemoryPeers, "call", fail_late)
+    run(tmp_path, scenario)
+
+
 @pytest.mark.slow
 def test_watchers_never_vote_and_later_nodes_watch_until_they_are_needed(tmp_path: Path) -> None:
     """One, three or five vote; four nodes have three voters."""
