@@ -108,9 +108,11 @@ class RealProcess:
             ProcessEndedError: if the process ended or took too long.
         """
         try:
-            wait_until(lambda: self._ready.exists() or not self.alive)
+            wait_until(lambda: self._ready.exists() or not self.alive, DEADLINE_S)
         except TimeoutError:
             self.kill()
+            reason = f"It was killed, because it was not ready after {DEADLINE_S:g} s. The machine may be overloaded."
+            raise ProcessEndedError(self.name, f"{self.log}{reason}") from None
         if not self._ready.exists():
             raise ProcessEndedError(self.name, self.log)
         facts = json.loads(self._ready.read_text(encoding="utf-8"))

@@ -8,10 +8,12 @@ from decimal import Decimal
 from typing import Any, cast
 from urllib.parse import parse_qs, urlsplit
 
+import pytest
+
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.nodes.http_queries import cell_set
 from app_framework.testing.nodes.real_nodes import RealNode
-from app_framework.testing.nodes.real_process import RealProcess
+from app_framework.testing.nodes.real_process import ProcessEndedError, RealProcess
 
 
 def test_values_have_the_types_of_their_columns() -> None:
@@ -61,3 +63,13 @@ def test_names_and_members_arrive_as_they_are() -> None:
         "branch": ["what if"],
         "prefix": ["a&b+c #"],
     }
+
+
+def test_a_node_that_is_killed_for_a_slow_start_says_so(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("app_framework.testing.nodes.real_process.DEADLINE_S", 0.01)
+    process = RealProcess(tmp_path / "slow", {})
+    (tmp_path / "stuck.py").write_text("import threading\nthreading.Event().wait()\n")
+    process.launch(["stuck"], tmp_path)
+    with pytest.raises(ProcessEndedError, match=r"not ready after 0\.01 s"):
+        process.wait_until_ready()
+    assert not process.alive
