@@ -12,6 +12,7 @@ from statistics import mean
 import httpx
 import pytest
 
+from app_framework.distribution.written.compactor import COMPACT_ENTRIES
 from tests.acceptance.cluster import cluster
 from tests.distribution.written import committing
 from tests.distribution.written.planning import configure, read_total, save, write
@@ -23,6 +24,8 @@ PERIODS = 5
 """Each has several checkpoints and compactions. The first two fill the caches and the outcomes of recent requests."""
 GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
 """From the mean of the third period to that of the last. Processor time varies with the load of the machine."""
+WARM_UP_ENTRIES = 50
+"""The first period compacts this often. The appender's heaps take about 40 compactions to reach their full size."""
 # DuckDB keeps a record of each freed buffer in one of several queues, and purges a queue only at 32,768 records. The
 # slowest needs 40,000 commits to get there. A refused memory limit empties them, so that any other growth shows.
 MAIN = """
@@ -30,6 +33,7 @@ from contextlib import closing, suppress
 
 from app_framework.database import ResultTooLargeError
 from app_framework.database.database import core_of
+from app_framework.distribution.written import compactor
 from committing import Application, Autowired, Database, router
 
 @router.post("/purge")
@@ -38,6 +42,10 @@ def purge_and_count_spilled_bytes(database: Autowired[Database]) -> int:
         with suppress(ResultTooLargeError):
             cursor.execute("SET GLOBAL memory_limit = '1kB'")
         return cursor.count("SELECT sum(temporary_storage_bytes) FROM duckdb_memory()")
+
+@router.post("/compaction")
+def set_compaction(entries: int) -> None:
+    compactor.COMPACT_ENTRIES = entries
 
 app = Application("plans", sources=[router])
 """
@@ -110,6 +118,9 @@ def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
         draw = Random(1)
         samples = {node: [] for node in clients}
         for number in range(SCENARIOS):
+            if entries := {0: WARM_UP_ENTRIES, SCENARIOS // PERIODS: COMPACT_ENTRIES}.get(number):
+                for client in clients.values():
+                    client.post("/compaction", params={"entries": entries}).raise_for_status()
             run_scenario(http, draw, number)
             for node, client in clients.items():
                 samples[node].append(take_sample(node, client))
