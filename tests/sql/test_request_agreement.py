@@ -369,7 +369,13 @@ def start(address: str, timeout_s: float) -> Iterator[ApplicationContext]:
     with runner.properties(
         {"server.port": 0, "sql.url": address, "server.request-timeout": f"{timeout_s}s"}
     ).run() as node:
+        node.call(enlarge_default_executor())
         yield node
+
+
+async def enlarge_default_executor() -> None:
+    """Give each step a thread. Unlike those of handlers, asyncio's threads are not replaced while they wait."""
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(MANY_CLIENTS * len(STEPS)))
 
 
 @pytest.fixture(scope="module", params=["sqlite", "postgresql"])
