@@ -16,6 +16,7 @@ from app_framework.database.reading.file_rows import FileRows
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from app_framework.database.model.datatype import DataType
     from app_framework.database.model.schema import TableSchema
 
 _FRAME_LIBRARIES = ("pandas", "polars", "pyarrow")
@@ -69,6 +70,7 @@ def _check_frame(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
         return insert
     try:
         frame = pa.table(include_index(insert.rows, table.columns))
+        frame.validate(full=True)  # Python would read the time 24:00 as 00:00
         if not _has_exact_values(table, frame):
             return insert
         rows = frame.to_pylist()
@@ -85,7 +87,7 @@ def _has_exact_values(table: TableSchema, frame: pa.Table) -> bool:
         return False
     for name, values in zip(sent, frame.columns, strict=True):
         kind = table.columns[name].type
-        if kind.family not in _list_families(values.type):
+        if not _converts_alike(values.type, kind):
             return False
         if kind.family == "float":  # the engine refuses an integer that would lose digits
             exact_max = 2**53 if kind.sql == "DOUBLE" else 2**24
@@ -94,12 +96,30 @@ def _has_exact_values(table: TableSchema, frame: pa.Table) -> bool:
     return True
 
 
-def _list_families(kind: pa.DataType) -> tuple[str, ...]:
-    """Return the families of the columns to which Python converts a type of Arrow as the engine does."""
+def _converts_alike(sent: pa.DataType, stored: DataType) -> bool:
+    """Return whether Python converts a type of Arrow to that of a column as the engine does."""
     from pyarrow import types
 
-    if types.is_integer(kind) or types.is_float64(kind):
+    if types.is_null(sent):
+        return stored.family != "other"
+    if types.is_dictionary(sent):
+        return _converts_alike(sent.value_type, stored)
+    if types.is_list(sent) or types.is_large_list(sent) or types.is_fixed_size_list(sent):
+        # Between the families of elements, the engine has other rules than between those of columns.
+        return stored.family == "array" and stored.element.family in _list_families(sent.value_type)[:1]
+    return stored.family in _list_families(sent)
+
+
+def _list_families(kind: pa.DataType) -> tuple[str, ...]:
+    """Return the families to which Python converts a type of Arrow as the engine does, beginning with its own."""
+    from pyarrow import types
+
+    if types.is_integer(kind):
         return "integer", "decimal", "float"
+    if types.is_float64(kind):
+        return "float", "integer", "decimal"
+    if types.is_float32(kind):
+        return ("float",)
     if types.is_string(kind) or types.is_large_string(kind) or types.is_string_view(kind):
         return ("text",)
     if types.is_decimal128(kind):
@@ -110,6 +130,6 @@ def _list_families(kind: pa.DataType) -> tuple[str, ...]:
         return ("date",)
     if types.is_timestamp(kind) and kind.tz is None:
         return ("timestamp",)
-    if types.is_null(kind):
-        return "integer", "decimal", "float", "text", "boolean", "date", "timestamp"
+    if (types.is_timestamp(kind) or types.is_time(kind)) and kind.unit != "ns":  # the engine refuses finer ones
+        return ("time",) if types.is_time(kind) else ("zoned",)
     return ()

@@ -1,7 +1,7 @@
 """A commit of many small changes has the result of these changes one by one, with few statements."""
 
 from collections import Counter
-from datetime import date, datetime
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from itertools import islice
 from math import inf, nan
@@ -159,6 +159,24 @@ def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch, wr
         assert database.query("SELECT id FROM plans") == [(99,)]
 
 
+def test_small_frames_are_merged_whatever_their_columns(monkeypatch):
+    cells = {
+        "timestamptz": pa.array([0], pa.timestamp("us", "+02:00")),
+        "time": pa.array([time(8, 30)]),
+        "float": pa.array([0.1], pa.float32()),
+        "text": pa.array(["x"]).dictionary_encode(),
+        "double[]": pa.array([[0.1, None]]),
+    }
+    names = [f"cell{place}" for place in range(len(cells))]
+    frame = pa.table([*cells.values()], names)
+    statements = Counter()
+    with Database.open(tables=[Table("cells", columns=dict(zip(names, cells, strict=True)))], inline=True) as database:
+        for name in ("execute", "rows", "count", "append"):
+            monkeypatch.setattr(Cursor, name, count_calls(getattr(Cursor, name), statements))
+        assert database.commit([Insert("cells", frame)] * 100).rows == (1,) * 100
+        assert statements.total() < 100
+
+
 def count_calls(method, calls):
     def call(*arguments, **options):
         calls[method.__name__] += 1
@@ -187,19 +205,40 @@ def test_iterators_that_share_their_source_get_their_own_rows():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ["int", "decimal(9,2)", "double", "float", "text", "boolean", "date", "timestamp"])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        *("int", "decimal(9,2)", "double", "float", "text", "boolean", "date", "time", "timestamp", "timestamptz"),
+        *("int[]", "double[]", "float[]"),
+    ],
+)
 def test_a_merged_frame_is_stored_or_refused_like_a_single_one(kind):
     def commit(changes):
         try:
             database.commit([delete_where(database.tables["cells"], {}), *changes])
         except InvalidRowsError as error:
             return str(error)
-        return repr(database.query("FROM cells"))
+        return database.query("SELECT CAST(value AS VARCHAR) FROM cells")
 
     moment = datetime(2025, 1, 2, 3, 4, 5, 6)  # noqa: DTZ001
     numbers = [1, 2**31, 2**24 + 1, 1234567890123456800, 1.0, 0.1, 0.125, -0.0, 1e30, float("nan"), Decimal("1.500")]
     others = ["1", "2025-01-02", "", True, date(2025, 1, 2), moment, None]
-    columns = [pa.array([value]) for value in (*numbers, *others)] + [pa.array([1_001], pa.timestamp("ns"))]
+    others += [moment.replace(tzinfo=UTC), moment.time()]
+    arrays = [[], [None], [1, None], [2**31], [1234567890123456800], [0.1, -0.0, nan], [1e300], ["1"], [[1]]]
+    columns = [pa.array([value]) for value in (*numbers, *others, *arrays)]
+    for fine in (pa.timestamp("ns"), pa.timestamp("ns", "Europe/Berlin"), pa.time64("ns")):
+        columns += [pa.array([1_000], fine), pa.array([1_001], fine)]
+    columns += [
+        pa.array([1_729_992_600], pa.timestamp("s", "Europe/Berlin")),  # the second 2:30 of its night
+        pa.array([-(2**32)], pa.timestamp("s", "Europe/Amsterdam")),  # its offset has seconds
+        pa.array([2**62], pa.timestamp("us", "UTC")),
+        pa.array([86_400_000_000], pa.time64("us")),
+        pa.array([0.1, nan, 2**24], pa.float32()),
+        pa.array([[0.1]], pa.list_(pa.float32(), 1)),
+        pa.array([[1], None], pa.large_list(pa.uint8())),
+        pa.array(["a", None, "a"]).dictionary_encode(),
+        pa.array([1, 1234567890123456800]).dictionary_encode(),
+    ]
     frames = [pa.table({"value": column}) for column in columns] + [pa.table({"other": pa.array([], pa.int8())})]
     with Database.open(tables=[Table("cells", columns={"value": kind})], inline=True) as database:
         for frame in frames:
