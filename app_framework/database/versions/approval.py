@@ -33,9 +33,13 @@ VALUE_CHARS_MAX = 40
 _ID = quote(ID)
 _FOUND = quote("##found")
 _NEW_ID = f"nextval('{META}.rows')"
-_HINT = (
+_KEYED_HINT = (
     "To settle a row, write it to the branch as master has it, or write it and delete it if master has none. Then"
     " change it again"
+)
+_KEYLESS_HINT = (
+    "To settle a row without a key, write it to the branch and delete it there. That also deletes the equal rows that"
+    " master has now, so write those again that should stay"
 )
 
 
@@ -55,11 +59,13 @@ def check_conflicts(
         BranchConflictError: it names the rows.
     """
     reasons = []
+    hints = set()
     for table in tables:
         name_rows = partial(_name_table if table.name in closed_tables else _name_rows, cursor, table)
         if not table.key:
             if lost := name_rows(_select_lost(overlay, table)):
                 reasons.append(f"master no longer has rows that it has deleted, {lost}")
+                hints.add(_KEYLESS_HINT)
             continue
         changed = _select_changed_keys(overlay, table)
         if has_log:
@@ -67,10 +73,12 @@ def check_conflicts(
             changed = match_rows(changed, "ANTI", unknown, table.key)
             if keys := name_rows(unknown):
                 reasons.append(f"release 0.8 has not recorded whether master has changed its rows {keys}")
+                hints.add(_KEYED_HINT)
         if keys := name_rows(changed):
             reasons.append(f"master has changed rows after the branch has changed them, {keys}")
+            hints.add(_KEYED_HINT)
     if reasons:
-        raise BranchConflictError(overlay.branch.name, f"{'; '.join(reasons)}. {_HINT}")
+        raise BranchConflictError(overlay.branch.name, ". ".join(["; ".join(reasons), *sorted(hints)]))
 
 
 def find_changes(overlay: Overlay, table: TableSchema) -> Difference:

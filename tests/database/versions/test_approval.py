@@ -67,6 +67,19 @@ def test_a_lost_row_is_settled_by_adding_and_deleting_it(database: Database) -> 
     assert rows(database, table="log") == []
 
 
+def test_the_refusal_names_the_steps_that_settle_a_row_which_master_has_replaced_by_an_equal_one(database):
+    delete = Delete("log", Condition("n = 1"))
+    insert = Insert("log", [{"n": 1}])
+    database.commit([delete], branch="plan")
+    database.commit([delete, insert])
+    with pytest.raises(BranchConflictError, match="without a key, write it to the branch and delete it there") as error:
+        database.fast_forward("plan").result()
+    assert "as master has it" not in str(error.value)
+    database.commit([insert, delete], branch="plan")
+    database.fast_forward("plan").result()
+    assert rows(database, table="log") == [(2,)]
+
+
 def test_a_row_that_release_0_8_has_loaded_from_a_snapshot_is_refused_until_it_is_settled(database: Database) -> None:
     put(database, "plan", "tea", 5)
 
