@@ -110,6 +110,8 @@ def plan_receipts(
 
 def _may_be_of_branch(receipt: StoredReceipt, head: Head) -> bool:
     """Return whether a branch may still have the rows of a commit, which a repetition would write again."""
+    if receipt.branch_id:
+        return any(branch.id == receipt.branch_id for branch in head.branches.values())
     return not receipt.is_of_master and any(
         branch.master <= receipt.number and not receipt.generations.keys().isdisjoint(branch.tables)
         for branch in head.branches.values()

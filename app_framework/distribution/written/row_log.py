@@ -265,6 +265,8 @@ class RowLog(LogView):
     async def _write_receipt(self, receipt: Receipt, head: Head, addition: Addition) -> list[dict[str, Any]]:
         key = name_receipt(receipt)
         stored = StoredReceipt.of(receipt, head.number, head, addition.tables, is_of_master=addition.branch == MASTER)
+        if (branch := head.branches.get(addition.branch)) and branch.is_recorded:
+            stored = replace(stored, branch_id=branch.id)
         replaced = await self.store.list_keys(self.name, name_item(key), _KEYS_AT_ONCE) if receipt.replaces else []
         removals = [{"do": "remove", "key": old} for old in replaced if old != key]
         return [_put_receipt(receipt, stored), *removals]

@@ -27,6 +27,7 @@ class StoredReceipt:
     size: int
     changed_ns: int
     is_of_master: bool | None  # False for a commit to a branch; None if that is unknown, as with release 0.8
+    branch_id: str = ""  # that of its branch, if known; a branch gets a new one when it is approved
 
     @staticmethod
     def of(
@@ -43,11 +44,15 @@ class StoredReceipt:
         """Return the receipt that `write` has stored."""
         number, generations, item, digest, size, changed_ns, *more = value
         is_of_master = more[0] is False if more else None
-        return StoredReceipt(number, generations, item, digest, size, changed_ns, is_of_master)
+        branch_id = more[0] if more and more[0] else ""
+        return StoredReceipt(number, generations, item, digest, size, changed_ns, is_of_master, branch_id)
 
     def write(self) -> list[object]:
-        """Return the stored value. Release 0.8 takes the last field for `Receipt.replaces`, so it must equal False."""
-        more: list[object] = [] if self.is_of_master is None else [False if self.is_of_master else 0]
+        """Return the stored value.
+
+        Release 0.8 takes the last field for `Receipt.replaces`, so it must equal False while such a node is a member.
+        """
+        more: list[object] = [] if self.is_of_master is None else [False if self.is_of_master else self.branch_id or 0]
         return [self.number, self.generations, self.item, self.digest, self.size, self.changed_ns, *more]
 
     def with_source(self, source: str) -> Receipt:

@@ -57,6 +57,15 @@ def test_release_0_8_reads_a_stored_receipt_as_before(is_of_master):
     assert Receipt("source", *stored.write()[2:]) == Receipt("source", "item", "digest")
 
 
+@pytest.mark.promise
+def test_a_later_receipt_stays_only_for_the_branch_of_its_commit():
+    head = replace(HEAD, branches={"offer": BranchState("open", True, 4, "", ("a",))})
+    stored = {f"{id_}/1": replace(store(5, "a", is_of_master=False), branch_id=id_) for id_ in ("open", "gone")}
+    present = {key: StoredReceipt.read(receipt.write()) for key, receipt in stored.items()}
+    plan = plan_receipts(head, present, {}, ["a"], 9)
+    assert (plan.changes, plan.of_branches) == ({"gone/1": None}, [stored["open/1"]])
+
+
 def test_a_branch_of_release_0_8_is_named_because_it_may_show_deleted_rows():
     branches = {"old": BranchState("1", True, 0, "", ("a",)), "new": BranchState("2", True, 0, "", ("a",), True)}
     head = replace(HEAD, branches=branches)
@@ -112,6 +121,25 @@ def test_exactly_the_imports_that_a_restore_has_undone_can_be_repeated(node):
     assert "since: offer." in output
     assert "only tables with a log: nodes/a." in output
     assert not load("wednesday", "events", "plans")
+
+
+@pytest.mark.slow
+def test_an_import_into_a_branch_can_be_repeated_after_a_restore_unless_the_branch_still_has_it(node):
+    def load(name, branch):
+        rows = [Insert("events", [{"amount": 1}])]
+        return node.database.commit(rows, branch=branch, receipt=Receipt("import", name, "1")).repeated
+
+    write(node.http, [{"amount": 10}], "events")
+    node.back_up()
+    names = ("open", "approved", "deleted")
+    for name in names:
+        node.database.create_branch(name, follow=True).result()
+        load(name, name)
+    node.database.fast_forward("approved").result()
+    node.database.delete_branch("deleted").result()
+    assert "writes nothing: 'open' (events)." in node.restore()
+    assert [load(name, "master") for name in names] == [True, False, False]
+    assert [read_total(node.http, "events", branch=name) for name in ("master", "approved", "open")] == [12, 12, 13]
 
 
 @pytest.mark.slow
