@@ -1,6 +1,7 @@
 """No entry is appended that its appender cannot apply, and an entry that a node cannot apply is not the end."""
 
 import asyncio
+import re
 import shutil
 
 import duckdb
@@ -17,7 +18,7 @@ from app_framework.olap import delete_where
 from app_framework.testing.nodes.real_process import wait_until
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.written.committing import app
-from tests.distribution.written.planning import configure, read_total, run_node, save, write
+from tests.distribution.written.planning import configure, prepare_node, read_total, run_node, save, write
 from tests.distribution.written.small_log import MemoryStore, run_small_node
 
 
@@ -129,6 +130,23 @@ def test_a_node_that_cannot_load_its_rows_is_not_ready_until_it_can(tmp_path, mo
         monkeypatch.undo()
         wait_until(lambda: http.get("/actuator/health/readiness").status_code == 200)
         wait_until(lambda: query_total(http).get("rows") == [[20]])
+
+
+@pytest.mark.slow
+def test_a_node_without_its_file_gets_rows_and_scenarios_from_the_log(tmp_path):
+    """These are the steps of the manual for a damaged file."""
+    settings = configure("a", ["events"])
+    with run_node(tmp_path, settings) as (context, http):
+        write(http, [{"id": 1, "amount": 1}], "events")
+        context[Database].create_branch("offer", follow=True).result()
+        write(http, [{"id": 2, "amount": 20}], "events", params={"branch": "offer"})
+    with run_node(tmp_path, settings):  # from now on, its branch counts as data of the file
+        pass
+    (tmp_path / "plans.duckdb").rename(tmp_path / "damaged.duckdb")
+    (file_id,) = re.findall(r"--app.begin-empty=(\w+)", prepare_node(tmp_path, settings).fails().to_text())
+    with run_node(tmp_path, settings | {"app": {"begin-empty": file_id}}) as (_, http):
+        wait_until(lambda: query_total(http).get("rows") == [[1]])
+        assert read_total(http, "events", branch="offer") == 21
 
 
 def query_total(http):
