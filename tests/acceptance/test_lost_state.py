@@ -229,6 +229,42 @@ def test_cluster_metadata_that_two_earlier_disks_lack_is_retained_by_the_third(
             until(lambda: (rules(c), read_names(c, later)) == ({"old"}, later), "it follows them", nodes.describe, 120)
 
 
+def test_the_steps_in_its_health_let_a_node_serve_its_entries_again_after_two_earlier_disks(tmp_path: Path) -> None:
+    def put_entries(node: ClusterNode, prefix: str) -> list[str]:
+        paths = [f"/tables/orders/entries/{prefix}{number}" for number in range(12)]
+        for path in paths:
+            until(lambda path=path: node.put(path, {"value": 1}).is_success, "a write", nodes.describe, 120)  # type: ignore[misc]
+        return paths
+
+    with cluster(tmp_path) as nodes:
+        a, b, c = start_trio(nodes)
+        assert a.post("/tables", {"name": "orders", "copies": 3, "partitions": 6}).is_success
+        until(lambda: a.get("/tables/orders/partitions").json().get("state") == "stable", "three copies")
+        paths = put_entries(a, "old")
+        for node in (a, b):
+            node.pause()
+        for node in (a, b):
+            shutil.copytree(node.folder / "data", tmp_path / f"{node.name}-snapshot")
+        for node in (a, b):
+            node.resume()
+        paths += put_entries(c, "new")
+        write_rules(a, "new")
+        until_copied(c, "new")
+        c.pause()
+        for node in (a, b):
+            node.kill_machine()
+            shutil.rmtree(node.folder / "data")
+            shutil.move(tmp_path / f"{node.name}-snapshot", node.folder / "data")
+        for node in [a.start(), b.start()]:
+            node.ready()
+        paths += put_entries(a, "later")
+        c.resume()
+        until(lambda: "af cluster replace" in health(c), "the advice", nodes.describe, 120)
+        operate(c, "replace")
+        for node in (c, a, b):
+            until(lambda: all(node.get(path, timeout=30).is_success for path in paths), "entries", nodes.describe, 120)  # noqa: B023
+
+
 @pytest.mark.durability
 def test_a_voter_that_was_paused_and_killed_catches_up_and_its_store_is_enough_to_recover(tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
