@@ -33,8 +33,13 @@ from contextlib import closing, suppress
 
 from app_framework.database import ResultTooLargeError
 from app_framework.database.database import core_of
-from app_framework.distribution.written import compactor
+from app_framework.distribution.written import compactor, row_log
+from app_framework.tables import partition
 from committing import Application, Autowired, Database, router
+
+# The log retains outcomes and then their tombstones for five minutes each, which takes 1 MB for each commit per second.
+# That share of the disk would grow whenever the machine becomes less busy.
+row_log.RETAINED_S = partition.TOMBSTONE_RETENTION_S = 30.0
 
 @router.post("/purge")
 def purge_and_count_spilled_bytes(database: Autowired[Database]) -> int:
