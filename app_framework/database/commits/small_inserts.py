@@ -93,6 +93,8 @@ def _has_exact_values(table: TableSchema, frame: pa.Table) -> bool:
             exact_max = 2**53 if kind.sql == "DOUBLE" else 2**24
             if any(isinstance(value, int) and abs(value) > exact_max for value in values.to_pylist()):
                 return False
+        if kind.family == "time" and not values.cast("time64[us]", safe=False).cast(values.type).equals(values):
+            return False  # Python would drop the nanoseconds
     return True
 
 
@@ -128,8 +130,6 @@ def _list_families(kind: pa.DataType) -> tuple[str, ...]:
         return ("boolean",)
     if types.is_date32(kind):
         return ("date",)
-    if types.is_timestamp(kind) and kind.tz is None:
-        return ("timestamp",)
-    if (types.is_timestamp(kind) or types.is_time(kind)) and kind.unit != "ns":  # the engine refuses finer ones
-        return ("time",) if types.is_time(kind) else ("zoned",)
-    return ()
+    if types.is_timestamp(kind):
+        return ("timestamp",) if kind.tz is None else ("zoned",)
+    return ("time",) if types.is_time(kind) else ()

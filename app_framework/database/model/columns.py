@@ -88,8 +88,11 @@ def fits(sent: DataType, stored: DataType) -> bool:
         return True
     if sent.numeric and stored.numeric:
         return True
-    return stored.family in _BECOMES.get(sent.family, ())
+    return stored.family in _BECOMES.get(_FAMILIES_OF_FINER_TYPES.get(sent.sql, sent.family), ())
 
+
+_FAMILIES_OF_FINER_TYPES = {"TIME_NS": "time", "TIMESTAMPTZ_NS": "zoned"}
+"""No column has these types, but frames and files do: Polars, for example, counts all times of day in nanoseconds."""
 
 _BECOMES = {
     "text": ("text", "uuid"),

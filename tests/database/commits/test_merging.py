@@ -161,8 +161,8 @@ def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch, wr
 
 def test_small_frames_are_merged_whatever_their_columns(monkeypatch):
     cells = {
-        "timestamptz": pa.array([0], pa.timestamp("us", "+02:00")),
-        "time": pa.array([time(8, 30)]),
+        "timestamptz": pa.array([0], pa.timestamp("ns", "+02:00")),
+        "time": pa.array([time(8, 30)], pa.time64("ns")),
         "float": pa.array([0.1], pa.float32()),
         "text": pa.array(["x"]).dictionary_encode(),
         "double[]": pa.array([[0.1, None]]),

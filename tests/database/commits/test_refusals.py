@@ -158,3 +158,19 @@ def test_each_user_has_keys_of_their_own():
     names = [name_request(user, key) for user in ("ana", "ben", None) for key in ("k", "l")]
     assert len(set(names)) == len(names)
     assert name_request("ana", "k") == names[0]
+
+
+@pytest.mark.parametrize(
+    ("kind", "sent", "stored"),
+    [
+        ("time", pa.time64("ns"), "00:00:00.000001"),
+        ("timestamp", pa.timestamp("ns"), "1970-01-01 00:00:00.000001"),
+        ("timestamptz", pa.timestamp("ns", "Europe/Berlin"), "1970-01-01 00:00:00.000001+00"),
+    ],
+)
+def test_a_frame_in_nanoseconds_is_refused_only_if_digits_would_be_lost(kind, sent, stored):
+    with Database.open(tables=[Table("cells", columns={"value": kind})], inline=True) as database:
+        database.commit([Insert("cells", pa.table({"value": pa.array([1_000], sent)}))])
+        with pytest.raises(InvalidRowsError, match=r"row 2, column 'value': .*\.000001001.* cannot be stored"):
+            database.commit([Insert("cells", pa.table({"value": pa.array([2_000, 1_001], sent)}))])
+        assert database.query("SELECT CAST(value AS VARCHAR) FROM cells") == [(stored,)]
