@@ -305,9 +305,16 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
                     await self.store.create(".".join(filter(None, (first, id_, rest))), value)
             unfinished.replace(folder)
             await self.registry.save_now()  # this also writes the new name of the folder to the disk
-            before = await self._former_record(name, may_be_empty=True)  # somebody may have written meanwhile
-            is_unclear = True
-            return await self._found(record, before)
+            while True:
+                before = await self._former_record(name, may_be_empty=True)  # somebody may have written meanwhile
+                is_unclear = True
+                try:
+                    return await self._found(record, before)
+                except DatabaseExistsError:
+                    is_unclear = False
+                    if before is None or not await self._is_recorded(before):
+                        raise
+                    # Otherwise, only the record of the empty database has changed, such as for a new replica.
         except (DatabaseExistsError, NoQuorumError, StoreMovedError):
             is_unclear = False  # the record was not written
             raise
@@ -318,13 +325,17 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
                 delay_s = UNCLEAR_S if is_unclear else 0.0
                 self._tasks.start(self._remove_restored(record, delay_s), f"removing what a restore of {name} has left")
 
+    async def _is_recorded(self, record: DatabaseRecord) -> bool:
+        """Return whether the cluster has this database under its name, and not another one."""
+        (entry,) = await self.store.read([record.key])
+        return entry is not None and DatabaseRecord.from_bytes(entry.value, entry.revision).id == record.id
+
     async def _remove_restored(self, record: DatabaseRecord, delay_s: float) -> None:
         """Remove what a restore has made, unless the cluster has its record after a delay."""
         await asyncio.sleep(delay_s)
         while True:
             try:
-                (entry,) = await self.store.read([record.key])
-                if entry is not None and DatabaseRecord.from_bytes(entry.value, entry.revision).id == record.id:
+                if await self._is_recorded(record):
                     return
                 await delete_entries(self.store, record.id, ENTRIES)
                 break
@@ -375,9 +386,13 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         await self.registry.begin()
         entry = await self.store.get(f"{PREFIX}.{name}")
         before = DatabaseRecord.from_bytes(entry.value, entry.revision) if entry else None
-        if before is not None and not before.is_deleted and not (may_be_empty and await self.is_free(name)):
-            raise DatabaseExistsError(name)
-        return before
+        if before is None or before.is_deleted:
+            return before
+        if may_be_empty:
+            self.registry.receive(before)  # a database that this node has not heard of yet would look free
+            if await self.is_free(name):
+                return before
+        raise DatabaseExistsError(name)
 
     async def _found(self, record: DatabaseRecord, before: DatabaseRecord | None) -> DatabaseRecord:
         """Write the record of a new database, and wait for its first replica."""

@@ -19,7 +19,7 @@ from app_framework.documents.errors import (
     UnclearRestoreError,
     UnknownDatabaseError,
 )
-from app_framework.documents.placement.record import PREFIX
+from app_framework.documents.placement.record import PREFIX, DatabaseRecord
 from app_framework.documents.placement.supervisor import ReplicaProposal
 from app_framework.documents.storage.database_file import DatabaseFile
 from app_framework.documents.storage.document import change_of
@@ -410,6 +410,53 @@ def test_a_restore_does_not_replace_what_was_written_meanwhile(tmp_path: Path) -
             await until(lambda: len([each for each in (nodes.folder / "a").iterdir() if each.is_dir()]) == 1)
 
     run_virtually(main)  # the write waits for a thread
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_restore_is_refused_only_if_another_database_takes_the_name(tmp_path, monkeypatch, is_replaced):
+    """The record of a new database changes whenever one of its replicas reports for the first time."""
+    update = LocalConsensusStore.update
+    ids = []
+
+    async def change_record_first(store, key, value, revision, **options):
+        if key.startswith(PREFIX) and not ids:
+            record = DatabaseRecord.from_bytes((await store.get(key)).value, revision)
+            ids.append("0" * 16 if is_replaced else record.id)
+            await update(store, key, replace(record, id=ids[0]).to_bytes(), revision)
+        return await update(store, key, value, revision, **options)
+
+    @virtually
+    async def main(nodes):
+        async with nodes.node("a") as a:
+            await a.create("Spade", replication_factor=1, nodes=["a"])
+            await asyncio.sleep(10)
+            monkeypatch.setattr(LocalConsensusStore, "update", change_record_first)
+            if is_replaced:
+                with pytest.raises(DatabaseExistsError):
+                    await a.restore("Spade", restored)
+            else:
+                await a.restore("Spade", restored)
+                assert body(a) == '{"Name":"Ada"}'
+            stored = await nodes.store.get(f"{PREFIX}.Spade")
+            assert (DatabaseRecord.from_bytes(stored.value, 0).id == ids[0]) == is_replaced
+
+    main(tmp_path)
+
+
+def test_a_restore_does_not_replace_a_database_that_its_node_has_not_heard_of(tmp_path, monkeypatch):
+    @virtually
+    async def main(nodes):
+        async with nodes.node("a") as a, nodes.node("b") as b:
+            with monkeypatch.context() as patch:
+                patch.setattr(b.registry, "receive", lambda _: None)
+                created = await a.create("Spade", replication_factor=1, nodes=["a"])
+                await a["Spade"].write([change_of("users/2", '{"Name":"Grace"}')])
+                await asyncio.sleep(1)
+            with pytest.raises(DatabaseExistsError):
+                await b.restore("Spade", restored)
+            assert (a.record("Spade").id, body(a, "users/2")) == (created.id, '{"Name":"Grace"}')
+
+    main(tmp_path)
 
 
 @virtually
