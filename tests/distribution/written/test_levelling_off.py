@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import time
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,7 +24,11 @@ KEYS = 2_000
 PERIODS = 5
 """Each has several checkpoints and compactions. The first two fill the caches and the outcomes of recent requests."""
 GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
-"""From the mean of the third period to that of the last. Processor time varies with the load of the machine."""
+"""From the mean of the third period to that of the last.
+
+The same work takes half as much processor time again on a busy machine. So a node's time counts in multiples of the
+client's, whose work is the same in each period.
+"""
 WARM_UP_ENTRIES = 50
 """The first period compacts this often. The appender's heaps take about 40 compactions to reach their full size."""
 # DuckDB keeps a record of each freed buffer in one of several queues, and purges a queue only at 32,768 records. The
@@ -61,6 +66,7 @@ class Sample:
     disk_bytes: int
     memory_bytes: float
     processor_s: float
+    client_processor_s: float
 
 
 def take_sample(node, http):
@@ -76,7 +82,7 @@ def take_sample(node, http):
         status = Path(f"/proc/{json.loads((node.folder / 'ready.json').read_text())['pid']}/status").read_text()
         memory_bytes = 1024 * int(re.search(r"RssAnon:\s*(\d+)", status)[1])
     spilled_bytes = http.post("/purge").raise_for_status().json()
-    return Sample(disk_bytes, memory_bytes + spilled_bytes, read_metric("process.cpu.time"))
+    return Sample(disk_bytes, memory_bytes + spilled_bytes, read_metric("process.cpu.time"), time.process_time())
 
 
 def draw_commit(draw, branch):
@@ -136,7 +142,11 @@ def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
         disk_mb = [mean(sample.disk_bytes for sample in period) / 1e6 for period in periods]
         memory_mb = [mean(sample.memory_bytes for sample in period) / 1e6 for period in periods]
         commit_ms = [1e3 * PERIODS / COMMITS * (period[-1].processor_s - period[0].processor_s) for period in periods]
-        figures = {"disk": disk_mb, "memory": memory_mb, "time": commit_ms}
+        client_s = [period[-1].client_processor_s - period[0].client_processor_s for period in periods]
+        client_ms = [1e3 * PERIODS / COMMITS * seconds for seconds in client_s]
+        relative_time = [of_node / of_client for of_node, of_client in zip(commit_ms, client_ms, strict=True)]
+        figures = {"disk": disk_mb, "memory": memory_mb, "time": relative_time, "ms per commit": commit_ms}
         print(node.name, {what: [round(value, 1) for value in means] for what, means in figures.items()})
-        growing += [(node.name, what) for what, means in figures.items() if means[-1] > GROWTH_MAX[what] * means[2]]
+        growth = {what: means[-1] / means[2] for what, means in figures.items()}
+        growing += [(node.name, what) for what, limit in GROWTH_MAX.items() if growth[what] > limit]
     assert not growing
