@@ -183,16 +183,13 @@ def check_a_lasting_cut(distribution: DistributionTestHelper, nodes: Sequence[Ap
             assert all(node.client.get(f"{PATHS[table]}/{key}").is_success for node in ready)
 
 
-IN_CI = (2, 5, 9, 80, 70831569)
-"""Seeds that have found bugs."""
+KNOWN_SEEDS = {9: pytest.mark.slow} | dict.fromkeys((2, 5, 80, 70831569), pytest.mark.acceptance)
+"""Seeds that have found bugs. Each takes a minute."""
 
 
 @pytest.mark.parametrize(
     "seed",
-    [
-        pytest.param(seed, marks=pytest.mark.slow if seed in IN_CI else pytest.mark.soak)
-        for seed in sorted({*range(200), *IN_CI})
-    ],
+    [pytest.param(seed, marks=KNOWN_SEEDS.get(seed, pytest.mark.soak)) for seed in sorted({*range(200), *KNOWN_SEEDS})],
 )
 def test_nothing_that_a_disk_still_had_is_lost(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))

@@ -26,6 +26,7 @@ from app_framework.cli.reload import reloader as reload
 from app_framework.cli.reload.ports import OpenPorts
 from app_framework.cli.reload.source_files import SourceFiles
 from tests.cli.commands.running_node import DEADLINE_S
+from tests.examples import sample
 
 MAIN = """
 from fastapi import APIRouter
@@ -162,6 +163,7 @@ app = Application(sources=[router, Slow])
 
 
 @pytest.mark.processes
+@pytest.mark.parametrize("loop_name", sample(1, ["asyncio", "uvloop"]), indirect=True)
 def test_no_request_fails_during_restarts(folder: Path, reloading: Callable[..., Reloading], loop_name: str) -> None:
     (folder / "main.py").write_text(MAIN + SLOW_PARTS)
     run = reloading("main:app", f"--app.event-loop={loop_name}")

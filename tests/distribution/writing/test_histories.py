@@ -184,7 +184,9 @@ def seeds(first, last, mark):
     return [pytest.param(seed, marks=mark) for seed in range(first, last)]
 
 
-@pytest.mark.parametrize("seed", [*seeds(0, 4, pytest.mark.slow), *seeds(4, 40, pytest.mark.soak)])
+@pytest.mark.parametrize(
+    "seed", [*seeds(0, 1, pytest.mark.slow), *seeds(1, 4, pytest.mark.acceptance), *seeds(4, 40, pytest.mark.soak)]
+)
 def test_no_result_is_silently_wrong_and_careful_use_gets_no_warning(seed):
     with DistributionTestHelper(seed=seed) as helper:
         history = History(helper, seed)

@@ -98,8 +98,8 @@ def test_lines_and_payloads_stay_text(page: Page, name: str, place: str) -> None
 @pytest.mark.parametrize(
     ("width", "theme"),
     [
-        (1440, "light"),
         (390, "dark"),
+        pytest.param(1440, "light", marks=pytest.mark.acceptance),
         pytest.param(1440, "dark", marks=pytest.mark.acceptance),
         pytest.param(390, "light", marks=pytest.mark.acceptance),
     ],
