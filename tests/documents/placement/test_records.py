@@ -429,7 +429,7 @@ def test_a_restore_is_refused_only_if_another_database_takes_the_name(tmp_path, 
     async def main(nodes):
         async with nodes.node("a") as a:
             await a.create("Spade", replication_factor=1, nodes=["a"])
-            await asyncio.sleep(10)
+            await until(lambda: a.record("Spade").is_founded)
             monkeypatch.setattr(LocalConsensusStore, "update", change_record_first)
             if is_replaced:
                 with pytest.raises(DatabaseExistsError):
@@ -448,10 +448,11 @@ def test_a_restore_does_not_replace_a_database_that_its_node_has_not_heard_of(tm
     async def main(nodes):
         async with nodes.node("a") as a, nodes.node("b") as b:
             with monkeypatch.context() as patch:
-                patch.setattr(b.registry, "receive", lambda _: None)
+                missed = []
+                patch.setattr(b.registry, "receive", missed.append)
                 created = await a.create("Spade", replication_factor=1, nodes=["a"])
                 await a["Spade"].write([change_of("users/2", '{"Name":"Grace"}')])
-                await asyncio.sleep(1)
+                await until(lambda: a.record("Spade").is_founded and a.record("Spade") in missed)
             with pytest.raises(DatabaseExistsError):
                 await b.restore("Spade", restored)
             assert (a.record("Spade").id, body(a, "users/2")) == (created.id, '{"Name":"Grace"}')
