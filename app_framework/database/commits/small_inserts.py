@@ -93,7 +93,8 @@ def _has_exact_values(table: TableSchema, frame: pa.Table) -> bool:
             exact_max = 2**53 if kind.sql == "DOUBLE" else 2**24
             if any(isinstance(value, int) and abs(value) > exact_max for value in values.to_pylist()):
                 return False
-        if kind.family == "time" and not values.cast("time64[us]", safe=False).cast(values.type).equals(values):
+        has_times = kind.family == "time" and values.null_count < len(values)
+        if has_times and not values.cast("time64[us]", safe=False).cast(values.type).equals(values):
             return False  # Python would drop the nanoseconds
     return True
 

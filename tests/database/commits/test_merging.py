@@ -163,6 +163,7 @@ def test_small_frames_are_merged_whatever_their_columns(monkeypatch):
     cells = {
         "timestamptz": pa.array([0], pa.timestamp("ns", "+02:00")),
         "time": pa.array([time(8, 30)], pa.time64("ns")),
+        "TIME": pa.nulls(1),
         "float": pa.array([0.1], pa.float32()),
         "text": pa.array(["x"]).dictionary_encode(),
         "double[]": pa.array([[0.1, None]]),
