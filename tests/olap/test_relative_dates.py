@@ -191,6 +191,8 @@ def test_periods_work_beside_other_filters_and_in_definitions(cube: Cube) -> Non
         ("d", 7, "is a text"),
         ("d", "last 201 years", "at most 200 years"),
         ("d", "today as of noon", "as of today, latest data or a date"),
+        ("d", "2026-04-01 to 2026-04-31", "the calendar has no day 2026-04-31"),
+        ("d", "2026-13-01 to 2027-01-31", "the calendar has no day 2026-13-01"),
         ("t", "next year as of 9999-01-01", "not within the years"),
     ],
 )

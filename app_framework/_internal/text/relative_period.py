@@ -71,13 +71,13 @@ class RelativePeriod:
         """
         pinned = _FOUND.fullmatch(text) if len(text) <= 2 * WORDS_CHARS_MAX else None
         if pinned and (plain := cls.parse(pinned["text"])).is_fiscal:
-            return replace(plain, found=(date.fromisoformat(pinned["first"]), date.fromisoformat(pinned["last"])))
+            return replace(plain, found=(_parse_date(pinned["first"]), _parse_date(pinned["last"])))
         words = " ".join(text.lower().split()) if len(text) <= WORDS_CHARS_MAX else ""
         whole = _WHOLE.fullmatch(words)
         assert whole is not None, "every text matches, at least as a period"
         if (fixed := _FIXED.fullmatch(whole["period"])) and not whole["back"]:
-            first = date.fromisoformat(fixed["first"])
-            last = date.fromisoformat(fixed["last"])
+            first = _parse_date(fixed["first"])
+            last = _parse_date(fixed["last"])
             if not 0 <= _count_years((last - first).days, "day") <= FIXED_YEARS_MAX:
                 raise ValueError(f"a period names its first day first, and has at most {FIXED_YEARS_MAX} years.")
             return cls(fixed[0], "day", 0, 0, as_of=_read_day(whole["day"] or "today"), found=(first, last))
@@ -159,6 +159,13 @@ def _read_units(period: re.Match[str]) -> tuple[int, int, Literal["", "before", 
     if period["complete"] or not period["count"] or way == "previous":
         return (1, count, "") if way == "next" else (-count, -1, "")
     return (0, count - 1, "before") if way == "next" else (1 - count, 0, "after")
+
+
+def _parse_date(text: str) -> date:
+    try:
+        return date.fromisoformat(text)
+    except ValueError:
+        raise ValueError(f"the calendar has no day {text}.") from None
 
 
 def _read_day(text: str) -> date | Literal["latest data"] | None:
