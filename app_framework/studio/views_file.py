@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import threading
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
@@ -19,9 +20,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework._internal.files.disk import replace_file
+from app_framework.database.files.errors import join_names
+from app_framework.olap import Manager
 from app_framework.olap.http.section import VIEWS_PAGE
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.web.access import access_of
+from app_framework.web.autowired import Autowired
 from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.pages import json_page
 
@@ -32,6 +36,8 @@ NAME_CHARS_MAX = 200
 LAYOUT_CHARS_MAX = 200_000
 _DOCUMENTS = f"/databases/{VIEWS_DATABASE}/docs/views"
 """The address of views in a database. Its access rules also hold for the file."""
+
+_logger = logging.getLogger("app_framework.web.studio.views")  # the name that `logging.level` knows
 
 
 class SavedView(BaseModel, extra="forbid"):
@@ -78,6 +84,7 @@ class ViewsFile:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._changing = threading.Lock()
+        self._missing_cubes: set[str] = set()
 
     def read(self) -> list[SavedView]:
         """Return the views. A file that does not exist has none."""
@@ -90,6 +97,18 @@ class ViewsFile:
             raise HTTPException(
                 500, f"The views in {self._path} (studio.views-file) cannot be read: {reason}"
             ) from None
+
+    def warn_of_missing_cubes(self, views: Sequence[SavedView], cubes: Container[str]) -> None:
+        """Log, once for each cube, the views that no page can list."""
+        missing = {view.cube for view in views if view.cube not in cubes} - {DASHBOARDS}
+        for cube in sorted(missing - self._missing_cubes):
+            _logger.warning(
+                "%s (studio.views-file) has views of the cube %r, which this node does not have: %s",
+                self._path,
+                cube,
+                join_names(repr(view.name) for view in views if view.cube == cube),
+            )
+        self._missing_cubes = missing
 
     def change(self, change: ViewChange) -> None:
         """Save or delete a view, durably."""
@@ -158,9 +177,11 @@ def add_file_routes(router: APIRouter, path: Path | None, on_change: Callable[[]
         return known
 
     @router.get(f"{VIEWS_PAGE}/file")
-    async def list_views(request: Request) -> Response:
+    async def list_views(request: Request, manager: Autowired[Manager]) -> Response:
         """Return the views in the file."""
-        views = await asyncio.to_thread(open_file(request, "GET").read)
+        file = open_file(request, "GET")
+        views = await asyncio.to_thread(file.read)
+        file.warn_of_missing_cubes(views, manager.unrestricted().cubes)
         return json_page([{**view.model_dump(), "layout": view.address} for view in views])
 
     @router.post(f"{VIEWS_PAGE}/file")

@@ -45,6 +45,16 @@ def save_views(client, cube="sales", **layouts):
         client.post(VIEWS, json={"cube": cube, "name": name, "layout": layout}).raise_for_status()
 
 
+def test_the_log_names_the_views_of_a_missing_cube_once(opened, caplog):
+    save_views(opened, Kept="#values=amount")
+    save_views(opened, "*", Board="#cards=[]")
+    save_views(opened, "nyc", Airlines="#rows=airline", Hours="#rows=hour")
+    for _ in range(2):
+        assert len(opened.get(VIEWS).json()) == 4
+    (message,) = [message for message in caplog.messages if "studio.views-file" in message]
+    assert "the cube 'nyc', which this node does not have: 'Airlines', 'Hours'" in message
+
+
 @pytest.mark.parametrize("file", ["views.json", "shared/ours.json"])
 def test_the_views_of_both_sides_stay(opened, tmp_path, file):
     configuration = tmp_path / "app" / "application.yml"
