@@ -57,6 +57,9 @@ schemas:
           customers: {count_distinct: customer}
           margin: {formula: profit / amount, format: "0.0%"}
           cost: {formula: amount - profit}
+      sliced:
+        dimensions: {Channel: {levels: [channel], slicing: true, default: web}}
+        measures: {amount: {sum: amount}}
       timeless: {dimensions: {Item: [item]}, measures: {lines: {count: "*"}}}
 """
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
 import httpx
@@ -143,6 +144,49 @@ def test_cards_with_the_same_filters_follow_new_rows_through_one_connection(page
     assert page.request.post(f"{url}/database/tables/sales/rows", data=[row]).ok
     expect(page.get_by_test_id("number")).to_have_text([f"{len(SALES) + 1:,}"] * 3)
     assert len(sockets) == 1
+
+
+@pytest.mark.parametrize("display", ["figure", "table"])
+def test_a_compared_card_names_a_measure_that_its_cube_lacks(page: Page, url: str, display: str) -> None:
+    period = {"range": {"from": "2025-04-01", "to": "2025-06-30"}, "compare": "previous"}
+    layout = f"#values=amuont&period={json.dumps(period)}"
+    open_dashboard(page, url, cards=[{"cube": "sales", "title": display, "layout": layout, "as": display}])
+    expect(card(page, display)).to_contain_text("has no measure 'amuont'")
+
+
+def test_a_key_figure_says_that_a_filter_by_month_moves_with_the_period(page: Page, url: str) -> None:
+    filters = {"May": {"month": [5]}, "Web": {"channel": ["web"]}}
+    cards = [
+        {"cube": "sales", "title": title, "layout": f"#values=amount&where={json.dumps(where)}", "as": "figure"}
+        for title, where in filters.items()
+    ]
+    period = {"range": {"from": "2025-04-01", "to": "2025-06-30"}, "compare": "previous"}
+    open_dashboard(page, url, cards=cards, period=period)
+    february = sum(sale.amount for sale in SALES if f"{sale.day:%Y-%m}" == "2025-02")
+    expect(card(page, "May").get_by_test_id("change")).to_contain_text(f"vs. {february:,}")
+    expect(card(page, "May")).to_contain_text("The filter by month moves with the period")
+    expect(card(page, "Web").get_by_test_id("change")).to_contain_text("vs.")
+    expect(card(page, "Web")).not_to_contain_text("moves")
+    open_dashboard(page, url, cards=cards, period=period | {"compare": "year"})
+    may = sum(sale.amount for sale in SALES if f"{sale.day:%Y-%m}" == "2024-05")
+    expect(card(page, "May").get_by_test_id("change")).to_contain_text(f"vs. {may:,}")
+    expect(card(page, "May")).not_to_contain_text("moves")
+
+
+def test_a_card_says_when_it_shows_only_a_default_member(page: Page, url: str) -> None:
+    layouts = {
+        "Figure": ("figure", "#values=amount"),
+        "Figure of rows": ("figure", "#values=amount&rows=channel"),
+        "Table": ("table", "#values=amount"),
+        "Rows": ("table", "#values=amount&rows=channel"),
+        "Filtered": ("figure", '#values=amount&where={"channel":"shop"}'),
+    }
+    cards = [{"cube": "sliced", "title": title, "as": as_, "layout": each} for title, (as_, each) in layouts.items()]
+    open_dashboard(page, url, cards=cards)
+    for title in layouts:
+        expect(card(page, title)).to_have_attribute("aria-busy", "false")
+    marked = page.get_by_role("article").filter(has_text="Channel: default member")
+    expect(marked.get_by_role("heading")).to_have_text(["Figure", "Figure of rows", "Table"])
 
 
 @pytest.mark.parametrize(

@@ -122,6 +122,13 @@ def test_saved_views_and_dashboards_open_from_the_start_page(page: Page, url: st
     Pivot(page, url).shows(("Total", "6"))
 
 
+def test_a_saved_dashboard_that_cannot_be_read_is_named(page: Page, url: str) -> None:
+    page.goto(f"{url}/studio")
+    page.get_by_role("link", name="Damaged").click()
+    message = "The saved dashboard “Damaged” cannot be read. Its layout is damaged."
+    expect(page.get_by_test_id("told")).to_have_text(message)
+
+
 def test_the_header_is_the_same_on_all_pages_and_nothing_is_cut_off(page: Page, url: str) -> None:
     first = {}
     for path in PAGES:

@@ -6,6 +6,13 @@ export const describeTitle = ({ rows, columns, values }, fields) => {
   return [captions(values), captions([...rows, ...columns])].filter(Boolean).join(" by ");
 };
 
+// A slicing hierarchy has no total, so the numbers are those of one member unless the layout names one of its levels.
+export const describeDefaults = ({ rows, columns, where, only }, fields) => {
+  const named = new Set([...rows, ...columns, ...[where, ...only].flatMap(Object.keys)].map((name) => fields.get(name)?.id));
+  const fixed = [...fields.values()].filter(({ slicing, hierarchy, id }) => slicing && hierarchy && !named.has(id));
+  return [...new Set(fixed.map(({ hierarchy }) => `${hierarchy}: default member`))];
+};
+
 // Returns a few words for each filter of a layout, and for its branch and its time zone.
 export const describeFilters = ({ where, having, only, branch, zone }, fields) => [
   ...Object.entries({ ...where, ...having }).map(([name, filter]) => `${fields.get(name)?.caption ?? name}: ${describeFilter(filter, fields.get(name) ?? { type: "" })}`),

@@ -1,5 +1,5 @@
 // A card of a dashboard: a key figure, a chart or a table, with the dashboard's filters in place of its own.
-import { describeFilters } from "../charts/caption.js";
+import { describeDefaults, describeFilters } from "../charts/caption.js";
 import { drawChart } from "../charts/chart.js";
 import { addressOfPivot } from "../overview/address.js";
 import { askAll } from "../overview/batch.js";
@@ -93,7 +93,9 @@ export class Card {
     this.link.href = addressOfPivot(this.cube.name, { ...layout, ...this.saved });
     const shown = await (this.display === "figure" ? this.#loadFigure(layout, signal) : this.#loadTable(layout, signal));
     const [answer] = shown.answers;
-    const filters = describeFilters(this.display === "figure" ? { ...rest, having: {} } : rest, cubeFor(this.cube, layout).fields);
+    const { fields } = cubeFor(this.cube, layout);
+    const unused = this.display === "figure" ? { rows: [], columns: [], having: {} } : {};
+    const filters = [...describeFilters({ ...rest, ...unused }, fields), ...describeDefaults({ ...layout, ...unused }, fields)];
     const notes = shown.notes ?? shown.grid.marks?.notes ?? [];
     this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), notes.join(" ")].filter(Boolean).join(" \u00b7 ");
     this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints([answer]), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");

@@ -197,7 +197,9 @@ const open = async () => {
       found = view ? { ...readDashboard(view.layout), name: view.name, base: fingerprintOf(view) } : BLANK;
     }
   } catch (error) {
-    [found, problem] = [BLANK, `The dashboard in this link cannot be read. ${error instanceof SyntaxError ? "The link may be incomplete." : error.message}`];
+    // If the link gave a name, the fault is in what is saved under that name.
+    const [what, damage] = found.name === null ? ["The dashboard in this link", "The link may be incomplete."] : [`The saved dashboard \u201c${found.name}\u201d`, "Its layout is damaged."];
+    [found, problem] = [BLANK, `${what} cannot be read. ${error instanceof SyntaxError ? damage : error.message}`];
   }
   change(found, { keepAddress: true });
   if (problem) say(problem);

@@ -30,12 +30,16 @@ const split = ({ rows, grouping }, hasTrend) => {
 // A figure is {field, total, grain, periods, values, earlierValues, change, latest}. The last two are null, {now, before, name, earlierName, note} or {reason}.
 export const planFigures = (model, wanted, period, plan) => {
   const cube = cubeFor(model, wanted);
-  const { days, data, earlier, earlierTotal, trend: { grain, points = [] } = {}, lastPeriods } = plan ?? {};
+  const { days, data, earlierTotal, trend: { grain, points = [] } = {}, lastPeriods } = plan ?? {};
   const layout = withTrend(cube, wanted, period, grain);
+  // The node refuses a measure that the cube lacks, and says what might be meant.
+  const earlier = layout.values.every((name) => cube.fields.hasPlain(name)) && plan?.earlier;
   const layouts = [layout];
   if (earlier) layouts.push(earlierLayoutOf(layout, cube, { ...earlier, moved: { ...earlier.moved, [layout.rows[0]]: earlier.moved.trend } }));
   // Weeks are compared with weeks, but a quarter with a quarter.
   if (earlier && JSON.stringify(earlier.days) !== JSON.stringify(earlierTotal.days)) layouts.push(earlierLayoutOf({ ...layout, rows: [] }, cube, earlierTotal));
+  // Against the previous quarter, a filter by May compares May with February. Against the previous year, nobody is surprised.
+  const moved = Object.keys(layout.where).filter((name) => period.compare === "previous" && !Object.hasOwn(layouts.at(-1).where, name)).map((name) => `The filter by ${cube.fields.get(name).caption} moves with the period`);
   if (lastPeriods && lastPeriods.grain !== grain) layouts.push(withTrend(cube, wanted, period, lastPeriods.grain));
   const queries = layouts.map((each) => [each, cubeFor(model, each)]).map(([each, own]) => ({ cube: own, query: queriesOf({ ...each, period: each.period && { ...each.period, compare: undefined } }, own)[0].query }));
   const read = (answers) => {
@@ -60,7 +64,7 @@ export const planFigures = (model, wanted, period, plan) => {
       const latest = lastPeriods ? { now: readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}` } : null;
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
-    return { figures, days, earlierDays: earlierTotal?.days, notes: plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [ends] : [] };
+    return { figures, days, earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [ends] : []), ...moved] };
   };
   return { queries, read };
 };

@@ -1,4 +1,5 @@
 // The overview of a cube: key figures with their trends, and the top members of its main levels. One request has all its numbers.
+import { describeDefaults } from "../charts/caption.js";
 import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { entryOf } from "../pivot/model/entries.js";
 import { fieldsOf, splitterOfCaptions } from "../pivot/model/fields.js";
@@ -56,8 +57,8 @@ const overTime = (values) => {
 const byLevel = (level) => layoutOf([rankedBy()], { rows: [level], sort: { by: rankedBy(), at: [], descending: true } });
 
 const describeDates = ({ days, earlierDays, notes }) => {
-  const fixed = [...cube.fields.values()].filter(({ slicing, id }, _, all) => slicing && !all.some((each) => each.id === id && Object.hasOwn(state.where, each.name)));
-  return [[days ?? plan?.data, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), ...notes, ...new Set(fixed.map(({ hierarchy }) => `${hierarchy}: default member`))].filter(Boolean).join(" \u00b7 ");
+  const defaults = describeDefaults({ ...EMPTY, where: state.where }, cube.fields);
+  return [[days ?? plan?.data, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), ...notes, ...defaults].filter(Boolean).join(" \u00b7 ");
 };
 
 const showFigures = (found) => {

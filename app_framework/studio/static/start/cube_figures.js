@@ -1,4 +1,5 @@
 // The key figures of one cube on the start page. Each cube has its own requests, so none waits for another.
+import { describeDefaults } from "../charts/caption.js";
 import { askAll } from "../overview/batch.js";
 import { readCube } from "../overview/cubes.js";
 import { askForTrend, planFigures } from "../overview/figures.js";
@@ -17,12 +18,7 @@ const drawFigure = (figure) => {
   return el("div", { role: "group", "aria-label": caption }, el("p", { class: "figure-name", title: description }, caption), shown.element);
 };
 
-// A slicing hierarchy has no total, so the figures are those of one member.
-const describeScope = (cube, plan) => {
-  const slicing = [...cube.fields.values()].filter((field) => field.slicing);
-  const defaults = new Set(slicing.map(({ hierarchy }) => `${hierarchy}: default member`));
-  return [plan?.data && writeDays(plan.data), ...defaults].filter(Boolean).join(" \u00b7 ");
-};
+const describeScope = (cube, plan) => [plan?.data && writeDays(plan.data), ...describeDefaults(EMPTY, cube.fields)].filter(Boolean).join(" \u00b7 ");
 
 export class CubeFigures {
   /** @type {LiveLoader | null} */
