@@ -104,7 +104,16 @@ class OracleCube:
         ranges = [each["day"] for each in (filters, *filters.get(f"{ANY} day", ())) if "day" in each]
         firsts, lasts = ([date.fromisoformat(each[end]) for each in ranges if end in each] for end in ("from", "to"))
         first, last = min([*known, *firsts], default=date.max), max([*known, *lasts], default=date.min)
+        if ANY in filters and first <= last:
+            last = self._extend_to_later_days(first, last, filters)
         return [{"day": first + timedelta(n)} for n in range((last - first).days + 1)]
+
+    def _extend_to_later_days(self, first: date, last: date, filters: Mapping[str, Any]) -> date:
+        """Return the end of filters that select only days after the last one, and otherwise that day."""
+        days = (first + timedelta(n) for n in range((last + 2 * YEAR - first).days))
+        selected = [day for day in days if self.keeps({"day": day}, filters)]
+        has_end = bool(selected) and selected[-1] < last + YEAR
+        return selected[-1] if has_end and selected[0] > last else last
 
     def _rowless(
         self,
@@ -182,6 +191,7 @@ class OracleCube:
 
 
 ANY = "#any"
+YEAR = timedelta(366)
 """The beginning of the names under which alternatives stand among the filters."""
 
 

@@ -8,7 +8,7 @@ from itertools import product
 from typing import Any
 
 import pytest
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from app_framework.olap import Cube, CubeQuery, Rewrites
 from tests.examples import examples
@@ -46,9 +46,13 @@ def test_the_engine_and_the_oracle_agree(
 
 
 ON_DAYS = st.fixed_dictionaries({"day": DAY_RANGES})
+BEFORE_ALL = {"day": {"to": "2024-01-30"}}
 
 
 @settings(max_examples=examples(10))
+@example([date(2024, 2, 1)], ["day"], {"any": [{"day": {"from": "2024-02-03", "to": "2024-02-04"}}, BEFORE_ALL]})
+@example([date(2024, 2, 1)], ["day"], {"any": [{"day": {"from": "2024-02-01", "to": "2024-02-04"}}, BEFORE_ALL]})
+@example([date(2024, 2, 1)], ["day"], {"any": [{"day": {"from": "2024-02-03"}}, BEFORE_ALL]})
 @given(
     st.lists(maybe(DAYS), max_size=3),
     st.sampled_from([["day"], ["month"], ["month", "day"], ["day", "month"]]),
