@@ -35,16 +35,26 @@ WARM_UP_ENTRIES = 50
 # slowest needs 40,000 commits to get there. A refused memory limit empties them, so that any other growth shows.
 MAIN = """
 from contextlib import closing, suppress
+from uuid import uuid4
+
+from pydantic_core import from_json
 
 from app_framework.database import ResultTooLargeError
 from app_framework.database.database import core_of
 from app_framework.distribution.written import compactor, row_log
+from app_framework.olap.http import answer_cache
 from app_framework.tables import partition
 from committing import Application, Autowired, Database, router
 
 # The log retains outcomes and then their tombstones for five minutes each, which takes 1 MB for each commit per second.
 # That share of the disk would grow whenever the machine becomes less busy.
 row_log.RETAINED_S = partition.TOMBSTONE_RETENTION_S = 30.0
+
+# The caches of parsed queries and of responses, and pydantic's 16,384 recent strings, would fill during the whole run.
+# That looks like a leak of 9 kB for each scenario, and would hide one.
+answer_cache.QUERIES_MAX = 20
+for _ in range(100_000):
+    from_json(f'"{uuid4().hex}"')
 
 @router.post("/purge")
 def purge_and_count_spilled_bytes(database: Autowired[Database]) -> int:
@@ -112,6 +122,7 @@ def run_scenario(http, draw, number):
 @pytest.mark.parametrize("names", ["a", "abc"])
 def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
     settings = configure(names) | {"cluster": {"id": "plans"}}
+    settings["server"] = {"answer-cache": "50kB"}
     settings["management"]["endpoints"] = {"web": {"exposure": {"include": "*"}}}
     with cluster(tmp_path) as nodes, ExitStack() as stack:
         clients = {}
