@@ -20,6 +20,8 @@ from tests.verify.random_rows import fill
 pytestmark = pytest.mark.acceptance
 
 QUESTIONS = 25
+SECONDS = 600
+"""So long that the number of questions ends a run, also on a busy machine."""
 SAMPLE = ROOT / "sample_app" / "data" / "nycflights13"
 SET = {
     "${ASSISTANT_TOKEN}": "secret-of-the-assistant",
@@ -81,4 +83,4 @@ def test_results_are_those_of_the_rows(page: Path, block: Block, model: str, tmp
     with Database.open(tables=read.tables, references=read.references) as database:
         fill(database, 400, Random(1))
         for cube in build_cubes(read.cubes, database):
-            assert verify(cube, questions_max=QUESTIONS).answers > QUESTIONS / 2
+            assert verify(cube, seconds=SECONDS, questions_max=QUESTIONS).answers > QUESTIONS / 2
