@@ -105,7 +105,7 @@ def test_writes_have_one_order_through_all_faults_and_a_restore(seed, tmp_path):
         lose_disks(helper, history, history.nodes[seed % 3], history.nodes[(seed + 1) % 3])
         add_column(helper, history, tmp_path)
         helper.chaos("70s", history.calls, faults=("kill", "split", "cut", "hold", "stop"))
-        if not (tmp_path / "backups").exists():  # all nodes were down when the backups were due
+        if not any(tmp_path.glob("backups/tables/*/*/manifest.json")):  # the log was away when its backup was due
             helper.advance("70s")
     with DistributionTestHelper(seed=seed) as helper:
         check_restore(history, helper.cluster(app, properties={"backup.restore-from": backups["backup.to"]}))
