@@ -48,7 +48,7 @@ def test_a_cube_begins_with_an_overview_from_one_request(page: Page, url: str) -
     """January 2026 has only eight days, so the change is that of December."""
     sent: list[str] = []
     page.goto(f"{url}/studio")
-    expect(page.locator("[data-item][aria-busy=false]")).to_have_count(2)
+    expect(page.locator("[data-item][aria-busy=false]")).to_have_count(3)
     page.on("request", lambda request: sent.append(request.url))
     page.get_by_role("link", name="sales", exact=True).click()
     expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
