@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -24,7 +24,6 @@ from app_framework.database.errors import (
     ResultTooLargeError,
     TooManyCommitsError,
 )
-from app_framework.database.files.formats import FORMATS
 from app_framework.database.model.changes import Delete, Insert
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
@@ -43,6 +42,7 @@ from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
 if TYPE_CHECKING:
     from app_framework.database.commits.replay import Replay
+    from app_framework.database.database import Database
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.distribution.writing.table_write import TableWrite
     from app_framework.distribution.written.compactor import LogCompactor
@@ -67,6 +67,28 @@ class _Waiting:
     key: RequestKey
     changes: Sequence[ReadChange]
     result: asyncio.Future[LogReply]
+
+
+class _LateRefusalError(Exception):
+    """Carries a refusal of rows that one node finds only in the commit, after it has checked the key and the branch."""
+
+    def __init__(self, refusal: InvalidRowsError | RowFormatError) -> None:
+        super().__init__(refusal)
+        self.refusal = refusal
+
+
+@contextmanager
+def _open_change(database: Database, write: TableWrite) -> Iterator[Insert | Delete]:
+    """Provide the change of a write, and mark the refusals that come after its body has been opened."""
+    is_open = False
+    try:
+        with read_change(database, write) as change:
+            is_open = True
+            yield change
+    except (InvalidRowsError, RowFormatError) as error:
+        if is_open:
+            raise _LateRefusalError(error) from None
+        raise
 
 
 class Appender:
@@ -120,11 +142,9 @@ class Appender:
             key = await run_off_loop(request.identify, if_long=is_long)
             try:
                 changes = await self._read_writes(request)
-            except (InvalidRowsError, RowFormatError) as error:
-                # One node opens a binary body at once, but reads a text only in the commit.
-                if isinstance(error, InvalidRowsError) or FORMATS[error.format].is_text:
-                    await self._check_key_and_branch(request, key)
-                raise
+            except _LateRefusalError as late:
+                await self._check_key_and_branch(request, key)
+                raise late.refusal from None
             waiting = _Waiting(request, key, changes, asyncio.get_running_loop().create_future())
             self._waiting.append(waiting)
             self._arrived.set()
@@ -186,7 +206,7 @@ class Appender:
         if not self._needs_no_engine(write, request):
             return None
         database = self._copy.database
-        with read_change(database, write) as change:
+        with _open_change(database, write) as change:
             (checked,) = check_few_rows(database.tables, [change])
         return None if isinstance(checked, Insert) else checked
 
@@ -195,7 +215,7 @@ class Appender:
         table = database.tables[write.table]
 
         def pack(cursor: Cursor) -> Payload:
-            with read_change(database, write) as insert:
+            with _open_change(database, write) as insert:
                 return pack_insert(cursor, table, cast("Insert", insert))
 
         async with self._reading_large if len(write.body) > LARGE_BYTES else nullcontext():

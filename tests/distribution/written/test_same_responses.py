@@ -10,9 +10,16 @@ import pytest
 from app_framework.database import Database
 from app_framework.database.commits import request_keys
 from app_framework.database.database import core_of
-from app_framework.distribution.written import row_log
+from app_framework.distribution.written import compactor, row_log
 from app_framework.testing import DistributionTestHelper
-from tests.distribution.written.absurd_requests import RequestDrawer, configure_tables, post, post_arrow
+from tests.distribution.written.absurd_requests import (
+    BAD_FILES,
+    Request,
+    RequestDrawer,
+    configure_tables,
+    post,
+    post_arrow,
+)
 from tests.distribution.written.committing import app, router
 from tests.distribution.written.planning import run_node, save, shorten_logs
 
@@ -97,6 +104,18 @@ def test_invalid_requests_and_busy_nodes_change_no_response(tmp_path):
     assert max(statuses) < 500
 
 
+@pytest.mark.slow
+def test_of_two_faults_a_cluster_names_the_same_as_one_node(tmp_path):
+    bodies = [*BAD_FILES, ("text/csv", b"id,colour\n1,x\n"), ("text/csv", b"id\nx\n"), ("application/json", b"[[1]]")]
+    requests = []
+    for path in ("/database/tables/events/rows", "/cubes/events/tables/events/rows"):
+        requests.append(Request("POST", path, b'[{"id": 1}]', key=path))
+        for media_type, content in bodies:
+            requests.append(Request("POST", f"{path}?branch=unknown", content, media_type))
+            requests.append(Request("POST", path, content, media_type, key=path))
+    assert compare(tmp_path, 0, requests, "a")[200] == 2
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(1, 13))
 def test_long_histories_of_invalid_requests_change_no_response(tmp_path, seed):
@@ -105,7 +124,11 @@ def test_long_histories_of_invalid_requests_change_no_response(tmp_path, seed):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(4))
-def test_a_tight_memory_limit_refuses_the_same_requests(tmp_path, seed):
+def test_a_tight_memory_limit_refuses_the_same_requests(tmp_path, monkeypatch, seed):
+    monkeypatch.setattr(row_log, "PIECE_BYTES", 100_000)  # thousands of small pieces would take longer than RESPONSE_S
+    # A busy node that a compaction has passed loads all tables in one commit, for which this limit is too small.
+    monkeypatch.setattr(compactor, "COMPACT_ENTRIES", 1_000)
+
     def add_large_table(settings):
         settings["database"] |= {"memory-limit": "24MB", "threads": 1}
         settings["database"]["tables"]["large"] = {"columns": {"id": "int", "class": "int"}}
