@@ -126,7 +126,7 @@ def test_long_histories_of_invalid_requests_change_no_response(tmp_path, seed):
 @pytest.mark.parametrize("seed", range(4))
 def test_a_tight_memory_limit_refuses_the_same_requests(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(row_log, "PIECE_BYTES", 100_000)  # thousands of small pieces would take longer than RESPONSE_S
-    # A busy node that a compaction has passed loads all tables in one commit, for which this limit is too small.
+    # A busy node that a compaction has passed loads the snapshot, for which this limit is too small.
     monkeypatch.setattr(compactor, "COMPACT_ENTRIES", 1_000)
 
     def add_large_table(settings):
