@@ -19,7 +19,7 @@ WAIT_S = 90
 
 needs_firefox = pytest.mark.skipif(
     not (BROWSER and DRIVER),
-    reason="needs Firefox and its driver: micromamba install -c conda-forge firefox geckodriver",
+    reason="needs GTK 3, and Firefox with its driver: micromamba install -c conda-forge firefox geckodriver",
 )
 
 FIND = """
