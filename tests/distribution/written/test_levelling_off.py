@@ -13,6 +13,7 @@ from statistics import mean
 import httpx
 import pytest
 
+from app_framework.cluster.store.jetstream import STREAM
 from app_framework.distribution.written.compactor import COMPACT_ENTRIES
 from tests.acceptance.cluster import cluster
 from tests.distribution.written import committing
@@ -29,6 +30,8 @@ GROWTH_MAX = {"disk": 1.1, "memory": 1.02, "time": 1.3}
 The same work takes half as much processor time again on a busy machine. So a node's time counts in multiples of the
 client's, whose work is the same in each period.
 """
+NATS_BLOCK_BYTES = 4 << 20
+"""NATS frees the replaced records of the consensus store only in full blocks. One fills in about 5,000 commits."""
 WARM_UP_ENTRIES = 50
 """The first period compacts this often. The appender's heaps take about 40 compactions to reach their full size."""
 # DuckDB keeps a record of each freed buffer in one of several queues, and purges a queue only at 32,768 records. The
@@ -79,14 +82,21 @@ class Sample:
     client_processor_s: float
 
 
+def measure_disk_bytes(folder):
+    """Return the size of a node's files, without the block that NATS is filling: it rises and falls too slowly."""
+    sizes = {}
+    for file in folder.rglob("*"):
+        with suppress(FileNotFoundError):
+            sizes[file] = file.stat().st_size
+    blocks = {int(file.stem): size for file, size in sizes.items() if file.match(f"{STREAM}/msgs/*.blk")}
+    return sum(sizes.values()) - (min(blocks[max(blocks)], NATS_BLOCK_BYTES) if blocks else 0)
+
+
 def take_sample(node, http):
     def read_metric(name):
         return http.get(f"/actuator/metrics/{name}").json()["measurements"][0]["value"]
 
-    disk_bytes = 0
-    for file in node.folder.rglob("*"):
-        with suppress(FileNotFoundError):
-            disk_bytes += file.stat().st_size
+    disk_bytes = measure_disk_bytes(node.folder)
     memory_bytes = read_metric("process.memory.rss")
     with suppress(FileNotFoundError):  # Linux reclaims the pages of libraries over time, which would hide a leak
         status = Path(f"/proc/{json.loads((node.folder / 'ready.json').read_text())['pid']}/status").read_text()
