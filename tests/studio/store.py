@@ -70,6 +70,13 @@ def run_store(folder: Path) -> Iterator[str]:
     with (folder / "sales.csv").open("w", newline="") as file:
         csv.writer(file).writerows([Sale._fields, *SALES])
     (folder / "application.yml").write_text(MODEL)
+    with run_node(folder) as url:
+        yield url
+
+
+@contextmanager
+def run_node(folder: Path) -> Iterator[str]:
+    """Run a node with the `application.yml` of the folder, and yield its URL."""
     runner = ContextRunner([*AUTO, DocumentsAutoConfiguration]).directory(folder)
     with runner.properties({"server.port": 0, "app.data-dir": folder / "data"}).run() as context:
         yield context.addresses["http"]

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
+from pathlib import Path
 
 import httpx
 import pytest
@@ -11,7 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.chromium import needs_chromium, window
 from tests.studio.actions.dashboards import card, choose, open_dashboard
-from tests.studio.store import SALES, run_store
+from tests.studio.store import SALES, run_node, run_store
 
 pytestmark = [pytest.mark.browser, needs_chromium]
 
@@ -107,6 +109,29 @@ def test_a_card_says_which_shared_filters_its_cube_lacks(page: Page, url: str) -
     total = sum(sale.amount for sale in cups if sale.channel == "web" and f"{sale.day:%Y-%m}" == "2025-12")
     expect(page.get_by_test_id("number")).to_have_text([f"{total:,}", f"{len(cups):,}"])
     expect(card(page, "lines")).to_contain_text("Not filtered by channel or the period")
+
+
+@pytest.mark.slow
+def test_cards_with_different_periods_each_name_their_own(page: Page, tmp_path: Path) -> None:
+    (tmp_path / "orders.csv").write_text("day\n2025-01-01\n2025-02-10\n2025-03-10\n2025-03-11\n2025-04-10\n")
+    (tmp_path / "returns.csv").write_text("day\n2025-01-01\n2025-02-10\n2025-03-10\n")
+    names = ("orders", "returns")
+    model = {"dimensions": {"Time": ["day"]}, "measures": {"lines": {"count": "*"}}}
+    settings = {
+        "database": {"tables": {name: {"source": {"csv": f"{name}.csv"}} for name in names}},
+        "schemas": {name: {"base": name, "cubes": {name: model}} for name in names},
+    }
+    (tmp_path / "application.yml").write_text(json.dumps(settings))
+    cards = [{"cube": name, "title": name, "layout": "#values=lines", "as": "figure"} for name in names]
+    with run_node(tmp_path) as url:
+        open_dashboard(page, url, cards=cards, period={"range": "last month as of latest data", "compare": "previous"})
+        expect(page.get_by_test_id("number")).to_have_text(["2", "1"])
+        expect(page.get_by_test_id("days")).to_have_text([re.compile("^Mar.* vs. Feb"), re.compile("^Feb.* vs. Jan")])
+        expect(page.get_by_test_id("dates")).to_have_text("The dates differ between cards.")
+        choose(page, "Options of orders", "Remove")
+        expect(page.get_by_test_id("dates")).to_have_text(re.compile("^Feb[^;]* vs. Jan[^;]*$"))
+        expect(page.get_by_test_id("days")).to_be_hidden()
+        page.goto("about:blank")
 
 
 @pytest.mark.slow

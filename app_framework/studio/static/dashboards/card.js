@@ -26,13 +26,14 @@ export class Card {
   constructor(title, source, { openMenu, tellAway }) {
     this.link = el("a", { title }, title);
     this.about = el("p", { class: "small" });
+    this.dates = el("p", { class: "small", "data-testid": "days" });
     this.note = el("p", { class: "small problem", role: "status" });
     this.figure = new KeyFigure();
     this.chart = el("div", { class: "chart", tabindex: 0, role: "group", "aria-label": `Chart of ${title}`, hidden: true });
     this.sheet = el("div", { class: "sheet" });
     this.stage = el("div", { class: "card-stage", hidden: true }, this.chart, this.sheet);
     this.button = el("button", { type: "button", class: "card-menu", "aria-haspopup": "menu", "aria-label": `Options of ${title}`, onclick: () => openMenu(this.button) }, "\u22ef");
-    this.element = el("article", { class: "tile", "aria-label": title, "aria-busy": true }, el("header", {}, el("h2", {}, this.link), this.button), this.about, this.note, this.figure.element, this.stage);
+    this.element = el("article", { class: "tile", "aria-label": title, "aria-busy": true }, el("header", {}, el("h2", {}, this.link), this.button), this.dates, this.about, this.note, this.figure.element, this.stage);
     const open = () => location.assign(this.link.href);
     this.table = new Table(this.sheet, { sort: open, toggle: open, more: open, cell: open, member: open });
     printWhole(this.table, this.stage.appendChild(el("div", { class: "printed" })));
@@ -60,7 +61,7 @@ export class Card {
     this.element.dataset.as = this.display;
     const key = JSON.stringify([this.display, shared.where, shared.period]);
     if (key === this.key) return;
-    Object.assign(this, { key, shared });
+    Object.assign(this, { key, shared, days: null, earlierDays: null });
     this.figure.element.hidden = this.display !== "figure";
     this.stage.hidden = this.display === "figure";
     this.loader.run();
@@ -149,6 +150,7 @@ export class Card {
     this.chart.hidden = true;
     this.about.textContent = "";
     this.note.textContent = `${describeAway(error)}${error.isPassing ? " Retrying automatically." : ""}`;
+    this.element.dispatchEvent(new Event("loaded", { bubbles: true }));
   }
 
   close() {

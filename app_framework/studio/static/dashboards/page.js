@@ -130,11 +130,16 @@ const showPeriod = async () => {
   control?.update(state.period);
 };
 
-// Cubes may end on different days, from which a period as of the latest data counts.
-one("cards").addEventListener("loaded", () => {
-  const write = (part) => [...new Set(cards.map(([, card]) => card[part]).filter(Boolean).map(writeDays))].join("; ");
-  one("dates").textContent = state.period.range ? [write("days"), write("earlierDays")].filter(Boolean).join(" vs. ") : "";
-});
+// Cubes may end on different days, from which a period as of the latest data counts. A card may also have its own comparison.
+const showDates = () => {
+  const shown = cards.map(([, card]) => card);
+  const listDates = (some) => ["days", "earlierDays"].map((part) => [...new Set(some.map((card) => card[part]).filter(Boolean).map(writeDays))]);
+  const writeDates = (some) => listDates(some).flat().join(" vs. ");
+  const isShared = listDates(shown).every(({ length }) => length <= 1);
+  for (const card of shown) card.dates.textContent = isShared ? "" : writeDates([card]);
+  one("dates").textContent = !state.period.range ? "" : isShared ? writeDates(shown) : "The dates differ between cards.";
+};
+one("cards").addEventListener("loaded", showDates);
 
 // ---- the page -------------------------------------------------------------------------------------------------------------
 
@@ -157,6 +162,7 @@ const change = (next, { isStep = true, keepAddress = false } = {}) => {
   showCards();
   filters.update(state.where);
   showPeriod();
+  showDates();
   stored.update({ ...state, view: state.name });
   if (isList) showList();
 };
