@@ -163,7 +163,7 @@ class ElectionState:
     successor: str | None = None
     changed_s: float = 0.0
     received_s: float = 0.0
-    valid_until_s: float = 0.0
+    confirmed_s: float = 0.0  # the time at which this node sent the last write of its lease that was confirmed
     tried_s: float = -1e9
     probed_s: float = -1e9
     busy: bool = False
@@ -176,6 +176,11 @@ class ElectionState:
     def leads(self) -> bool:
         """True if this node leads."""
         return self.state == "LEADER"
+
+    @property
+    def valid_until_s(self) -> float:
+        """The time at which this node considers its own lease over."""
+        return self.confirmed_s + self.rules.ttl_s - self.rules.margin_s
 
     def leader(self, now_s: float) -> str | None:
         """Return the leader that this node knows; None if the lease is over."""
@@ -268,7 +273,7 @@ def _confirm(state: ElectionState, got: LeaseConfirmed, now_s: float) -> tuple[E
         sequence=got.sequence,
         changed_s=now_s,
         received_s=now_s,
-        valid_until_s=got.sent_s + state.rules.ttl_s - state.rules.margin_s,
+        confirmed_s=got.sent_s,
         busy=False,
         led_term=got.term,
     )
@@ -284,7 +289,8 @@ def _tick(state: ElectionState, now_s: float) -> tuple[ElectionState, tuple[Effe
             lost = replace(state, state="CANDIDATE", busy=False)
             return lost, (StopLeading(f"the lease could not be renewed for {rules.ttl_s - rules.margin_s:g} s"),)
         tried_s = now_s - state.tried_s
-        renewed_s = now_s - state.changed_s
+        # A renewal whose response was lost changes the registry, but does not extend the lease of the leader.
+        renewed_s = now_s - state.confirmed_s
         if not state.busy and tried_s >= (rules.retry_s if renewed_s >= rules.renew_s else rules.renew_s):
             return replace(state, busy=True, tried_s=now_s), (RenewLease(),)
         return state, ()

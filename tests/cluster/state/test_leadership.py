@@ -135,6 +135,20 @@ def test_a_leader_renews_and_loses_the_lead_when_it_cannot_before_the_others_tak
     assert state.state == "CANDIDATE"
 
 
+@pytest.mark.parametrize("is_read_first", [False, True])
+def test_a_renewal_whose_response_was_lost_is_retried_as_soon_as_one_that_failed(is_read_first: bool) -> None:
+    """The leader sees its own write in the registry, but only a confirmation extends its lease."""
+    events = [LeaseFailed(), RegistryRead(4, "b", "pb", 1, 0)]
+    if is_read_first:
+        events.reverse()
+    state, _ = run(leading(), (115.0, Tick()), *((115.1, event) for event in events))
+    state, told = run(state, (115.4, Tick()))
+    assert told == [RenewLease()]
+    state, told = run(state, (115.5, LeaseConfirmed(4, 2, sent_s=115.4)), (118.3, Tick()))
+    assert told == []
+    assert run(state, (118.5, Tick()))[1] == [RenewLease()]
+
+
 def test_a_leader_that_sees_another_one_steps_down_at_once() -> None:
     """Whatever its own lease says."""
     state, told = step(leading(), RegistryRead(5, "c", "pc", 0, 1), 113.0)
