@@ -135,7 +135,7 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         if form != "json" and not chosen["measures"]:
             return redirect(request, cube_url(cube), 307)
         spans = await while_connected(request, find_spans(manager, fields, access))
-        document = {**fields, "overview": chosen, "spans": spans}
+        document = {**fields, "overview": chosen, "spans": spans, "has_warnings": models.has_warnings}
         if form == "json":
             return json_page({**describe_node(context), **document})
         return render_page(

@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium
+from tests.studio.actions.dashboards import choose, open_dashboard
 from tests.studio.shop import AUTO, ROWS
 
 WARNINGS = "/studio/cubes/sales/warnings"
@@ -61,3 +62,26 @@ def test_an_accepted_warning_moves_from_the_banner_to_the_model_and_back(runner,
         page.keyboard.press("Escape")
         expect(banner).to_contain_text("The table staff")
         page.goto("about:blank")  # the shared page outlives this node, and would try to reconnect
+
+
+@pytest.mark.browser
+@needs_chromium
+def test_the_start_page_and_dashboards_show_a_warning_until_it_is_accepted(runner, page):
+    with runner.run() as context:
+        url = context.addresses["http"]
+        cards = [{"cube": "sales", "title": title, "layout": "#values=amount", "as": "figure"} for title in "AB"]
+        banner = page.get_by_role("group", name="Warnings")
+        page.goto(f"{url}/studio")
+        expect(banner).to_contain_text("The table staff")
+        open_dashboard(page, url, cards=cards)
+        expect(banner).to_contain_text("The table staff")
+        for title in "AB":
+            choose(page, f"Options of {title}", "Remove")
+        expect(banner).to_have_count(0)
+
+        (warning,) = httpx.get(url + WARNINGS, timeout=60).json()["warnings"]
+        httpx.patch(url + MODEL, json={"acceptWarnings": [warning["id"]]}, timeout=60).raise_for_status()
+        page.goto(f"{url}/studio")
+        expect(page.get_by_test_id("warnings")).to_have_attribute("aria-busy", "false")
+        expect(banner).to_have_count(0)
+        page.goto("about:blank")

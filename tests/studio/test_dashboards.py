@@ -198,6 +198,20 @@ def test_a_key_figure_says_that_a_filter_by_month_moves_with_the_period(page: Pa
     expect(card(page, "May")).not_to_contain_text("moves")
 
 
+def test_a_card_names_a_comparison_that_is_not_that_of_the_dashboard(page: Page, url: str) -> None:
+    february = {"range": {"from": "2025-02-01", "to": "2025-02-28"}}
+    periods = {"Own": february | {"compare": "year"}, "Same": february | {"compare": "previous"}, "None": february}
+    cards = [
+        {"cube": "sales", "title": title, "as": "figure", "layout": f"#values=amount&period={json.dumps(period)}"}
+        for title, period in periods.items()
+    ]
+    open_dashboard(page, url, cards=cards, period={"compare": "previous"})
+    expect(page.get_by_test_id("change")).to_contain_text(["vs."] * 3)
+    marked = page.get_by_role("article").filter(has_text="vs. previous")
+    expect(marked.get_by_role("heading")).to_have_text(["Own"])
+    expect(marked).to_contain_text("vs. previous year")
+
+
 def test_a_card_says_when_it_shows_only_a_default_member(page: Page, url: str) -> None:
     layouts = {
         "Figure": ("figure", "#values=amount"),

@@ -5,27 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import date, timedelta
 from itertools import product
-from typing import Any
 
 import httpx
 import pytest
 
+from tests.studio.actions.periods import MODULES, compare
 from tests.studio.scripts import Evaluate, run_scripts
 from tests.studio.steady import FIRST, LAST, run_steady_shop
 
-MODULES = ["overview/batch", "overview/cubes", "overview/figures"]
-MODULES += ["pivot/model/layout", "pivot/period/period", "pivot/query/answer"]
-TABLE = """{
-  const model = await (globalThis[`cube ${cube}`] ??= readCube(cube));
-  const { grid, answers } = await answerOf(model, { ...EMPTY, values: ["amount"], ...layout });
-  const rows = grid.shownRows(grid.layout).map(({ row }) => row);
-  const cellsOf = (row) => grid.layout.values.map((_, measure) => grid.value(row, { member: grid.columns, measure }));
-  return {
-    rows: Object.fromEntries(rows.map((row) => [row.path.join("/"), cellsOf(row)])),
-    marked: rows.filter((row) => grid.marks.isMarked("rows", row)).map(({ path }) => path.join("/")),
-    notes: [...describePeriods(answers[0]), ...grid.marks.notes],
-  };
-}"""
 FIGURE = """{
   const [model, layout] = [await (globalThis[`cube ${cube}`] ??= readCube(cube)), { ...EMPTY, values: ["amount"] }];
   const { queries, read } = planFigures(model, layout, period, await askForTrend(model, layout, period));
@@ -45,10 +32,6 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 def js(url: str) -> Iterator[Evaluate]:
     with run_scripts(*MODULES, url=url) as evaluate:
         yield evaluate
-
-
-def compare(js: Evaluate, cube: str, rows: str, days: object, kind: str | None = "previous", **more: object) -> Any:
-    return js(TABLE, cube=cube, layout={"rows": rows.split(), "period": {"range": days, "compare": kind}, **more})
 
 
 @pytest.mark.slow

@@ -24,6 +24,7 @@ OTHERS = [f"other{number}" for number in range(12)]
 CUBE = {"dimensions": {"Place": ["city"]}, "measures": {"amount": {"sum": "amount"}, "dearest": {"max": "price"}}}
 SETTINGS = {
     "server.port": 0,
+    "app.name": "quarterly_revenue_by_region_and_product_category_2026",
     "app.autoconfigure.exclude": ["login"],
     "schemas.Shop": {
         "base": "sales",
@@ -139,6 +140,7 @@ def test_the_header_is_the_same_on_all_pages_and_nothing_is_cut_off(page: Page, 
             boxes = page.locator(".brand, .pages a").evaluate_all(BOXES)
             assert boxes == first.setdefault(width, boxes), (path, width)
             assert all(0 <= box["left"] < box["right"] <= width for box in boxes)
+        assert page.locator("footer").evaluate("footer => footer.scrollWidth <= footer.clientWidth"), path
         if "cubes" in path:
             heading = page.get_by_role("heading", name=LONG_NAME, level=1)
             expect(heading).to_be_in_viewport(ratio=1)

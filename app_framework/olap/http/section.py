@@ -46,7 +46,7 @@ class CubesSection(StudioSection):
 
     title = "Cubes"
     order = 10
-    _style_sheets = ("overview/overview.css", "start/start.css")
+    _style_sheets = ("overview/overview.css", "warnings/warnings.css", "start/start.css")
 
     def __init__(self, manager: Callable[[], Manager], pages: CubePages | None = None) -> None:
         self._manager = manager

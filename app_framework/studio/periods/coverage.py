@@ -60,6 +60,7 @@ class Coverage:
     rows: DayRange  # from the first of them to the end of the last
     covered: DayRange  # the days on which no rows mean that nothing happened
     complete: DayRange  # the same without today, which may still get rows
+    weeks_apart: int  # the weeks from one row to the next; 0 if the rows have no such rhythm
 
     @classmethod
     def of(cls, days: Sequence[date], unit: str, today: date) -> Coverage:
@@ -79,7 +80,18 @@ class Coverage:
         else:
             covered = DayRange(span_of(rows.first, unit)[0], span_of(rows.last, unit)[1])
         end = min(covered.last, today - DAY) if days[-1] <= today else covered.last
-        return cls(days, unit, rows, covered, DayRange(covered.first, end))
+        is_weekly = unit == "day" and gaps[0] == usual and usual.days % 7 == 0
+        return cls(days, unit, rows, covered, DayRange(covered.first, end), usual.days // 7 if is_weekly else 0)
+
+    def find_end(self, days: DayRange) -> date:
+        """Return the day on which the data ends for the comparison of a range.
+
+        Weekly rows end after whole weeks of the range, so that the earlier range has as many of them.
+        """
+        if not self.weeks_apart or not days.first <= self.rows.last <= self.covered.last < days.last:
+            return self.covered.last
+        step = 7 * self.weeks_apart
+        return days.first + (math.ceil(DayRange(days.first, self.rows.last).length / step) * step - 1) * DAY
 
     @property
     def grain(self) -> str:

@@ -71,6 +71,9 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     reader = CalendarReader(manager.cube(cube), find_traits(manager, cube), wanted.date, wanted.scope, access)
     coverage = await reader.read_coverage()
     period, days = await reader.resolve({RELATIVE: wanted.range}) if wanted.range else (None, None)
+    filtered_days: Sequence[date] | None = await reader.read_filtered_days() if coverage else None
+    if coverage and not _has_future_rows(reader.today, coverage, days, filtered_days):
+        coverage, filtered_days = _drop_future_rows(reader, coverage, filtered_days)
     shown: list[TimeLevel] = []
     filtered: list[TimeLevel] = []
     for wanted_level in wanted.levels:
@@ -90,7 +93,6 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     fiscal = None
     if wanted.compare and period and period.is_fiscal and days:
         fiscal = await _find_fiscal_partner(reader, period, days, wanted.compare)
-    filtered_days = await reader.read_filtered_days() if coverage else None
     planner = _PeriodPlanner(reader, coverage, period, days, fiscal, filtered_days, shown, filtered)
     try:
         plan = await asyncio.to_thread(planner.describe, wanted, trend)
@@ -99,6 +101,23 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     if trend and whole_days and not days:
         plan["lastPeriods"] = await asyncio.to_thread(planner.find_last_periods, wanted, trend, whole_days)
     return plan
+
+
+def _has_future_rows(today: date, coverage: Coverage, days: DayRange | None, kept: Sequence[date] | None) -> bool:
+    """Return whether the range and the filters select a row that is dated after today."""
+    future = DayRange(today + DAY, date.max).intersect(days)
+    return any(future.first <= day <= future.last for day in (coverage.days if kept is None else kept))
+
+
+def _drop_future_rows(
+    reader: CalendarReader, coverage: Coverage, kept: Sequence[date] | None
+) -> tuple[Coverage, Sequence[date] | None]:
+    """Return the coverage and the filtered days until today, because an advance order does not end this month."""
+    today = reader.today
+    if not coverage.days[0] <= today < coverage.days[-1]:
+        return coverage, kept
+    until_today = Coverage.of([day for day in coverage.days if day <= today], reader.date.unit, today)
+    return until_today, kept and [day for day in kept if day <= today]
 
 
 async def _find_fiscal_partner(
@@ -149,6 +168,7 @@ class _PeriodPlanner:
             "levels": [level.name for level in self.shown],
             "incomplete": self._list_incomplete(coverage) if coverage else [],
             "versions": self.reader.versions,
+            "isPartial": self.reader.is_partial,
         }
         if compare and (days or not trend):
             plan["earlier"] = self._describe_earlier(compare)
@@ -169,11 +189,9 @@ class _PeriodPlanner:
         """
         if not wanted.compare or not self.coverage:
             return None
-        today = self.reader.today
         kept = self.kept
-        if (kept or whole_days.days)[0] <= today < whole_days.days[-1]:  # an advance order does not end this month
-            whole_days = Coverage.of([day for day in whole_days.days if day <= today], self.reader.date.unit, today)
-            kept = kept and [day for day in kept if day <= today]
+        if not kept or kept[0] <= self.reader.today:
+            whole_days, kept = _drop_future_rows(self.reader, whole_days, kept)
         ended_days = replace(whole_days, complete=whole_days.complete.intersect(self.coverage.complete))
         for grain in list_compared_grains(wanted.trend, trend.unit, self.reader.date.unit):
             coverage = ended_days if grain == "day" else whole_days
@@ -263,7 +281,8 @@ class _PeriodPlanner:
         day = self.reader.day
         covered = self.coverage.covered if self.coverage else DayRange(FIRST_DAY, LAST_DAY)
         inside = covered.intersect(self.days)
-        earlier = self._move(shift, self.days or covered, covered.last, None if is_rounded else self.fiscal)
+        end = self.coverage.find_end(self.days) if self.coverage and self.days else covered.last
+        earlier = self._move(shift, self.days or covered, end, None if is_rounded else self.fiscal)
         moved = {level.name: write_moved(level, day, shift, inside) for level in (*self.shown, *self.filtered)}
         if long := [name for name, text in moved.items() if len(text) > TEXT_MAX]:
             raise refuse("compare", f"{long[0]!r} has too many members to compare them. Choose a shorter period.")
@@ -286,6 +305,7 @@ class _PeriodPlanner:
             "hasData": bool(inside.length),
             "uncovered": self._list_members(early),
             "beginsLate": bool(tolerated),
+            "hasFuture": bool(self.coverage and self.coverage.days[0] <= self.reader.today < self.coverage.days[-1]),
             "running": self._list_members(running),
             "unpaired": self._list_members(lone) if day_levels else [],
             "dayLevels": day_levels,

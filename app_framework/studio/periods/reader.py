@@ -53,6 +53,7 @@ class CalendarReader:
     Attributes:
         day: the day of a row, as an expression over levels.
         versions: the oldest versions of the data that were read.
+        is_partial: whether something was read without a node, or could not be read.
     """
 
     def __init__(
@@ -74,6 +75,7 @@ class CalendarReader:
         self.day = quote(min(found.names, key=len)) if self._family == "date" else found.day
         self.has_times = self._family in ("timestamp", "zoned") and found.unit == "day"
         self.versions: dict[str, int] = {}
+        self.is_partial = False
         access.check_branch(self._scope.branch)
 
     async def resolve(self, period: object) -> tuple[RelativePeriod, DayRange]:
@@ -88,10 +90,12 @@ class CalendarReader:
 
     async def read_coverage(self) -> Coverage | None:
         """Return the days with data, whatever the filters are; None if there are none, or if they cannot be read."""
-        with suppress(ServiceUnavailableError, UserError):  # the page reports it with its query
-            if days := await self._read_days({}):
-                return Coverage.of(days, self.date.unit, self.today)
-        return None
+        try:
+            days = await self._read_days({})
+        except (ServiceUnavailableError, UserError):  # the page reports it with its query
+            self.is_partial = True
+            return None
+        return Coverage.of(days, self.date.unit, self.today) if days else None
 
     async def read_filtered_days(self) -> list[date] | None:
         """Return the days with rows that the filters keep; None without filters."""
@@ -164,6 +168,7 @@ class CalendarReader:
         cells = await self._run_query(await self._dates.pin(query))
         read.note(len(cells))
         self.versions = {**cells.versions, **self.versions}
+        self.is_partial |= cells.partial
         return cells.rows
 
     async def _run_query(self, query: CubeQuery) -> CellSet:

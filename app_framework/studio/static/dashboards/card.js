@@ -12,7 +12,8 @@ import { entryOf } from "../pivot/model/entries.js";
 import { cubeFor } from "../pivot/model/fields.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { CHARTS, EMPTY, fromHash, withRanking } from "../pivot/model/layout.js";
-import { dateOf } from "../pivot/period/period.js";
+import { COMPARISONS, dateOf } from "../pivot/period/period.js";
+import { findOldestVersions } from "../pivot/period/plan.js";
 import { answerOf, describeAway, describeMissing, describePeriods, listHints } from "../pivot/query/answer.js";
 import { printWhole } from "../pivot/table/print.js";
 import { Table } from "../pivot/table/table.js";
@@ -97,8 +98,8 @@ export class Card {
     const { fields } = cubeFor(this.cube, layout);
     const unused = this.display === "figure" ? { rows: [], columns: [], having: {} } : {};
     const filters = [...describeFilters({ ...rest, ...unused }, fields), ...describeDefaults({ ...layout, ...unused }, fields)];
-    const notes = shown.notes ?? shown.grid.marks?.notes ?? [];
-    this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), notes.join(" ")].filter(Boolean).join(" \u00b7 ");
+    const notes = shown.notes ?? [shown.grid.marks?.notes.join(" ")];
+    this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), ...notes].filter(Boolean).join(" \u00b7 ");
     this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints([answer]), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
@@ -120,7 +121,8 @@ export class Card {
     this.shown = null;
     this.figure.show(figure);
     const { caption } = figure.field;
-    return { answers, days, earlierDays, notes, versions: { ...answers[0].versions, ...plan?.versions }, layout: { ...layout, period: period.range ? period : null }, caption: caption === this.link.textContent ? "" : caption };
+    if ((figure.change || figure.latest) && compare !== this.shared.period.compare) notes.push(`vs. ${COMPARISONS[compare]}`);
+    return { answers, days, earlierDays, notes, versions: findOldestVersions(answers[0], plan), layout: { ...layout, period: period.range ? period : null }, caption: caption === this.link.textContent ? "" : caption };
   }
 
   async #loadTable(layout, signal) {

@@ -9,6 +9,7 @@ import { PeriodControl } from "../pivot/period/control.js";
 import { OpenView } from "../pivot/views/open_view.js";
 import { DASHBOARDS, fingerprintOf, listViews } from "../pivot/views/views.js";
 import { addressOfPath } from "../request.js";
+import { drawSeriousWarnings } from "../warnings/serious.js";
 import { Card } from "./card.js";
 import { BLANK, CARDS_MAX, DISPLAYS, describeCards, readDashboard, writeDashboard } from "./state.js";
 
@@ -141,6 +142,17 @@ const showDates = () => {
 };
 one("cards").addEventListener("loaded", showDates);
 
+// ---- the warnings ---------------------------------------------------------------------------------------------------------
+
+const warnings = new Map(); // by the name of the cube
+const showWarnings = async () => {
+  const asked = state;
+  const shown = await listCubes();
+  if (asked !== state) return;
+  for (const cube of shown) if (!warnings.has(cube.name)) warnings.set(cube.name, drawSeriousWarnings(cube, node.cubes.length > 1 ? `${cube.caption}: ` : ""));
+  one("cube-warnings").replaceChildren(...shown.map(({ name }) => warnings.get(name)));
+};
+
 // ---- the page -------------------------------------------------------------------------------------------------------------
 
 const showList = async () => {
@@ -163,6 +175,7 @@ const change = (next, { isStep = true, keepAddress = false } = {}) => {
   filters.update(state.where);
   showPeriod();
   showDates();
+  showWarnings();
   stored.update({ ...state, view: state.name });
   if (isList) showList();
 };

@@ -6,7 +6,7 @@ import { cubeFor } from "../pivot/model/fields.js";
 import { writeDays, writerOf } from "../pivot/model/format.js";
 import { earlierLayoutOf } from "../pivot/period/comparison.js";
 import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
-import { askForPlan } from "../pivot/period/plan.js";
+import { FUTURE_NOTE, askForPlan } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
 
 // Returns the plan of the key figures of a layout in a period; null without a date.
@@ -64,7 +64,7 @@ export const planFigures = (model, wanted, period, plan) => {
       const latest = lastPeriods ? { now: readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}` } : null;
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
-    return { figures, days, earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [ends] : []), ...moved] };
+    return { figures, days, earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [ends] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...moved] };
   };
   return { queries, read };
 };

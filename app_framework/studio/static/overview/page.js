@@ -7,6 +7,7 @@ import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, fromHash, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { PeriodError } from "../pivot/period/period.js";
+import { findOldestVersions } from "../pivot/period/plan.js";
 import { describeAway, describeMissing, listHints } from "../pivot/query/answer.js";
 import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
@@ -97,7 +98,7 @@ const load = async (signal, hasNewData) => {
   say("problem", marked ? `These numbers are partial. ${describeMissing(marked)}` : "");
   say("hints", listHints(answers).join(" "));
   root.dataset.ready = "";
-  return { layout: withTrend(cube, layout, state.period), versions: { ...answers[0].versions, ...plan?.versions } };
+  return { layout: withTrend(cube, layout, state.period), versions: findOldestVersions(answers[0], plan) };
 };
 
 const fail = (error) => {

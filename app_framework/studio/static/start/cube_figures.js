@@ -8,8 +8,10 @@ import { LiveLoader } from "../overview/live.js";
 import { el } from "../pivot/dom.js";
 import { writeDays } from "../pivot/model/format.js";
 import { EMPTY } from "../pivot/model/layout.js";
+import { findOldestVersions } from "../pivot/period/plan.js";
 import { describeAway, describeMissing, listHints } from "../pivot/query/answer.js";
 import { RefusedError } from "../pivot/query/queries.js";
+import { drawSeriousWarnings } from "../warnings/serious.js";
 
 const drawFigure = (figure) => {
   const { caption, description } = figure.field;
@@ -18,11 +20,13 @@ const drawFigure = (figure) => {
   return el("div", { role: "group", "aria-label": caption }, el("p", { class: "figure-name", title: description }, caption), shown.element);
 };
 
-const describeScope = (cube, plan) => [plan?.data && writeDays(plan.data), ...describeDefaults(EMPTY, cube.fields)].filter(Boolean).join(" \u00b7 ");
+const describeScope = (cube, plan) => [plan?.data && `All time (${writeDays(plan.data)})`, ...describeDefaults(EMPTY, cube.fields)].filter(Boolean).join(" \u00b7 ");
 
 export class CubeFigures {
   /** @type {LiveLoader | null} */
   #loader = null;
+  /** @type {HTMLElement | null} */
+  #warnings = null;
 
   constructor(name, place) {
     /** @type {any} */
@@ -54,6 +58,7 @@ export class CubeFigures {
   async #load(signal) {
     const { cube } = this;
     if (!cube.measures?.length) Object.assign(cube, await readCube(cube.name, signal));
+    this.#warnings ??= this.place.insertBefore(drawSeriousWarnings(cube), this.figures);
     // A query cube gets its measures from the first data cube that joins.
     if (!cube.measures.length) throw new RefusedError({ detail: "This cube has no measures yet, or none that you may see.", retryable: true }, 0);
     const layout = { ...EMPTY, values: cube.overview.measures };
@@ -69,7 +74,7 @@ export class CubeFigures {
     this.scope.textContent = describeScope(cube, plan);
     const [result] = results;
     this.#showNotes([result.partial && `These numbers are partial. ${describeMissing(result)}`, ...listHints(results)]);
-    return { layout, versions: { ...result.versions, ...plan?.versions } };
+    return { layout, versions: findOldestVersions(result, plan) };
   }
 
   #fail(error) {

@@ -10,9 +10,11 @@
 //                 begin before the data, and `unpaired` members of the `dayLevels` have none. `hasData`: the range meets the data.
 //                 `beginsLate`: one partner is compared although the data begins a few days into it.
 //                 `running` members are not over, in a cube without days at which their partners could end
+//                 `hasFuture`: rows after today are selected, so periods that are not over count as complete
 //   trend         {grain, points} for key figures, whose totals are compared as `earlierTotal` says
 //   lastPeriods   {grain, now, before, beginsLate}: the two periods that key figures of all time compare; null if there are none
 //   partners      the times with which a reader is likely to compare some members
+//   versions      those of the data that was read. `isPartial`: a node was away, or the days could not be read
 import { nameOfMembers } from "../model/format.js";
 import { post } from "../query/queries.js";
 import { levelsIn, sharedBy } from "../query/scope.js";
@@ -40,6 +42,19 @@ export const askForPlans = (cube, layout, signal) => {
   const others = [...dates].filter((date) => date && !own.some((period) => dateOf(cube, period)?.name === date));
   return Promise.all([...own, ...others.map((date) => ({ date }))].map((period) => askForPlan(cube, { ...layout, period }, signal)));
 };
+
+// Returns the oldest version of each node that an answer and its plans have read. A node that a partial plan lacks has none,
+// so that the page reads the plan again when it hears of that node.
+export const findOldestVersions = (answer, ...plans) => {
+  const read = plans.filter(Boolean);
+  const oldest = new Map();
+  for (const [node, version] of [answer, ...read].flatMap((each) => Object.entries(each.versions))) {
+    if (read.every((plan) => !plan.isPartial || Object.hasOwn(plan.versions, node))) oldest.set(node, Math.min(version, oldest.get(node) ?? version));
+  }
+  return Object.fromEntries(oldest);
+};
+
+export const FUTURE_NOTE = "Some rows are dated after today, so the comparison includes days that are still to come";
 
 export const nameOfEarlier = ({ weeks }, compare) => (weeks ? `${weeks} weeks earlier` : COMPARISONS[compare]);
 
@@ -116,6 +131,7 @@ export class PeriodMarks {
       hasToday && "Today is not over.",
       isShortened && "The earlier period ends at the same point.",
       earlier?.running.length && "The latest period is not over, so its change is left out.",
+      earlier?.hasFuture && `${FUTURE_NOTE}.`,
       earlier?.beginsLate && `Data begins on ${data.from}, so the first change is since an incomplete period.`,
       days && earlier?.uncovered.length && `Data begins on ${data.from}, so changes since earlier days are left out.`,
     ].filter(Boolean);

@@ -42,9 +42,10 @@ export const answerOf = async (model, wanted, signal) => {
   if (earlier) grid.compareWith(new Grid(earlier, earlierQueries, earlierAnswers, measuresOf(earlier, earlierCube), earlierCube.fields));
   check(cube, layout, grid, answers);
   if (layout.top !== null) await (await import("./others.js")).addOthers(cube, grid, answers[0], signal);
-  const [{ days, versions, earlier: partner } = {}] = plans;
+  const [{ days, earlier: partner } = {}] = plans;
   if (earlier && days) answers[0].periods.push({ ...partner.days, relative: (await planner).nameOfEarlier(partner, layout.period.compare) });
-  return { layout: wanted, key: keyOf(wanted), answers, grid, elapsed: performance.now() - started, days, versions: { ...answers[0].versions, ...versions } };
+  const versions = (await planner)?.findOldestVersions(answers[0], ...plans) ?? answers[0].versions;
+  return { layout: wanted, key: keyOf(wanted), answers, grid, elapsed: performance.now() - started, days, versions };
 };
 
 // The documents or entries that a table lacks, as a sentence. Under cube rules, the mark has no numbers.
