@@ -210,6 +210,8 @@ def test_a_card_names_a_comparison_that_is_not_that_of_the_dashboard(page: Page,
     marked = page.get_by_role("article").filter(has_text="vs. previous")
     expect(marked.get_by_role("heading")).to_have_text(["Own"])
     expect(marked).to_contain_text("vs. previous year")
+    open_dashboard(page, url, cards=cards[:1], period={"range": "2025-03-01 to 2025-03-31", "compare": "previous"})
+    expect(page.get_by_test_id("dates")).to_have_text(re.compile(r"^Mar 1\s.\s31, 2025$"))
 
 
 def test_a_card_says_when_it_shows_only_a_default_member(page: Page, url: str) -> None:

@@ -10,7 +10,7 @@ import time_machine
 
 from app_framework.testing import ContextRunner
 from tests.studio.actions.periods import MODULES, compare
-from tests.studio.scripts import run_scripts
+from tests.studio.scripts import ScriptError, run_scripts
 from tests.studio.shop import AUTO
 
 pytestmark = pytest.mark.slow
@@ -74,7 +74,26 @@ def test_a_plan_for_every_day_compares_whole_months(tmp_path):
 
 @pytest.mark.parametrize("last_day", [1, 7, 13, 16, 21])
 def test_weekly_rows_meet_as_many_rows_of_the_earlier_month(tmp_path, last_day):
-    days = [date(2014, 4, last_day) - timedelta(weeks=weeks) for weeks in range(15)]
+    days = [date(2014, 4, last_day) - timedelta(weeks=weeks) for weeks in range(30)]
     with run_shop(tmp_path, days) as js:
         rows = sum(day.month == 4 for day in days)
         assert read_figure(js, "this month as of latest data")[:2] == [rows, rows]
+        for period in (None, "2014-02-01 to 2014-04-30"):
+            assert compare(js, "sales", "month", period)["rows"]["4"][:2] == [rows, rows], period
+
+
+def test_an_end_of_the_data_names_the_rows_after_today(tmp_path):
+    with run_shop(tmp_path, [*UNTIL_TODAY[12:], date(2014, 8, 10)]) as js:
+        assert read_figure(js, "last month") == [20, 20, "Data ends on Jun 20, 2014, apart from rows after today"]
+        notes = compare(js, "sales", "", "last month")["notes"]
+        assert "Data ends on 2014-06-20, apart from rows after today." in notes
+
+
+def test_a_comparison_refuses_a_filter_by_another_name_of_a_date(tmp_path):
+    """The page would not know that it has to move this filter."""
+    with run_shop(tmp_path, UNTIL_TODAY) as js:
+        where = {"Time.day": {"to": "2014-06-20"}}
+        with pytest.raises(ScriptError, match=r"write 'day' instead of 'Time\.day'"):
+            compare_months(js, where=where)
+        assert compare(js, "sales", "month", None, None, where=where)["rows"]["6"] == [20]
+        assert compare_months(js, where={"day": where["Time.day"]})["rows"]["6"][:2] == [20, 20]

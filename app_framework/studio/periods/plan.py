@@ -7,7 +7,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
-from itertools import islice, takewhile
+from itertools import groupby, islice, takewhile
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 from pydantic import Field
@@ -57,6 +57,7 @@ class PeriodRequest(RequestBody):
     range: str | None = Field(None, description="The words of a relative filter; by default all time.")
     compare: Literal["previous", "year"] | None = None
     levels: list[UsedLevel] = Field([], max_length=2 * LEVELS_MAX)
+    unknown: list[str] = Field([], max_length=2 * LEVELS_MAX, description="Names that are not fields of the page.")
     trend: Grain | Literal["auto"] | None = Field(None, description="The grain of a key figure's trend.")
     members: dict[str, Any] | None = Field(None, description="A time whose likely partners are wanted, by level.")
     scope: dict[str, Any] = Field({}, description="Branch, time zone, and filters by this date, as in a query.")
@@ -69,7 +70,10 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
         QueryError: the period has an error, or the calendar does not have its partner.
     """
     reader = CalendarReader(manager.cube(cube), find_traits(manager, cube), wanted.date, wanted.scope, access)
+    if wanted.compare:
+        reader.check_unknown_names(wanted.unknown)
     coverage = await reader.read_coverage()
+    last_day = coverage.days[-1] if coverage else None
     period, days = await reader.resolve({RELATIVE: wanted.range}) if wanted.range else (None, None)
     filtered_days: Sequence[date] | None = await reader.read_filtered_days() if coverage else None
     if coverage and not _has_future_rows(reader.today, coverage, days, filtered_days):
@@ -98,6 +102,7 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
         plan = await asyncio.to_thread(planner.describe, wanted, trend)
     except (OverflowError, ValueError):
         raise refuse("compare", "the earlier period is not within the years 1 to 9998.") from None
+    plan["hasLaterRows"] = bool(coverage and coverage.days[-1] != last_day)
     if trend and whole_days and not days:
         plan["lastPeriods"] = await asyncio.to_thread(planner.find_last_periods, wanted, trend, whole_days)
     return plan
@@ -281,8 +286,8 @@ class _PeriodPlanner:
         day = self.reader.day
         covered = self.coverage.covered if self.coverage else DayRange(FIRST_DAY, LAST_DAY)
         inside = covered.intersect(self.days)
-        end = self.coverage.find_end(self.days) if self.coverage and self.days else covered.last
-        earlier = self._move(shift, self.days or covered, end, None if is_rounded else self.fiscal)
+        end = self._find_end(self.coverage) if self.coverage else covered.last
+        earlier = self._move(shift, self.days or DayRange(covered.first, end), end, None if is_rounded else self.fiscal)
         moved = {level.name: write_moved(level, day, shift, inside) for level in (*self.shown, *self.filtered)}
         if long := [name for name, text in moved.items() if len(text) > TEXT_MAX]:
             raise refuse("compare", f"{long[0]!r} has too many members to compare them. Choose a shorter period.")
@@ -310,6 +315,19 @@ class _PeriodPlanner:
             "unpaired": self._list_members(lone) if day_levels else [],
             "dayLevels": day_levels,
         }
+
+    def _find_end(self, coverage: Coverage) -> date:
+        """Return the day on which the data ends within its last member, or else within the range."""
+        levels = [*self.shown, *self.filtered]
+        days = self.days
+        if coverage.weeks_apart and levels and all(level.length > UNIT_DAYS["week"] for level in levels):
+            last = coverage.rows.last
+            longest = LENGTHS["year"][1] * DAY
+            around = DayRange(last - longest, last + longest).list_days()
+            runs = ([*run] for _, run in groupby(around, lambda day: [level.find_member(day) for level in levels]))
+            member = next(run for run in runs if run[-1] >= last)
+            days = DayRange(member[0], member[-1]).intersect(days)
+        return coverage.find_end(days) if days else coverage.covered.last
 
     def _list_tolerated(self, shift: Shift, inside: DayRange, first: date) -> set[date]:
         """Return the days whose partners are before the data, in the one member whose other days mostly have theirs."""

@@ -88,6 +88,15 @@ class CalendarReader:
         days = (date.fromisoformat(plain.periods[0][end]) for end in ("from", "to"))
         return read_period(pinned.where[name]), DayRange(*days)
 
+    def check_unknown_names(self, names: Sequence[str]) -> None:
+        """Refuse a level of this date under a name that the page does not know: its filter would not be moved."""
+        model = self._levels.model
+        for name in names:
+            found = model.find_levels(name)
+            if len(found) == 1 and self._traits.levels[found[0].full_name].get("date") == self.date.level:
+                known = next(own for own in found[0].names if len(model.find_levels(own)) == 1)
+                raise refuse("compare", f"to compare periods, write {known!r} instead of {name!r}.")
+
     async def read_coverage(self) -> Coverage | None:
         """Return the days with data, whatever the filters are; None if there are none, or if they cannot be read."""
         try:

@@ -121,8 +121,9 @@ export class Card {
     this.shown = null;
     this.figure.show(figure);
     const { caption } = figure.field;
-    if ((figure.change || figure.latest) && compare !== this.shared.period.compare) notes.push(`vs. ${COMPARISONS[compare]}`);
-    return { answers, days, earlierDays, notes, versions: findOldestVersions(answers[0], plan), layout: { ...layout, period: period.range ? period : null }, caption: caption === this.link.textContent ? "" : caption };
+    const isOwnComparison = compare !== this.shared.period.compare;
+    if (isOwnComparison && (figure.change || figure.latest)) notes.push(`vs. ${COMPARISONS[compare]}`);
+    return { answers, days, earlierDays: isOwnComparison ? null : earlierDays, notes, versions: findOldestVersions(answers[0], plan), layout: { ...layout, period: period.range ? period : null }, caption: caption === this.link.textContent ? "" : caption };
   }
 
   async #loadTable(layout, signal) {

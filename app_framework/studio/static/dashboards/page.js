@@ -131,7 +131,7 @@ const showPeriod = async () => {
   control?.update(state.period);
 };
 
-// Cubes may end on different days, from which a period as of the latest data counts. A card may also have its own comparison.
+// Cubes may end on different days, from which a period as of the latest data counts.
 const showDates = () => {
   const shown = cards.map(([, card]) => card);
   const listDates = (some) => ["days", "earlierDays"].map((part) => [...new Set(some.map((card) => card[part]).filter(Boolean).map(writeDays))]);

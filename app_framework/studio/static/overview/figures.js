@@ -6,7 +6,7 @@ import { cubeFor } from "../pivot/model/fields.js";
 import { writeDays, writerOf } from "../pivot/model/format.js";
 import { earlierLayoutOf } from "../pivot/period/comparison.js";
 import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
-import { FUTURE_NOTE, askForPlan } from "../pivot/period/plan.js";
+import { FUTURE_NOTE, askForPlan, describeEnd } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
 
 // Returns the plan of the key figures of a layout in a period; null without a date.
@@ -50,7 +50,8 @@ export const planFigures = (model, wanted, period, plan) => {
     const write = grain && writerOf(cube.fields.get(layout.rows[0]));
     const periods = points.map((point) => ({ ...point, day: point.from, name: write(point.from) }));
     const lacking = new Set(earlier && [...earlier.uncovered, ...earlier.unpaired].map(({ trend }) => trend));
-    const [begins, ends] = data ? [["begins", data.from], ["ends", data.to]].map(([verb, day]) => `Data ${verb} on ${writeDays({ from: day, to: day })}`) : [];
+    const [first, last] = data ? [data.from, data.to].map((day) => writeDays({ from: day, to: day })) : [];
+    const begins = `Data begins on ${first}`;
     const reason = before && (!earlierTotal.hasData ? "No data for this period" : earlierTotal.running.length ? "Not compared. The period is not over" : earlierTotal.uncovered.length > 0 && `Not compared. ${begins}`);
     const writePeriod = (point) => (lastPeriods.grain === "month" ? new Date(point.from).toLocaleDateString(undefined, { timeZone: "UTC", month: "short", year: "numeric" }) : /day|week/.test(lastPeriods.grain) ? writeDays(point) : write(point.from));
     const figures = layout.values.map((name, at) => {
@@ -64,7 +65,7 @@ export const planFigures = (model, wanted, period, plan) => {
       const latest = lastPeriods ? { now: readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}` } : null;
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
-    return { figures, days, earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [ends] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...moved] };
+    return { figures, days, earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...moved] };
   };
   return { queries, read };
 };

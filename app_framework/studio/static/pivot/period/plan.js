@@ -1,6 +1,7 @@
 // Asks the node for the plan of a period, and reads it. The node knows the calendar of the cube, so no script counts days.
 //
 //   days, data    the range, and the days with rows; each is {from, to} or null. `endsEarly`: the data ends before the range
+//   hasLaterRows  whether `data` leaves out rows after today, which are not selected
 //   hasToday      whether the range has rows of today, which may get more
 //   levels        the shown levels whose members are periods
 //   incomplete    [{members, from or to, repeats}]: the members of which some days are missing. `repeats` are [{level, same}]:
@@ -29,10 +30,11 @@ export const askForPlan = async (cube, layout, signal, more) => {
   const isOwn = (level) => fields.get(level)?.date === date;
   const shown = [...layout.rows, ...layout.columns];
   const levels = levelsIn(layout).filter(isOwn).map((level) => ({ name: level, grain: fields.get(level).grain, isShown: shown.includes(level) }));
+  const unknown = levelsIn(layout).filter((level) => !fields.hasPlain(level));
   const where = Object.fromEntries(Object.entries(layout.where).filter(([level]) => isOwn(level)));
   const scope = sharedBy({ where, zone: layout.zone, branch: layout.branch, partial: layout.partial }, cube);
   const options = { signal, below: "/studio", accept: "application/json" };
-  return (await post(cube, "period", { date, range: range ? wordsOf(range) : null, compare, levels, scope, ...more }, options)).json();
+  return (await post(cube, "period", { date, range: range ? wordsOf(range) : null, compare, levels, unknown, scope, ...more }, options)).json();
 };
 
 // Returns the plans of a table: that of its period first, then those of the other dates that it shows.
@@ -54,6 +56,7 @@ export const findOldestVersions = (answer, ...plans) => {
   return Object.fromEntries(oldest);
 };
 
+export const describeEnd = ({ hasLaterRows }, day) => `Data ends on ${day}${hasLaterRows ? ", apart from rows after today" : ""}`;
 export const FUTURE_NOTE = "Some rows are dated after today, so the comparison includes days that are still to come";
 
 export const nameOfEarlier = ({ weeks }, compare) => (weeks ? `${weeks} weeks earlier` : COMPARISONS[compare]);
@@ -127,7 +130,7 @@ export class PeriodMarks {
     const isShortened = earlier?.hasData && !earlier.running.length && (endsEarly || incomplete.some(({ to }) => to));
     return [
       cut.length && `Incomplete: ${cut.join("; ")}.`,
-      endsEarly && !marked.some(({ to }) => to === data.to) && `Data ends on ${data.to}.`,
+      endsEarly && !marked.some(({ to }) => to === data.to) && `${describeEnd(this.plans[0], data.to)}.`,
       hasToday && "Today is not over.",
       isShortened && "The earlier period ends at the same point.",
       earlier?.running.length && "The latest period is not over, so its change is left out.",
