@@ -13,8 +13,6 @@ from tests.studio.actions.periods import MODULES, compare
 from tests.studio.scripts import ScriptError, run_scripts
 from tests.studio.shop import AUTO
 
-pytestmark = pytest.mark.slow
-
 MODEL = """
 server: {port: 0}
 database: {tables: {sales: {source: {csv: sales.csv}}}}
@@ -67,14 +65,21 @@ def test_a_row_after_today_leaves_other_periods_alone_and_is_named_in_its_own(tm
         assert f"{FUTURE_NOTE}." not in compare(js, "sales", "month", None, None)["notes"]
 
 
+@pytest.mark.slow
 def test_a_plan_for_every_day_compares_whole_months(tmp_path):
     with run_shop(tmp_path, [*UNTIL_TODAY, *(TODAY + timedelta(days) for days in range(1, 100))]) as js:
         assert read_figure(js, "this month") == [31, 30, FUTURE_NOTE]
 
 
-@pytest.mark.parametrize("last_day", [1, 7, 13, 16, 21])
-def test_weekly_rows_meet_as_many_rows_of_the_earlier_month(tmp_path, last_day):
-    days = [date(2014, 4, last_day) - timedelta(weeks=weeks) for weeks in range(30)]
+@pytest.mark.parametrize(
+    ("weeks_apart", "last_day"),
+    [
+        (1, 13),
+        *(pytest.param(*case, marks=pytest.mark.slow) for case in [(1, 1), (1, 7), (1, 21), (2, 3), (2, 15)]),
+    ],
+)
+def test_weekly_rows_meet_as_many_rows_of_the_earlier_month(tmp_path, weeks_apart, last_day):
+    days = [date(2014, 4, last_day) - timedelta(weeks=weeks) for weeks in range(0, 30, weeks_apart)]
     with run_shop(tmp_path, days) as js:
         rows = sum(day.month == 4 for day in days)
         assert read_figure(js, "this month as of latest data")[:2] == [rows, rows]
@@ -82,6 +87,7 @@ def test_weekly_rows_meet_as_many_rows_of_the_earlier_month(tmp_path, last_day):
             assert compare(js, "sales", "month", period)["rows"]["4"][:2] == [rows, rows], period
 
 
+@pytest.mark.slow
 def test_an_end_of_the_data_names_the_rows_after_today(tmp_path):
     with run_shop(tmp_path, [*UNTIL_TODAY[12:], date(2014, 8, 10)]) as js:
         assert read_figure(js, "last month") == [20, 20, "Data ends on Jun 20, 2014, apart from rows after today"]

@@ -57,7 +57,9 @@ class PeriodRequest(RequestBody):
     range: str | None = Field(None, description="The words of a relative filter; by default all time.")
     compare: Literal["previous", "year"] | None = None
     levels: list[UsedLevel] = Field([], max_length=2 * LEVELS_MAX)
-    unknown: list[str] = Field([], max_length=2 * LEVELS_MAX, description="Names that are not fields of the page.")
+    unknown: list[str] = Field(
+        [], max_length=2 * LEVELS_MAX, description="Levels of the layout that the page does not know."
+    )
     trend: Grain | Literal["auto"] | None = Field(None, description="The grain of a key figure's trend.")
     members: dict[str, Any] | None = Field(None, description="A time whose likely partners are wanted, by level.")
     scope: dict[str, Any] = Field({}, description="Branch, time zone, and filters by this date, as in a query.")
