@@ -32,8 +32,6 @@ SYSTEMS = ("mysql", "mariadb")
 _ROLLS_BACK = (1020, 1206, 1213)
 """The numbers of errors that undo the whole transaction: outdated snapshot, too many locks and deadlock."""
 LOCK_WAIT_TIMEOUT = 1205
-TABLE_HAS_CHANGED = 1412
-"""The error for a table that was created or rebuilt after the snapshot of the transaction."""
 _IN_TRANSACTION = 1
 """The flag in the status that the server sends after a successful statement."""
 _NO_SUCH_CONNECTION = 1094

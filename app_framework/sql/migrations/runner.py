@@ -243,13 +243,7 @@ class Migrations:
         return own + [f"of a later version: {revision}" for revision in sorted(applied.later)]
 
     async def _inspect(self) -> AppliedMigrations:
-        run = self._run if self._own.may_rename_version_table() else self._database.run
-        try:
-            applied = await run(self._read_applied)
-        except DBAPIError as error:
-            if mysql.read_error_number(error.orig or error) != mysql.TABLE_HAS_CHANGED:
-                raise
-            applied = await self._run(self._read_applied)  # another node is migrating, so wait for it
+        applied = await self._read_without_lock() or await self._run(self._read_applied)
         if applied.later:
             doubt = ", ".join(self._list_titles(applied.uncertain))
             _logger.warning(
@@ -258,6 +252,21 @@ class Migrations:
                 doubt and f". It is not recorded whether these have run: {doubt}",
             )
         return applied
+
+    async def _read_without_lock(self) -> AppliedMigrations | None:
+        """Return the applied migrations, or None if they have to be read with the lock.
+
+        While another node changes the tables, MySQL and MariaDB refuse reads with various errors. An error with another
+        cause occurs again with the lock.
+        """
+        if self._own.may_rename_version_table():
+            return None
+        try:
+            return await self._database.run(self._read_applied)
+        except DBAPIError as error:
+            if error.statement is None:  # there is no connection, and a second attempt would double the timeout
+                raise
+            return None
 
     async def _upgrade_triggers(self) -> None:
         """Renew the triggers that `follow` has created, if they are outdated."""

@@ -18,6 +18,7 @@ from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
 from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
+from app_framework.testing.nodes.real_process import wait_until
 from tests.sql.conftest import MARIADB
 from tests.sql.migrations.projects import empty as empty, runner
 
@@ -191,6 +192,58 @@ def test_a_node_starts_while_another_one_finishes_the_first_migration(empty: str
         assert [count_runs(empty, folder), others[0].result()] == [1, 1]
     finally:
         event.remove(Engine, "after_cursor_execute", let_other_node_start)
+
+
+@pytest.mark.parametrize("empty", [MARIADB], indirect=True)
+@pytest.mark.parametrize("migrate", ["on-start", "check"])
+def test_a_node_starts_while_another_one_creates_the_record(empty: str, tmp_path: Path, migrate: str) -> None:
+    """MariaDB refuses to describe a table that is being created, instead of waiting for it."""
+    folder = tmp_path / "migrations"
+    folder.mkdir()
+    (folder / "once.py").write_text(ONCE)
+    assert count_runs(empty, folder) == 1
+    take_lock = text(LOCKS["mysql"][0])
+    engine = create_engine(read_address(empty), isolation_level="AUTOCOMMIT")
+    with engine.connect() as gate, engine.connect() as other, ThreadPoolExecutor(1) as thread:
+        other.execute(text("RENAME TABLE af_migrations TO earlier"))
+        assert other.scalar(take_lock)
+        assert gate.scalar(text("SELECT GET_LOCK(DATABASE(), 0)"))
+
+        def create_record() -> None:
+            other.execute(text("CREATE TABLE af_migrations SELECT * FROM earlier WHERE GET_LOCK(DATABASE(), 60)"))
+            other.execute(text("DO RELEASE_ALL_LOCKS()"))
+
+        def open_gate(_connection: object, _cursor: object, statement: str, *_: object) -> None:
+            if statement == take_lock.text:
+                gate.execute(text("DO RELEASE_ALL_LOCKS()"))
+
+        creation = thread.submit(create_record)
+        is_waiting = text("SELECT count(*) FROM information_schema.processlist WHERE state = 'User lock'")
+        wait_until(lambda: gate.scalar(is_waiting))
+        event.listen(Engine, "after_cursor_execute", open_gate)
+        try:
+            with runner(empty, folder).properties({"sql.migrate": migrate}).run() as context:
+                assert context.call(context[Migrations].missing()) == []
+        finally:
+            event.remove(Engine, "after_cursor_execute", open_gate)
+            gate.execute(text("DO RELEASE_ALL_LOCKS()"))
+        creation.result()
+    engine.dispose()
+    assert count_runs(empty, folder) == 1
+
+
+@pytest.mark.slow
+def test_a_record_that_cannot_be_read_stops_the_start(empty: str, tmp_path: Path) -> None:
+    """The second read, with the lock, must not hide an error that has nothing to do with other nodes."""
+    folder = tmp_path / "migrations"
+    folder.mkdir()
+    (folder / "once.py").write_text(ONCE)
+    engine = create_engine(read_address(empty))
+    with engine.begin() as connection:
+        connection.execute(text("CREATE TABLE af_migrations (id INTEGER)"))
+    assert "version_table" in runner(empty, folder).fails().description
+    assert inspect(engine).get_table_names() == ["af_migrations"]
+    engine.dispose()
 
 
 @pytest.mark.slow
