@@ -243,7 +243,7 @@ class HealthProbe:
     async def _call(self) -> Health:
         if inspect.iscoroutinefunction(self._indicator.health):
             return _require_health(self.path, await self._indicator.health())
-        if self._thread is not None and self._thread.is_alive():
+        if self._thread is not None and self._thread.is_checking:
             # A blocked thread cannot be cancelled, and a second one would block as well.
             return Health.down(f"the check that began {self._thread.age_s:.0f} s ago has not returned")
         self._thread = _Call(self._indicator, f"health {self.path}")
@@ -262,6 +262,12 @@ class _Call(DaemonThread):
         self._loop = asyncio.get_running_loop()
         self._future: asyncio.Future[Health | Awaitable[Health]] = self._loop.create_future()
         self._started_s = time.monotonic()
+        self._has_returned = False
+
+    @property
+    def is_checking(self) -> bool:
+        """Whether the indicator still runs. The thread outlives its result, so the next check may find it alive."""
+        return self.is_alive() and not self._has_returned
 
     @property
     def age_s(self) -> float:
@@ -278,6 +284,7 @@ class _Call(DaemonThread):
             found = self._variables.run(self._indicator.health)
         except Exception as error:
             failure = error
+        self._has_returned = True
         try:
             self._loop.call_soon_threadsafe(self._settle, found, failure)
         except RuntimeError:  # The event loop is closed, so no caller waits any more.

@@ -137,6 +137,28 @@ def test_an_indicator_that_hangs_is_down_and_is_not_asked_again_until_it_returns
     hanging.released.set()
 
 
+def test_an_indicator_that_has_returned_is_asked_again_while_its_thread_ends() -> None:
+    """On a busy machine, the next request can arrive in between."""
+    released = threading.Event()
+    of_thread = threading.local()
+
+    class SlowToClose:
+        def __del__(self) -> None:
+            released.wait(60)
+
+    class Blocking(HealthIndicator):
+        def health(self) -> Health:
+            of_thread.connection = SlowToClose()
+            return UP
+
+    service = HealthService({"x": Blocking()})
+    try:
+        reports = [check(service, "x") for _ in range(2)]
+    finally:
+        released.set()
+    assert reports == [HealthReport(Status.UP)] * 2
+
+
 def test_callers_that_come_together_share_one_response() -> None:
     """A flood of probes asks each indicator once at a time."""
     indicator = Fixed(UP)
