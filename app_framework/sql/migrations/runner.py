@@ -243,7 +243,9 @@ class Migrations:
         return own + [f"of a later version: {revision}" for revision in sorted(applied.later)]
 
     async def _inspect(self) -> AppliedMigrations:
-        applied = await self._read_without_lock() or await self._run(self._read_applied)
+        applied = await self._read_without_lock()
+        if applied is None:
+            applied = await self._run(self._read_applied)
         if applied.later:
             doubt = ", ".join(self._list_titles(applied.uncertain))
             _logger.warning(
