@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import sqlite3
 import sys
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from sqlalchemy import Column, Engine, ForeignKey, Integer, MetaData, String, Table, create_engine, event, inspect, text
+from sqlalchemy.exc import OperationalError
 
 from app_framework import Application
 from app_framework.boot import ApplicationContext
@@ -244,6 +246,25 @@ def test_a_record_that_cannot_be_read_stops_the_start(empty: str, tmp_path: Path
     assert "version_table" in runner(empty, folder).fails().description
     assert inspect(engine).get_table_names() == ["af_migrations"]
     engine.dispose()
+
+
+def test_a_database_that_cannot_be_reached_is_tried_once(sqlite_address: str, tmp_path: Path) -> None:
+    """A second attempt, with the lock, would double the timeout."""
+    folder = tmp_path / "migrations"
+    folder.mkdir()
+    (folder / "once.py").write_text(ONCE)
+    attempts = []
+
+    def refuse_connection(*arguments: object) -> None:
+        attempts.append(arguments)
+        raise sqlite3.OperationalError("unable to open database file")
+
+    with runner(sqlite_address, folder).run() as context:
+        context[Engine].dispose()
+        event.listen(context[Engine], "do_connect", refuse_connection)
+        with pytest.raises(OperationalError, match="cannot be reached now"):
+            context.call(context[Migrations].missing())
+        assert len(attempts) == 1
 
 
 @pytest.mark.slow
