@@ -2,7 +2,8 @@
 
 The servers implement Raft. This module interprets their responses: which failures mean that nothing was written, which
 leave that open, and how a retried call finds its result. Responses of the stream's leader alone may be outdated,
-because a leader without followers still responds for a while. So `read` lets the majority confirm its result.
+because a leader without followers still responds for a while, even beside its successor. So the majority confirms the
+result of `read`, a conflict, and the starts by which replicas are checked.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ from app_framework.cluster.store.jetstream_api import (
 from app_framework.cluster.store.jetstream_write import WriteCall, operation_id
 from app_framework.cluster.store.replica_check import ReplicaCheck
 from app_framework.cluster.store.retry_backoff import NOT_SENT_WAIT_S, RetryBackoff
+from app_framework.cluster.store.shared_confirmations import SharedConfirmations
 from app_framework.cluster.store.snapshot import VOTER_STARTS
 from app_framework.cluster.store.stream_follower import StreamFollower, WatchProgress
 from app_framework.messaging.errors import PayloadTooLargeError
@@ -117,7 +119,8 @@ class JetStreamConsensusStore(ConsensusStore):
         self._entries = f"{prefix}.entry."
         self._sentinel_subject = f"{prefix}.mark"
         self._followers: set[StreamFollower] = set()
-        self._replica_check = ReplicaCheck(self._subject(VOTER_STARTS), self._read_from_leader)
+        self._replica_check = ReplicaCheck(self._subject(VOTER_STARTS), self._read_from_leader, self._read_confirmed)
+        self._confirmations = SharedConfirmations()
         self._known: dict[str, _Known] = {}
         self._confirmed_s = float("-inf")
         """The time at which this node sent the last message that a majority has stored."""
@@ -171,25 +174,9 @@ class JetStreamConsensusStore(ConsensusStore):
 
     @override
     async def read(self, keys: Sequence[str]) -> tuple[Entry | None, ...]:
-        # A sentinel confirms the leader's response. It is a message that the majority accepts only if the entry still
-        # has the revision that was read. So the result does not depend on which server leads, or believes to lead. With
-        # several keys, all sentinels come after all reads. Just before the first sentinel, every entry had the returned
-        # revision.
-        subjects = {key: self._subject(key) for key in keys}
-        backoff = self._backoff()
-        while True:
-            found = dict(
-                zip(
-                    subjects,
-                    await _gather_results([self._last(subject, backoff) for subject in subjects.values()]),
-                    strict=True,
-                )
-            )
-            marks = await _gather_results([self._confirm(subjects[key], found[key], backoff) for key in subjects])
-            newest = max((message.revision for message in found.values() if message), default=0)
-            if all(sentinel > newest for sentinel in marks):
-                return tuple(self._entry(key, found[key]) for key in keys)
-            await backoff.wait(NoQuorumError("the entries change faster than they can be read"))
+        distinct = [*dict.fromkeys(keys)]
+        found = dict(zip(distinct, await self._read_confirmed([self._subject(key) for key in distinct]), strict=True))
+        return tuple(self._entry(key, found[key]) for key in keys)
 
     async def close(self) -> None:
         """End all watches; further calls raise."""
@@ -301,7 +288,7 @@ class JetStreamConsensusStore(ConsensusStore):
         if action != "create" and expected < 1:
             raise ConflictError(key, expected)
         headers = {} if value is not None else {DELETION: "1", TTL: f"{self.deletions_retained_s}s"}
-        before = await self._before(subject, expected, backoff)
+        before = await self._before(call, subject, backoff)
         if expected and before.is_deletion:
             raise ConflictError(key, expected)  # the stream would accept it, but the entry is gone
         headers |= {MESSAGE_ID: call.operation, HISTORY: before.history}
@@ -327,7 +314,7 @@ class JetStreamConsensusStore(ConsensusStore):
                     written = await self._resolve(call, subject, backoff)
                     if written is not None:
                         return written
-                    headers[HISTORY] = (await self._before(subject, call.last, backoff)).history
+                    headers[HISTORY] = (await self._before(call, subject, backoff)).history
                 elif error.number == DUPLICATE_IN_PROCESS:
                     await backoff.wait(UnknownOutcomeError(key))
                 else:
@@ -346,9 +333,9 @@ class JetStreamConsensusStore(ConsensusStore):
             ConflictError: it is a conflict.
         """
         try:
-            found = await self._last(subject, backoff)
+            found = await self._read_for_write(call, subject, backoff)
         except NoQuorumError as error:
-            raise call.failure(error) from error
+            raise UnknownOutcomeError(call.key) from error
         written = found.revision_of(call.operation) if found else None
         if written is not None:
             return written
@@ -360,14 +347,33 @@ class JetStreamConsensusStore(ConsensusStore):
         call.last = now
         return None
 
-    async def _before(self, subject: str, revision: int, backoff: RetryBackoff) -> _Known:
+    async def _read_for_write(self, call: WriteCall, subject: str, backoff: RetryBackoff) -> Stored | None:
+        """Return the last message of a subject. If it conflicts with the call, the conflict is certain.
+
+        A former leader may refuse a write that its successor stores, and report the entry as it was before. So a
+        sentinel confirms the conflict. That would hold up the writers of a busy entry, which need none: a revision
+        after the expected one excludes the write, and a former leader cannot report a growing revision.
+        """
+        earlier = call.expected or None
+        while True:
+            found = await self._last(subject, backoff)
+            revision = found.revision if found else 0
+            if call.agrees_with(found) or (found and found.revision_of(call.operation)):
+                return found
+            if (earlier is not None and revision > earlier) or await self._confirm(subject, found, backoff):
+                return found
+            earlier = revision
+            await backoff.wait(NoQuorumError("the voting servers do not confirm the conflict"))
+
+    async def _before(self, call: WriteCall, subject: str, backoff: RetryBackoff) -> _Known:
         """Return the cached facts about the message that a write will replace."""
+        revision = call.last
         if revision == 0:
             return _NOT_KNOWN
         known = self._known.get(subject)
         if known is None or known.revision != revision:
             try:
-                await self._last(subject, backoff)
+                self._learn(await self._read_for_write(call, subject, backoff))
             except NoQuorumError:
                 return _NOT_KNOWN  # the write will find the conflict
             known = self._known.get(subject)
@@ -407,12 +413,35 @@ class JetStreamConsensusStore(ConsensusStore):
         backoff = self._backoff()
         return await _gather_results([self._last(subject, backoff) for subject in subjects])
 
+    async def _read_confirmed(self, subjects: Sequence[str]) -> list[Stored | None]:
+        """Return the last messages of different subjects as they were at one moment after the call began."""
+        # A sentinel confirms the leader's response. It is a message that the majority accepts only if the entry still
+        # has the revision that was read. So the result does not depend on which server leads, or believes to lead. With
+        # several keys, all sentinels come after all reads. Just before the first sentinel, every entry had the returned
+        # revision.
+        backoff = self._backoff()
+        while True:
+            found = await _gather_results([self._last(subject, backoff) for subject in subjects])
+            sentinels = await _gather_results(
+                [self._confirm(subject, message, backoff) for subject, message in zip(subjects, found, strict=True)]
+            )
+            newest = max((message.revision for message in found if message), default=0)
+            if all(sentinel > newest for sentinel in sentinels):
+                return found
+            await backoff.wait(NoQuorumError("the entries change faster than they can be read"))
+
     async def _confirm(self, subject: str, found: Stored | None, backoff: RetryBackoff) -> int:
         """Write a sentinel that is accepted only if a subject still has the message that was read.
 
         Returns 0 if it has another one.
         """
-        headers = {EXPECTED: str(found.revision if found else 0), EXPECTED_SUBJECT: subject}
+        revision = found.revision if found else 0
+        return await self._confirmations.confirm(
+            subject, revision, lambda: self._send_confirmation(subject, revision, backoff)
+        )
+
+    async def _send_confirmation(self, subject: str, revision: int, backoff: RetryBackoff) -> int:
+        headers = {EXPECTED: str(revision), EXPECTED_SUBJECT: subject}
         while True:
             try:
                 return (

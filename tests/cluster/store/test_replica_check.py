@@ -13,6 +13,7 @@ from app_framework.cluster.store.jetstream import STREAM, JetStreamConsensusStor
 from app_framework.cluster.store.jetstream_api import JetStreamApi
 from app_framework.errors import FrameworkError
 from app_framework.testing.virtual_time import until
+from tests.cluster.store.former_leader import FormerLeader
 from tests.cluster.stores import DEADLINE_S, NatsCluster, formed, settled
 
 pytestmark = pytest.mark.processes
@@ -59,7 +60,11 @@ async def gets_consumer(messenger, server):
     return False
 
 
-def test_listings_and_watches_avoid_a_server_whose_history_the_majority_has_lost(tmp_path):
+@pytest.mark.parametrize("outdated", ["starts", "starts.second"])
+def test_listings_and_watches_avoid_a_server_whose_history_the_majority_has_lost(tmp_path, monkeypatch, outdated):
+    """If that server was the leader, it still responds for a moment, without the start that it has missed."""
+    former = FormerLeader(monkeypatch)
+
     async def use(cluster, store):
         async def is_replicated():
             return all((await settled(store.info)).group.values())
@@ -76,6 +81,8 @@ def test_listings_and_watches_avoid_a_server_whose_history_the_majority_has_lost
         await settled(lambda: store.create("names.lost", b"", op_id="lost"))
         await write_marks(store, 600)
         await until(is_replicated, timeout_s=DEADLINE_S)
+        async with cluster.node() as messenger:
+            await settled(lambda: former.remember(messenger, store, outdated))
         cluster.pause(kept)
         for server in restored:
             server.kill()
@@ -88,7 +95,9 @@ def test_listings_and_watches_avoid_a_server_whose_history_the_majority_has_lost
         async with cluster.node() as messenger:
             await until(partial(gets_consumer, messenger, kept.settings.name), timeout_s=DEADLINE_S)
         for _ in range(READERS):
+            former.reads_left = 1
             assert [each.key for each in await settled(lambda: store.entries("names"))] == ["names.new"]
+            former.reads_left = 1
             async with aclosing(store.watch("names", after=revision - 1)) as changes:
                 assert await anext(changes) == Change("names.new", b"", revision)
 
