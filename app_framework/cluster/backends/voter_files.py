@@ -53,9 +53,9 @@ async def read_voter_files(folder: Path, binary: Path) -> VoterFiles:
         _serve_copy(folder, binary, blocks) as (api, last),
         aclosing(StreamFollower(api, _SUBJECTS).messages()) as messages,
     ):
-        async for message in messages:
-            if message is not None:
-                if (stored := message.stored).revision > last:
+        async for stored in messages:
+            if stored is not None:
+                if stored.revision > last:
                     break
                 if (key := stored.subject.removeprefix(f"{PREFIX}.entry.")) != stored.subject:
                     changes[key] = Change(key, None if stored.is_deletion else stored.data, stored.revision)

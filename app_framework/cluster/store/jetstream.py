@@ -153,9 +153,8 @@ class JetStreamConsensusStore(ConsensusStore):
         relist_at_s = loop.time() + self.relist_s
         try:
             async with aclosing(follower.messages()) as messages:
-                async for delivered in messages:
-                    if delivered is not None:
-                        stored = delivered.stored
+                async for stored in messages:
+                    if stored is not None:
                         if self._is_below(prefix, stored.subject):
                             self._learn(stored)
                             for change in progress.took(self._key(stored.subject), stored):
@@ -456,20 +455,21 @@ class JetStreamConsensusStore(ConsensusStore):
     async def _listing(self, prefix: str, sentinel: int) -> tuple[dict[str, Stored], int]:
         """Return the newest message of every key at one moment not before a sentinel, and the position of that moment.
 
-        Any replica with the history of the leader may respond. The listing is complete when no message is pending, and
+        Any replica with the history of the leader may respond. The listing is complete at the end of its stream, and
         new enough when it contains the sentinel.
         """
         found: dict[str, Stored] = {}
-        follower = self._follower((*self._subjects(prefix), self._sentinel_subject))
+        follower = self._follower((*self._subjects(prefix), self._sentinel_subject), finds_end=True)
         try:
             async with asyncio.timeout(self.timeout_s), aclosing(follower.messages()) as messages:
-                async for delivered in messages:
-                    if delivered is None:
-                        continue
-                    if self._is_below(prefix, delivered.stored.subject):
-                        found[self._key(delivered.stored.subject)] = delivered.stored
-                    if delivered.pending == 0 and follower.last >= sentinel:
-                        break
+                async for stored in messages:
+                    if stored is not None:
+                        if self._is_below(prefix, stored.subject):
+                            found[self._key(stored.subject)] = stored
+                    elif follower.last >= sentinel:
+                        if follower.is_at_end:
+                            break
+                        await self.barrier()  # the next batch needs a message to find the end
         except TimeoutError:
             raise NoQuorumError(f"the entries could not be listed within {self.timeout_s:g} s") from None
         return found, follower.last
@@ -496,8 +496,10 @@ class JetStreamConsensusStore(ConsensusStore):
     def _key(self, subject: str) -> str:
         return subject[len(self._entries) :]
 
-    def _follower(self, subjects: Sequence[str], after: int = 0) -> StreamFollower:
-        return StreamFollower(self._api, subjects, after, all_subjects=f"{self.prefix}.>", check=self._replica_check)
+    def _follower(self, subjects: Sequence[str], after: int = 0, *, finds_end: bool = False) -> StreamFollower:
+        return StreamFollower(
+            self._api, subjects, after, all_subjects=f"{self.prefix}.>", check=self._replica_check, finds_end=finds_end
+        )
 
     def _is_below(self, prefix: str, subject: str) -> bool:
         """Return whether a subject is that of an entry whose key is the prefix or begins with it."""

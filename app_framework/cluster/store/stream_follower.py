@@ -2,6 +2,9 @@
 
 A consumer ends with its server, without a notice. Missing heartbeats show that, and gaps in the consumer's own
 numbering show lost messages. After either, a new consumer begins after the last received message.
+
+The number of pending messages that comes with each message cannot show the end of the stream. It is an estimate, which
+is too low while an entry is being replaced.
 """
 
 from __future__ import annotations
@@ -13,7 +16,6 @@ import logging
 import secrets
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 from app_framework._internal.backoff import backoff_delay
@@ -44,17 +46,10 @@ BACKOFF_S = (0.02, 2.0)
 
 _NANOSECONDS = 1_000_000_000
 _HEARTBEAT = "100"
-_NO_MORE = ("404", "408")
+_END_OF_STREAM = "404"
+_EXPIRED = "408"
 _LIMIT_REACHED = "409"
 _NEXT_PLEASE = ("MaxBytes", "Batch Completed")
-
-
-@dataclass(frozen=True, slots=True)
-class StreamMessage:
-    """One message with its position."""
-
-    stored: Stored  # the message
-    pending: int  # the number of messages that the stream still has for this follower
 
 
 class _BrokenError(FrameworkError):
@@ -73,9 +68,11 @@ class StreamFollower:
         all_subjects: a subject that includes them all. With many messages it is faster to receive those of other
             subjects, too.
         check: decides which servers may deliver the messages. Without it, any may.
+        finds_end: whether a batch that has a message also ends at the end of the stream.
 
     Attributes:
         last: the sequence number of the last yielded message.
+        is_at_end: whether the last batch has ended there, so that the follower had all that the server had.
     """
 
     def __init__(
@@ -86,8 +83,11 @@ class StreamFollower:
         *,
         all_subjects: str = "",
         check: ReplicaCheck | None = None,
+        finds_end: bool = False,
     ) -> None:
         self.last = after
+        self.is_at_end = False
+        self._finds_end = finds_end
         self._api = api
         self._subjects = tuple(subjects)
         self._all_subjects = all_subjects
@@ -95,8 +95,8 @@ class StreamFollower:
         self._closed = asyncio.Event()
         self._arrived: asyncio.Queue[Message | None] = asyncio.Queue()
 
-    async def messages(self) -> AsyncGenerator[StreamMessage | None, None]:
-        """Yield the messages, and None after each batch. A batch ends after `BATCH` messages or about `ROUND_S`."""
+    async def messages(self) -> AsyncGenerator[Stored | None, None]:
+        """Yield the messages, and None before each batch. A batch ends after `BATCH` messages or about `ROUND_S`."""
         retries = 0
         while not self._closed.is_set():
             name = f"af-{secrets.token_hex(8)}"
@@ -110,16 +110,17 @@ class StreamFollower:
                 await asyncio.create_task(self._create(name), context=contextvars.Context())
                 number = 0
                 while not self._closed.is_set():
+                    yield None
+                    self.is_at_end = False
                     await self._ask_for_more(name, inbox)
-                    for _ in range(BATCH):
-                        delivered = await _receive_message(arrived, number)
-                        if delivered is None:
-                            break
+                    while isinstance(received := await _receive_message(arrived, number), Stored):
                         number += 1
                         retries = 0
-                        self.last = delivered.stored.revision
-                        yield delivered
-                    yield None
+                        self.last = received.revision
+                        yield received
+                    if received == _END_OF_STREAM and self._finds_end:
+                        await self._check_all_received(name, number)
+                        self.is_at_end = True
             except (NoQuorumError, NoAnswerError, RefusedError, MessengerError, _BrokenError) as error:
                 logger.debug("resubscribing to stream %s: %s", self._api.stream, error)
             finally:
@@ -170,11 +171,17 @@ class StreamFollower:
             },
         )
 
-    async def _request_state(self, operation: str, body: Mapping[str, object]) -> Mapping[str, Any]:
+    async def _request_state(self, operation: str, body: Mapping[str, object] | None) -> Mapping[str, Any]:
         state = await self._api.request(operation, body, timeout_s=CREATE_TIMEOUT_S)
         if "num_pending" not in state:  # while the voters change, a server can respond with neither state nor error
             raise _BrokenError("the server has sent no state of the consumer")
         return state
+
+    async def _check_all_received(self, name: str, number: int) -> None:
+        """The end of the stream comes without a number, so it does not show whether the last messages were lost."""
+        state = await self._request_state(f"CONSUMER.INFO.{self._api.stream}.{name}", None)
+        if (sent := state["delivered"]["consumer_seq"]) != number:
+            raise _BrokenError(f"{number} of {sent} messages of the consumer came")
 
     async def _ask_for_more(self, name: str, inbox: str) -> None:
         request = {
@@ -182,6 +189,7 @@ class StreamFollower:
             "max_bytes": BATCH_BYTES,
             "expires": int(ROUND_S * _NANOSECONDS),
             "idle_heartbeat": int(HEARTBEAT_S * _NANOSECONDS),
+            "no_wait": self._finds_end,  # with `expires`, the server looks at the stream and not at its estimate
         }
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{self._api.stream}.{name}"
         await self._api.messenger.bus.publish(subject, json.dumps(request).encode(), reply=inbox)
@@ -244,8 +252,8 @@ def _into(queue: asyncio.Queue[Message | None]) -> Handler:
     return put
 
 
-async def _receive_message(arrived: asyncio.Queue[Message | None], number: int) -> StreamMessage | None:
-    """Return the next message; None at the end of the request.
+async def _receive_message(arrived: asyncio.Queue[Message | None], number: int) -> Stored | str | None:
+    """Return the next message, the status that ends the request, or None if the follower is closed.
 
     Args:
         arrived: the received messages.
@@ -261,7 +269,7 @@ async def _receive_message(arrived: asyncio.Queue[Message | None], number: int) 
             sent = int(message.headers.get("Nats-Last-Consumer", number))
         else:
             _check_is_end_of_round(status, message.headers.get("Description", ""))
-            return None
+            return status
         if sent != number:
             raise _BrokenError(f"message {number} of the consumer was lost, {sent} came")
         if delivered is not None:
@@ -278,11 +286,12 @@ async def _next(arrived: asyncio.Queue[Message | None]) -> Message | None:
 
 
 def _check_is_end_of_round(status: str, description: str) -> None:
-    if status not in _NO_MORE and not (status == _LIMIT_REACHED and any(text in description for text in _NEXT_PLEASE)):
+    is_batch_full = status == _LIMIT_REACHED and any(text in description for text in _NEXT_PLEASE)
+    if not is_batch_full and status not in (_END_OF_STREAM, _EXPIRED):
         raise _BrokenError(f"{status} {description}".strip())
 
 
-def _read_position(message: Message) -> tuple[StreamMessage, int]:
+def _read_position(message: Message) -> tuple[Stored, int]:
     """Return a message with its sequence number in the stream, and its number in the consumer.
 
     Both are in the subject for its acknowledgement: ``$JS.ACK.<stream>.<consumer>.<tries>.<stream's number>.<consumer's
@@ -291,6 +300,6 @@ def _read_position(message: Message) -> tuple[StreamMessage, int]:
     words = message.reply.split(".")
     if len(words) < 9 or words[:2] != ["$JS", "ACK"]:
         raise _BrokenError(f"a message without a position: {message.reply!r}")
-    positions = (5, 6, 8) if len(words) == 9 else (7, 8, 10)
-    revision, number, pending = (int(words[at]) for at in positions)
-    return StreamMessage(Stored(message.subject, revision, message.headers, message.data), pending), number
+    positions = (5, 6) if len(words) == 9 else (7, 8)
+    revision, number = (int(words[at]) for at in positions)
+    return Stored(message.subject, revision, message.headers, message.data), number
