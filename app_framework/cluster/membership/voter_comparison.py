@@ -32,6 +32,8 @@ _logger = logging.getLogger("app_framework.cluster.voter_comparison")
 NEWEST_COMPARED = 4
 """The number of newest entries that are compared, too. Stored copies may be older than any recorded start."""
 COMPARE_EVERY_S = 3.0
+INTERRUPTED_S = 2 * COMPARE_EVERY_S
+"""The time between two comparisons that shows a pause or an outage, during which voters may have been restored."""
 RETRY_S = 0.1
 UNREACHABLE = (FrameworkError, UserError, OSError)
 
@@ -44,14 +46,18 @@ async def wait_for_fork(store: ConsensusStore, known: Callable[[], Snapshot | No
         known: returns the copy.
         agreed: set after the first comparison that finds no difference.
     """
+    loop = asyncio.get_running_loop()
+    compared_s = loop.time()
     while True:
-        try:
-            is_forked = await has_forked(store, copy := known())
-        except UNREACHABLE:
-            # Once the store responds again, the copy follows it, and another history would replace the own one.
-            is_forked = await retry(partial(has_forked, store, copy := known()))
+        # Once the store responds again, the node's copy follows it, and another history would mix with the own one. So
+        # this copy is kept until the result is certain.
+        copy = known()
+        is_forked = await retry(partial(has_forked, store, copy))
+        if not is_forked and loop.time() - compared_s > INTERRUPTED_S:
+            is_forked = await retry(partial(has_forked, store, copy, confirms_starts=True))
         if is_forked and copy is not None:
             return copy
+        compared_s = loop.time()
         agreed.set()
         await asyncio.sleep(COMPARE_EVERY_S)
 
@@ -74,8 +80,15 @@ async def record_start(store: ConsensusStore, start: str) -> None:
         await change_record(store, f"{VOTER_STARTS}.{id_}", lambda _: None)
 
 
-async def has_forked(store: ConsensusStore, known: Snapshot | None) -> bool:
-    """Return whether the store has another history than a copy, which was taken before the call."""
+async def has_forked(store: ConsensusStore, known: Snapshot | None, *, confirms_starts: bool = False) -> bool:
+    """Return whether the store has another history than a copy, which was taken before the call.
+
+    Args:
+        store: the store of the voters.
+        known: the copy.
+        confirms_starts: whether to read the starts through the majority. After a pause, the node's own server may still
+            respond as the leader, and agree with the copy.
+    """
     if known is None:
         return False
     mine = {entry.key: entry.revision for entry in known.entries}
@@ -93,7 +106,8 @@ async def has_forked(store: ConsensusStore, known: Snapshot | None) -> bool:
         )
 
     # A former leader may give outdated responses. Only a difference is worth the writes that confirm them.
-    return differs([await store.get(key) for key in keys]) and differs(await store.read(keys))
+    found = await store.read([VOTER_STARTS]) if confirms_starts else [await store.get(key) for key in keys]
+    return differs(found) and differs(await store.read(keys))
 
 
 def _read_starts(entry: Entry | None) -> dict[str, int]:

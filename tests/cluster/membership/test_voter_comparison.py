@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import random
+from types import SimpleNamespace
 
 import pytest
 
+from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.membership.lost_decisions import STARTS_RETAINED
-from app_framework.cluster.membership.voter_comparison import has_forked, record_start
+from app_framework.cluster.membership.voter_comparison import has_forked, record_start, wait_for_fork
 from app_framework.cluster.store.records import change_record
 from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
+from app_framework.testing.virtual_time import run_virtually
 
 
 def copy_of(store: LocalConsensusStore) -> Snapshot:
@@ -52,3 +55,45 @@ def test_only_a_copy_of_another_history_differs(seed: int) -> None:
         await returned.close()
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("first_response", ["none", "from the former leader"])
+def test_after_a_pause_the_node_keeps_its_copy_without_entries_of_the_other_history(first_response):
+    async def main():
+        own = LocalConsensusStore(None)
+        await record_start(own, "first")
+        other = earlier(copy_of(own))
+        await own.create("lost", b"")
+        await record_start(other, "returned")
+        await other.create("foreign", b"")
+        copies = [copy_of(own)]
+
+        async def get(key):
+            if len(copies) == 1:
+                await asyncio.sleep(20)  # the pause, after which the copy follows whatever has a later revision
+                (foreign,) = await other.read(["foreign"])
+                copies.append(Snapshot((*own.known(), foreign), foreign.revision, {}, foreign.revision))
+                if first_response == "none":
+                    raise NoQuorumError("the routes are not back yet")
+            is_former_leader = first_response != "none" and asyncio.get_running_loop().time() < began_s + 21
+            return await (own if is_former_leader else other).get(key)
+
+        began_s = asyncio.get_running_loop().time()
+        kept = await wait_for_fork(SimpleNamespace(get=get, read=other.read), lambda: copies[-1], asyncio.Event())
+        assert [entry.key for entry in kept.entries] == ["lost", "starts", "starts.first"]
+        await own.close()
+        await other.close()
+
+    run_virtually(main)
+
+
+def test_comparisons_without_an_interruption_need_no_majority():
+    async def main():
+        store = LocalConsensusStore(None)
+        await record_start(store, "first")
+        without_majority = SimpleNamespace(get=store.get)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(wait_for_fork(without_majority, lambda: copy_of(store), asyncio.Event()), 60)
+        await store.close()
+
+    run_virtually(main)
