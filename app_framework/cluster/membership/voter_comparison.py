@@ -49,8 +49,8 @@ async def wait_for_fork(store: ConsensusStore, known: Callable[[], Snapshot | No
     loop = asyncio.get_running_loop()
     compared_s = loop.time()
     while True:
-        # Once the store responds again, the node's copy follows it, and another history would mix with the own one. So
-        # this copy is kept until the result is certain.
+        # Once the store responds again, the node's copy follows it, and another history would mix with its own. So this
+        # copy is kept until the result is certain.
         copy = known()
         is_forked = await retry(partial(has_forked, store, copy))
         if not is_forked and loop.time() - compared_s > INTERRUPTED_S:
@@ -105,7 +105,7 @@ async def has_forked(store: ConsensusStore, known: Snapshot | None, *, confirms_
             or any(entry.revision < mine.get(entry.key, 0) for entry in found if entry is not None)
         )
 
-    # A former leader may give outdated responses. Only a difference is worth the writes that confirm them.
+    # A former leader may give outdated responses. As a rule, only a difference is worth a confirming write.
     found = await store.read([VOTER_STARTS]) if confirms_starts else [await store.get(key) for key in keys]
     return differs(found) and differs(await store.read(keys))
 

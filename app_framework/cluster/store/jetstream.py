@@ -350,8 +350,8 @@ class JetStreamConsensusStore(ConsensusStore):
         """Return the last message of a subject. If it conflicts with the call, the conflict is certain.
 
         A former leader may refuse a write that its successor stores, and report the entry as it was before. So a
-        sentinel confirms the conflict. That would hold up the writers of a busy entry, which need none: a revision
-        after the expected one excludes the write, and a former leader cannot report a growing revision.
+        sentinel confirms the conflict. A busy entry needs none, so its writers are not held up: a revision after the
+        expected one rules out the write, and a revision that grows between two reads comes from the real leader.
         """
         earlier = call.expected or None
         while True:

@@ -31,7 +31,7 @@ class ReplicaCheck:
 
     Args:
         subject: the subject of the list of starts.
-        read: reads from a server that believes to lead.
+        read: reads from a server that believes it is the leader.
         read_confirmed: reads through the majority, with a write for each subject.
     """
 

@@ -66,19 +66,20 @@ def test_after_a_pause_the_node_keeps_its_copy_without_entries_of_the_other_hist
         await own.create("lost", b"")
         await record_start(other, "returned")
         await other.create("foreign", b"")
-        copies = [copy_of(own)]
+        copies, pause_s = [copy_of(own)], 20
 
         async def get(key):
             if len(copies) == 1:
-                await asyncio.sleep(20)  # the pause, after which the copy follows whatever has a later revision
+                await asyncio.sleep(pause_s)  # only advances the virtual clock
+                # Afterwards, the copy follows whatever has a later revision.
                 (foreign,) = await other.read(["foreign"])
                 copies.append(Snapshot((*own.known(), foreign), foreign.revision, {}, foreign.revision))
                 if first_response == "none":
                     raise NoQuorumError("the routes are not back yet")
-            is_former_leader = first_response != "none" and asyncio.get_running_loop().time() < began_s + 21
+            is_former_leader = first_response != "none" and asyncio.get_running_loop().time() < former_leader_ends_s
             return await (own if is_former_leader else other).get(key)
 
-        began_s = asyncio.get_running_loop().time()
+        former_leader_ends_s = asyncio.get_running_loop().time() + pause_s + 1
         kept = await wait_for_fork(SimpleNamespace(get=get, read=other.read), lambda: copies[-1], asyncio.Event())
         assert [entry.key for entry in kept.entries] == ["lost", "starts", "starts.first"]
         await own.close()
