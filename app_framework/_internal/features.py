@@ -17,6 +17,8 @@ class Feature(StrEnum):
 
     DOCUMENTS = "documents"  # it can have document databases and keyed tables
     BRANCH_RECORDS = "branch-records"  # its snapshots of the log keep the records for approving a following branch
+    PART_RULES = "part-rules"  # it applies the rules of a whole's parts to a query that is forwarded to it
+    EXACT_APPROVALS = "exact-approvals"  # an approval removes only the rows that it applied, and finds them by identity
 
 
 OF_STARTERS = frozenset({Feature.DOCUMENTS})
