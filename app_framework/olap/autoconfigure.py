@@ -46,8 +46,9 @@ from app_framework.olap.model.definition import CatalogDefinition, CubeDefinitio
 from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.planner.rewrites import Rewrites
 from app_framework.olap.properties import OlapProperties
-from app_framework.security.access_rules import AccessRules
+from app_framework.security.access_rules import ANYONE, AccessRule, AccessRules
 from app_framework.security.cube_rules import CubeRules
+from app_framework.security.principal import Role
 from app_framework.security.properties import SecurityProperties
 
 if TYPE_CHECKING:
@@ -218,8 +219,14 @@ def check_access_rules(
     warn_of_unknown_targets(rules._given, tables, cubes, is_distributed=is_distributed)
 
 
-def _warn_of_unrestricted_components(context: ApplicationContext) -> None:
-    """Name the components of the application that read all rows although there are cube rules."""
+def _warn_of_unrestricted_components(manager: Manager, context: ApplicationContext) -> None:
+    """Name the components of the application that bypass cube rules, or the access rules for branches and tables."""
+    bypassed = ["security.cube-rules"] if manager._rules else []
+    if context.environment.contains("security.access-rules"):
+        rules = (given.rule() for given in context.environment.bind(SecurityProperties).access_rules)
+        bypassed += [f"the access rule for {rule.path}" for rule in rules if _restricts_cube_calls(rule)]
+    if not bypassed:
+        return
     kinds = ("app_framework.client.async_cubes:AsyncCubes", "app_framework.client.cubes:Cubes", Manager)
     cubes = {name for name, definition in context.definitions.items() if any(map(definition.satisfies, kinds))}
     users = [
@@ -230,10 +237,20 @@ def _warn_of_unrestricted_components(context: ApplicationContext) -> None:
     ]
     if users:
         _log.warning(
-            "security.cube-rules do not apply to these components, which show the rows of all users to any request: "
+            "these components bypass %s, so any request can read and change all rows through them: "
             "%s. Set %s to `as-user` to apply the rules, or to `unrestricted` if this is intended",
-            *(", ".join(users), _COMPONENT_QUERIES),
+            *(" and ".join(dict.fromkeys(bypassed)), ", ".join(users), _COMPONENT_QUERIES),
         )
+
+
+def _restricts_cube_calls(rule: AccessRule) -> bool:
+    """Return whether a rule keeps some users from a branch, or from the columns of a table that no model uses."""
+    if rule.needs is ANYONE and not rule.groups:
+        return False
+    if rule.needs is Role.READER and not rule.groups and not rule.names("database"):
+        return False  # such as a rule for `/**`, which only asks for a login
+    closes_columns = rule.is_within("database", "tables") and (not rule.methods or "GET" in rule.methods)
+    return closes_columns or rule.is_within("database", "branches")
 
 
 def _section(environment: Environment, key: str) -> Mapping[str, object]:
@@ -335,8 +352,8 @@ class OlapAutoConfiguration:
         for other_manager in managers:  # beans of the application
             _apply_component_queries(other_manager, context)
         rights = context.environment.get(_COMPONENT_QUERIES)
-        if manager._rules and rights is None:
-            _warn_of_unrestricted_components(context)
+        if rights is None:
+            _warn_of_unrestricted_components(manager, context)
         followers = Followers(manager, properties.olap.follow.max_rows, properties.olap.follow.pace.total_seconds())
         yield NodeCubeAccess(manager, context.node_name, followers, as_user=rights == "as-user")
         await followers.close()

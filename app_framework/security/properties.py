@@ -332,7 +332,8 @@ class SecurityProperties(ConfigProperties, prefix="security"):
     component_queries: Literal["as-user", "unrestricted"] | None = Field(
         default=None,
         description="Rights with which components read cubes during a request: those of its user (`as-user`), or all "
-        "(`unrestricted`). Without a value they read everything, and the start warns of that if there are cube rules.",
+        "(`unrestricted`). Without a value they read and change everything, and the start warns of that if there are "
+        "cube rules, or access rules for branches or tables.",
     )
     roles: dict[RoleName, Names] = Field(
         default={}, description="Groups that have a role. `*` is everybody with a login."

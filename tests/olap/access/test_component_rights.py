@@ -267,6 +267,48 @@ def test_without_the_setting_components_read_everything_and_the_start_warns(tmp_
     assert ("reports (Reports). Set security.component-queries" in caplog.text) == (setting is None)
 
 
+@component
+class Plans:
+    def __init__(self, cubes: AsyncCubes) -> None:
+        self.cubes = cubes
+
+
+MASTER_RULE = {"path": "/database/branches/master/**", "methods": ["POST"], "role": "admin"}
+
+
+@pytest.mark.parametrize(
+    ("rule", "setting", "warns"),
+    [
+        pytest.param(MASTER_RULE, None, True, marks=pytest.mark.promise),
+        *(
+            pytest.param(*case, marks=pytest.mark.slow)
+            for case in [
+                (MASTER_RULE, "as-user", False),
+                (MASTER_RULE, "unrestricted", False),
+                ({"path": "/database/branches/draft/**", "groups": "finance"}, None, True),
+                ({"path": "/database/tables/plans/**", "role": "admin"}, None, True),
+                ({"path": "/**", "role": "admin"}, None, True),
+                ({"path": "/database/tables/plans/**", "methods": ["POST"], "role": "admin"}, None, False),
+                ({"path": "/database/branches/**", "role": "anyone"}, None, False),
+                ({"path": "/**", "role": "reader"}, None, False),
+            ]
+        ),
+    ],
+)
+def test_the_start_warns_of_components_that_bypass_an_access_rule(tmp_path, caplog, rule, setting, warns):
+    security = {"users": {"pia": {"password": "pia's password", "roles": "writer"}}, "access-rules": [rule]}
+    settings = {
+        "server.enabled": False,
+        "database.tables.plans.columns": {"id": "int"},
+        "security": security | ({"component-queries": setting} if setting else {}),
+    }
+    runner = ContextRunner.of(Application("planning", sources=[Plans])).directory(tmp_path).properties(settings)
+    with caplog.at_level(logging.WARNING), runner.run():
+        warnings = [message for message in caplog.messages if "security.component-queries" in message]
+    assert len(warnings) == warns
+    assert all(f"access rule for {rule['path']}," in message and "plans (Plans)" in message for message in warnings)
+
+
 @pytest.mark.slow
 @both_cubes
 @pytest.mark.parametrize("way", WAYS)
