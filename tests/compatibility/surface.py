@@ -1,6 +1,6 @@
 """The public surface of this version, and the comparison with that of a release.
 
-`python -m tests.compatibility.surface tests/compatibility/RELEASE/surface.json` writes it down for a release.
+`python -m tests.compatibility.surface tests/compatibility/VERSION/surface.json` writes it down for a release.
 """
 
 from __future__ import annotations

@@ -23,28 +23,19 @@ from click.testing import CliRunner
 from app_framework.cli.program import program
 from tests.acceptance.cluster import until
 from tests.acceptance.processes import AF, clean_environ
+from tests.compatibility.releases import list_releases
 from tests.examples import sample
 
-STORED = sorted(
-    Path(__file__).parent.glob("*/one.tar.xz"), key=lambda path: -path.with_name("surface.json").stat().st_size
-)
-RELEASES = sample(1, [path.parent for path in STORED])
-"""The newest release is the first: each one offers more than the one before."""
-
-
-def list_files(archive: Path) -> set[str]:
-    """Return the paths in an archive."""
-    with tarfile.open(archive) as files:
-        return set(files.getnames())
-
-
-FILES_BY_RELEASE = {path.parent: list_files(path) for path in STORED}
-WITH_INVENTORY = [release for release, files in FILES_BY_RELEASE.items() if "one/state/inventory.json" in files]
-"""The releases since 0.6, which also remember the former types of columns."""
-WITH_LOGS = [release for release, files in FILES_BY_RELEASE.items() if "one/opened/saved" in files]
-"""The releases since 0.7, which also store the logs of written tables and the models of opened data."""
-WITH_RENAMES = [release for release, files in FILES_BY_RELEASE.items() if "one/edits" in files]
-"""The releases since 0.8, which also store renames, digests of loaded files, and one log with all scenarios."""
+WITH_EVERYTHING = list_releases(last="0.8.0")
+"""The releases whose folders have everything that they store. Those of 0.9 have only what it stores newly."""
+WITH_INVENTORY = list_releases("0.6.0", "0.8.0")
+"""These also remember the former types of columns."""
+WITH_LOGS = list_releases("0.7.0", "0.8.0")
+"""These also store the logs of written tables and the models of opened data."""
+WITH_RENAMES = list_releases("0.8.0", "0.8.0")
+"""These also store renames, digests of loaded files, and one log with all scenarios."""
+WITH_FORMER_NAMES = list_releases("0.9.0")
+"""These store former names, the file of each row, keys by user, accepted warnings, and the records for approvals."""
 
 NODES = ("node-a", "node-b", "node-c")
 LONG_TIMEOUTS = (
@@ -67,7 +58,7 @@ TOKEN = "token-of-the-released-test-cluster"
 ADMIN = {"Authorization": f"Bearer {TOKEN}"}
 
 
-@pytest.fixture(params=RELEASES, ids=[path.parent.name for path in STORED])
+@pytest.fixture(params=sample(1, WITH_EVERYTHING), ids=lambda path: path.name)
 def release(request: pytest.FixtureRequest) -> Iterator[Path]:
     """A release; stored nodes keep their ports, so of several suites on a machine one at a time has them."""
     with (Path(tempfile.gettempdir()) / "app-framework-stored-data.lock").open("w") as lock:
@@ -158,7 +149,7 @@ def test_the_folders_of_three_nodes_open(release: Path, tmp_path: Path) -> None:
         if release in WITH_LOGS:
             check_logs_continue(urls)
         if release in WITH_RENAMES:
-            check_return_to_backup(folder, urls)
+            check_return_to_backup(folder, urls, "../backups")
 
 
 @pytest.mark.acceptance
@@ -173,7 +164,7 @@ def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path,
         if release in WITH_RENAMES:
             assert wrong_answers(stored, urls) == []
             check_logs_continue(urls)
-            check_return_to_backup(stored, urls)
+            check_return_to_backup(stored, urls, "../backups")
         else:
             for case in read_cases(stored):
                 if case.get("log"):
@@ -182,7 +173,7 @@ def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path,
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", WITH_LOGS, indirect=True, ids=lambda path: path.name)
+@pytest.mark.parametrize("release", WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name)
 def test_a_saved_application_has_its_model_and_its_views(release: Path, tmp_path: Path) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
     with started({"one": folder / "saved"}, "run", "--server.port=0") as urls:
@@ -190,7 +181,7 @@ def test_a_saved_application_has_its_model_and_its_views(release: Path, tmp_path
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", WITH_LOGS, indirect=True, ids=lambda path: path.name)
+@pytest.mark.parametrize("release", WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name)
 def test_opening_the_same_files_finds_their_views_and_corrections(release, tmp_path, monkeypatch) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
     corrections = folder / "model-of-af-open.json"
@@ -204,9 +195,81 @@ def test_opening_the_same_files_finds_their_views_and_corrections(release, tmp_p
     (folder / "application.yml").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     with started({"": folder}, "open", *files, "--no-browser", "--port", "0") as urls:
-        assert [view["name"] for view in httpx.get(f"{urls['']}/studio/views/file").json()] == ["Umsätze"]
+        names = [view["name"] for view in httpx.get(f"{urls['']}/studio/views/file").json()]
+        assert names == ["Dateien" if release in WITH_FORMER_NAMES else "Umsätze"]
         if corrections.exists():
             assert wrong_answers(folder, urls) == []
+
+
+with_former_names = pytest.mark.parametrize("release", WITH_FORMER_NAMES, indirect=True, ids=lambda path: path.name)
+
+
+@pytest.mark.processes
+@with_former_names
+def test_keys_of_users_scenarios_and_the_files_of_rows_are_known(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
+    with started({"": folder}, "run", "main:app") as urls:
+        assert wrong_answers(folder, urls) == []
+
+
+@pytest.mark.processes
+@with_former_names
+@pytest.mark.parametrize(
+    ("rollback", "advice", "is_restored"),
+    sample(
+        1,
+        [
+            ({"    budget: {": "    plan: {", "base: budget": "base: plan"}, "renamed-from: budget", True),
+            ({"    budget: {": "    plan: {", "base: budget": "base: plan"}, "renamed-from: budget", False),
+            ({"net: bigint": "amount: bigint", "sum: net": "sum: amount"}, "renamed-from: net", False),
+        ],
+    ),
+)
+def test_a_configuration_from_before_a_rename_is_refused(release, tmp_path, rollback, advice, is_restored) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
+    if is_restored:
+        shutil.rmtree(folder / "state")
+        (folder / "edits.duckdb").unlink()
+        restored = run_af(folder, "restore", "backups", "--node", "edits", "--into", "edits.duckdb")
+        assert restored.returncode == 0, restored.stderr
+    edit_configuration(folder, rollback)
+    done = run_af(folder, "run", "main:app")
+    assert (done.returncode, advice in " ".join(done.stderr.split())) == (1, True), done.stderr
+
+
+@pytest.mark.processes
+@with_former_names
+def test_a_column_gets_the_name_in_its_file_back_and_a_renamed_file_is_loaded(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
+    stock = next(line for line in configuration(folder).splitlines() if "base: stock" in line)
+    edit_configuration(
+        folder, {", columns: {pieces: {renamed-from: amount}}": "", stock: stock.replace("pieces", "amount")}
+    )
+    (folder / "sales" / "2025" / "january.csv").rename(folder / "sales" / "2025" / "february.csv")
+    with started({"": folder}, "run", "main:app", "--database.discard=sales") as urls:
+        assert is_answered(expect_totals("stock", 4, 970), urls[""]), log(folder)
+        query = {"measures": ["total"], "levels": ["file"]}
+        by_file = httpx.post(f"{urls['']}/cubes/sales/query", json=query, headers=ADMIN, timeout=30).json()
+        assert by_file["rows"] == [["2024/january.csv", 30], ["2025/february.csv", 100]]
+
+
+@pytest.mark.acceptance
+@with_former_names
+@pytest.mark.parametrize("origin", ["archived", "restored"])
+def test_three_nodes_decide_approvals_and_know_keys_and_receipts(release: Path, tmp_path: Path, origin: str) -> None:
+    """The restored nodes have only the backup of the log, and other rows in one source than the archived ones."""
+    stored = unpacked(release / "three.tar.xz", tmp_path)
+    folders = {name: stored / name for name in NODES}
+    options: list[str] = []
+    if origin == "restored":
+        options = ["--restore-from", str(stored / "backups")]
+        for name in NODES:
+            folders[name] = tmp_path / name
+            shutil.copytree(stored / name, folders[name], ignore=shutil.ignore_patterns("state", "*.duckdb*"))
+            write_amounts(folders[name] / "fees.csv", [(1, 7)])
+    with start_cluster(folders, *options) as urls:
+        assert wrong_answers(stored, urls, origin) == []
+        check_return_to_backup(stored, urls, "../earlier-backups", "--database", "slots")
 
 
 def unpacked(archive: Path, folder: Path) -> Path:
@@ -379,9 +442,9 @@ def check_logs_continue(urls: Mapping[str, str]) -> None:
         wait_for_response(expect_totals("tallies", 4, 26), url)
 
 
-def check_return_to_backup(folder: Path, urls: Mapping[str, str]) -> None:
+def check_return_to_backup(folder: Path, urls: Mapping[str, str], *backup: str) -> None:
     """Replace the logged tables of a running cluster with the backup, and find the rows that it has."""
-    done = run_af(folder / "node-a", "restore", "../backups", "--replace", "--url", urls["node-a"], "--token", TOKEN)
+    done = run_af(folder / "node-a", "restore", *backup, "--replace", "--url", urls["node-a"], "--token", TOKEN)
     assert done.returncode == 0, done.stdout + done.stderr
     cases = [case for case in read_cases(folder) if case.get("replaced")]
     assert cases
@@ -397,9 +460,9 @@ def run_af(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def wrong_answers(folder: Path, urls: Mapping[str, str]) -> list[Any]:
+def wrong_answers(folder: Path, urls: Mapping[str, str], origin: str = "archived") -> list[Any]:
     """Send the requests in `requests.txt`, whose right responses are known, and return those with other responses."""
-    cases = [case for case in read_cases(folder) if not case.get("replaced")]
+    cases = [case for case in read_cases(folder) if not case.get("replaced") and case.get("only", origin) == origin]
     has_one_log = (folder / "backups" / "tables" / "_rows--all").exists()
     wrong = []
     for case in cases:
@@ -461,6 +524,9 @@ def is_answered(case: Mapping[str, Any], url: str) -> bool:
         response.status_code == case["status"]
         and contains(response.json(), case.get("answer", {}))
         and all(text in response.text for text in case.get("has", ()))
+        and not any(text in response.text for text in case.get("lacks", ()))
+        and all(text in str(response.json()[field]) for field, text in case.get("has_in", {}).items())
+        and not any(text in str(response.json()[field]) for field, text in case.get("lacks_in", {}).items())
         and (not name or len(response.json()[name]) == count)
     )
 

@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.cluster.membership.releases import OLDEST_PEER
+from tests.compatibility.releases import RELEASES
 from tests.compatibility.surface import Surface, broken, surface
 
 pytestmark = pytest.mark.filterwarnings("ignore:.* is deprecated; use:DeprecationWarning")
 
-RELEASES = sorted(Path(__file__).parent.glob("*/surface.json"))
-CONTRADICTED = {"1611a89": ["python: app_framework.feeds.FeedState takes problem at another position"]}
+CONTRADICTED = {"0.1.0": ["python: app_framework.feeds.FeedState takes problem at another position"]}
 """Promises that cannot be kept, because a later release has promised the same position to another argument."""
 
 
@@ -21,11 +22,15 @@ def current() -> Surface:
     return surface()
 
 
+def test_the_previous_release_is_recorded() -> None:
+    assert any(release.name.startswith(f"{OLDEST_PEER}.") for release in RELEASES[:2])
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("released", RELEASES, ids=lambda path: path.parent.name)
+@pytest.mark.parametrize("released", RELEASES, ids=lambda path: path.name)
 def test_everything_that_a_release_offered_is_still_there(released: Path, current: Surface) -> None:
-    gone = list(broken(json.loads(released.read_text(encoding="utf-8")), current))
-    assert gone == CONTRADICTED.get(released.parent.name, [])
+    gone = list(broken(json.loads((released / "surface.json").read_text(encoding="utf-8")), current))
+    assert gone == CONTRADICTED.get(released.name, [])
 
 
 @pytest.mark.parametrize(

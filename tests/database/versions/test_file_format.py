@@ -15,7 +15,7 @@ from app_framework.database.model.changes import Condition
 from app_framework.database.versions.file_format import FORMAT, undo_last_migration
 from app_framework.testing import ContextRunner
 
-RELEASED = Path(__file__).parents[2] / "compatibility" / "1611a89" / "one.tar.xz"
+RELEASED = Path(__file__).parents[2] / "compatibility" / "0.1.0" / "one.tar.xz"
 TABLES = [Table("sales", columns={"id": "bigint"})]
 
 
