@@ -46,7 +46,7 @@ class Principal:
     expires_s: float = field(default=math.inf, repr=False, compare=False)
     # Tells a token, or an account of the identity provider, from a user of the same name. Users have none.
     _account: str = field(default="", repr=False, compare=False, kw_only=True)
-    # The name that release 0.8 gives to this user, if it is another one. That release stores idempotency keys by it.
+    # The name that release 0.8 gave to this user, if it is another one. That release has stored idempotency keys by it.
     _former_name: str = field(default="", repr=False, compare=False, kw_only=True)
 
     @classmethod

@@ -242,7 +242,7 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
         operations: the operations.
         now_ms: the present time, which decides what has expired.
         request_id: the idempotency key of the request. The same request is done once, and gets the same result again.
-        owner: the user to whom that key belongs; empty if a node of release 0.8 has forwarded the request.
+        owner: the user to whom that key belongs; empty if the key counts for everybody.
     """
     if operations[0]["do"] == PURGE:
         return _purge_after(operations[0]["key"])
@@ -292,8 +292,8 @@ def work_of(operations: Sequence[Mapping[str, Any]], now_ms: int, request_id: st
 def _find_request(rows: RowStore, request_id: str, owner: str, now_ms: int) -> tuple[str, EntryRow | None]:
     """Return the key of the row that remembers a user's request, and that row if the request was done.
 
-    The first user of an idempotency key gets the row in which release 0.8 looks, with a tag that names the user. A row
-    of that release has no tag, and counts for everybody. Further users get rows of their own.
+    The first user of an idempotency key gets the row of that key, with a tag that names the user. A row that release
+    0.8 has stored has no tag, and counts for everybody. Further users get rows of their own.
     """
 
     def read(key: str) -> EntryRow | None:

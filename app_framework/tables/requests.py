@@ -24,7 +24,7 @@ class TableRequest(NamedTuple):
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The headers of its message. Release 0.8 ignores them, but would refuse a further field."""
+        """The headers of its message. The previous release would refuse a further field."""
         return {_OWNER_HEADER: self.owner} if self.owner else {}
 
     def to_bytes(self) -> bytes:

@@ -1,4 +1,4 @@
-"""An idempotency key belongs to its user on every way to write, and counts once beside release 0.8."""
+"""An idempotency key belongs to its user on every way to write, and counts once across an upgrade."""
 
 import json
 from dataclasses import replace
@@ -34,32 +34,28 @@ def test_a_user_differs_from_a_token_of_the_same_name_and_from_nobody():
     assert identify_user(NoUser.APPLICATION) == identify_user(None)
 
 
-def store(key):
-    return {name: Outcome("", (1,), is_alias=name != key.name) for name in key.names}
+@pytest.mark.promise
+def test_the_outcomes_that_earlier_releases_have_stored_are_found():
+    own, other = (RequestKey.of(owner, "portal", "k", "plans", "") for owner in ("ana", "ben"))
+    of_0_8 = {RequestKey(name_request("portal", "k"), "plans", "").name: Outcome("", (1,))}
+    of_0_9 = {name: Outcome("", (1,), is_alias=name != own.name) for name in own.names}
+    assert [bool(key.find(of_0_9)) for key in (own, other)] == [True, False]
+    assert [bool(key.find(of_0_8)) for key in (own, other, replace(own, table="notes"))] == [True, True, False]
 
 
 @pytest.mark.promise
-def test_each_release_finds_the_outcome_that_the_other_has_stored():
-    own, other, former = (RequestKey.of(owner, "portal", "k", "plans", "") for owner in ("ana", "ben", ""))
-    assert former == RequestKey(name_request("portal", "k"), "plans", "")
-    assert [bool(key.find(store(own))) for key in (own, other, former)] == [True, False, True]
-    assert own.find(store(former))
-    assert not own.find(store(replace(own, table="notes")))
-
-
-@pytest.mark.promise
-def test_release_08_takes_the_write_of_a_handler_for_that_of_the_application():
-    """It would demand a role of any caller, and stores the keys of handlers without a name."""
+def test_the_user_of_a_handler_arrives_with_its_write_also_from_release_0_9():
     write = TableWrite("plans", "master", "json", b"[]", caller=Caller.of(ANA, is_direct=False), request_id="k")
     write = replace(write, key_owner=identify_user(ANA))
-    header, _ = write_message(write)
-    assert json.loads(header)["caller"] is None
-    assert read_message(TableWrite, write_message(write)) == write
+    header, body = write_message(write)
+    fields = json.loads(header)
+    former_header = json.dumps(fields | {"caller": None, "indirect_caller": fields["caller"]}).encode() + b"\n"
+    assert read_message(TableWrite, [header, body]) == read_message(TableWrite, [former_header, body]) == write
     assert write.identify().former_id == name_request(None, "k")
 
 
 @pytest.mark.promise
-def test_release_08_gets_the_name_under_which_it_stores_keys():
+def test_a_forwarded_write_has_the_name_under_which_release_0_8_has_stored_keys():
     write = TableWrite("plans", "master", "json", request_id="k").with_sender(replace(ANA, _former_name="portal"))
     assert (write.caller.name, write.caller.author.principal.name) == ("portal", "ana")
     assert write.identify().former_id == name_request("portal", "k")
@@ -79,7 +75,6 @@ class Partition(dict):
     [
         (["ana", "ben", "ana", "ben", "cy"], [True, True, False, False, True]),
         (["", "ana"], [True, False]),  # release 0.8 has stored it
-        (["ana", ""], [True, False]),  # that release gets the retry
     ],
 )
 def test_a_keyed_table_counts_the_key_of_each_user_once(owners, counted):
@@ -95,7 +90,7 @@ def test_a_keyed_table_knows_the_second_user_when_the_first_one_has_expired():
 
 
 @pytest.mark.promise
-def test_the_message_to_the_owner_of_a_partition_has_only_the_fields_of_release_08():
+def test_the_message_to_the_owner_of_a_partition_has_only_the_fields_of_the_previous_release():
     request = TableRequest("seats", 3, [], "k", "ana")
     assert len(json.loads(request.to_bytes())) == 4
     assert TableRequest.from_bytes(request.to_bytes(), request.headers) == request

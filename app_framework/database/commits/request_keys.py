@@ -42,7 +42,7 @@ class StoredOutcome(Protocol):
 
     @property
     def is_alias(self) -> bool:
-        """Whether it is stored under `former_name`, only for retries that arrive through a node of release 0.8."""
+        """Whether release 0.9 has stored it under `former_name` as well, where it may be that of another user."""
 
 
 OutcomeT = TypeVar("OutcomeT", bound=StoredOutcome)
@@ -55,7 +55,7 @@ class RequestKey:
     id: str  # see `name_request`
     table: str
     digest: str  # see `digest_write`
-    # The id that release 0.8 gives to this write, and perhaps to those of other users; empty if that is `id`.
+    # The id under which release 0.8 has stored this write, and perhaps to those of other users; empty if that is `id`.
     former_id: str = ""
 
     @staticmethod
@@ -63,8 +63,8 @@ class RequestKey:
         """Return the key of a user's write.
 
         Args:
-            owner: the user, see `identify_user`; empty for a write that a node of release 0.8 has forwarded.
-            former_user: the name under which that release stores the key.
+            owner: the user, see `identify_user`; empty if the key counts for everybody.
+            former_user: the name under which release 0.8 has stored the key.
             key: the `Idempotency-Key`.
             table: the table.
             digest: the digest of the write.
@@ -81,12 +81,12 @@ class RequestKey:
 
     @property
     def former_name(self) -> str:
-        """The name under which release 0.8 stores and finds the outcome."""
+        """The name under which release 0.8 has stored the outcome. A retry may arrive after the upgrade."""
         return self._add_table(self.former_id or self.id)
 
     @property
     def names(self) -> list[str]:
-        """The names under which the outcome is stored."""
+        """The names under which an outcome may be stored."""
         return [self.name, self.former_name] if self.former_id else [self.name]
 
     def find(self, outcomes: Mapping[str, OutcomeT]) -> OutcomeT | None:
@@ -158,9 +158,8 @@ class RecentRequests:
         values: list[object] = []
         for key, commit in outcomes.items():
             fields = [key.digest, commit.rows, commit.rejected, commit.rejects and str(commit.rejects)]
-            for name in key.names:
-                values += [name, json.dumps([*fields, name != key.name]), _number_name(name), now_ns, commit.version]
-        rows = ", ".join([f"('{_SOURCE}', ?, ?, ?, ?, [], ?)"] * sum(len(key.names) for key in outcomes))
+            values += [key.name, json.dumps(fields), _number_name(key.name), now_ns, commit.version]
+        rows = ", ".join([f"('{_SOURCE}', ?, ?, ?, ?, [], ?)"] * len(outcomes))
         cursor.execute(
             f"INSERT INTO {META}.receipts (source, item, digest, size, changed_ns, tables, version) VALUES {rows}",
             values,

@@ -255,9 +255,7 @@ class Writer:
                 commits.append(Commit(news[-1].version if news else old, rows, len(transaction.rejected), file))
                 if request.key:
                     keyed[request.key] = commits[-1]
-                    repeated = replace(commits[-1], repeated=True)
-                    for name in request.key.names:
-                        known[name] = RecentWrite(request.key.digest, repeated, is_alias=name != request.key.name)
+                    known[request.key.name] = RecentWrite(request.key.digest, replace(commits[-1], repeated=True))
             transaction.flush()
             if news and keyed:
                 self._requests.record(cursor, keyed)

@@ -34,7 +34,7 @@ MATCHED = "#matched"
 class Caller:
     """The user on whose behalf a change is made."""
 
-    name: str | None = None  # None without a login. It is the name that release 0.8 gives to the user.
+    name: str | None = None  # None without a login. It is the name under which release 0.8 has stored keys.
     roles: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
     attributes: Mapping[str, tuple[object, ...]] | None = None
@@ -65,20 +65,14 @@ class Caller:
         return Author(user, self.is_direct)
 
 
-_INDIRECT = "indirect_caller"
-SentCaller = Annotated[Caller | None, Field(validation_alias=AliasChoices(_INDIRECT, "caller"))]
-"""The field `caller` of a message that `list_sent_fields` has written; None for the application's own work."""
+SentCaller = Annotated[Caller | None, Field(validation_alias=AliasChoices("indirect_caller", "caller"))]
+"""The field `caller` of a message; None for the application's own work. Release 0.9 sends a handler's user apart."""
 
 
 def list_sent_fields(message: object) -> dict[str, object]:
-    """Return the fields of a message without its body.
-
-    The user of a handler gets a field of its own, because release 0.8 requires a role from every `caller`.
-    """
+    """Return the fields of a message without its body."""
     fields = fields_of(message)
     fields.pop("body", None)
-    if isinstance(caller := fields.get("caller"), Caller) and not caller.is_direct:
-        fields |= {"caller": None, _INDIRECT: caller}
     return fields
 
 
@@ -99,7 +93,7 @@ class TableWrite:
     step: Literal["place", "find", "try", "commit"] = "commit"
     levels: tuple[str, ...] = ()  # for ``place`` and ``find``, the full names of the distributing levels
     request_id: str = ""  # the idempotency key, with which a node knows a repetition
-    key_owner: str = ""  # the user to whom that key belongs, see `identify_user`; empty from release 0.8
+    key_owner: str = ""  # the user to whom that key belongs, see `identify_user`
 
     @staticmethod
     def of_rows(table: str, rows: Iterable[Mapping[str, object]] | ArrowStream, branch: str) -> TableWrite:
