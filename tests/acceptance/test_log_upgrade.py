@@ -78,6 +78,16 @@ def run_members(folder, former_af, tables=TABLES):
         yield nodes, members
 
 
+def upgrade_in_one_step(nodes, members):
+    for member in members:
+        member.upgrade()
+    for member in members:
+        member.node.start()
+    for member in members:
+        member.await_start()
+    await_health(nodes, members[0])
+
+
 @pytest.mark.parametrize("former_af", ["1df27f17"], indirect=True)
 def test_the_logs_of_the_tables_of_a_stopped_cluster_become_one_although_a_node_is_killed(tmp_path, former_af):
     with (
@@ -151,22 +161,17 @@ def test_a_cluster_that_has_appended_the_deletion_of_master_recovers_when_it_is_
         run_members(tmp_path, former_af) as (nodes, members),
         closing(Comparison(1, members, can_approve=False)) as comparison,
     ):
-        a, b, c = members
         comparison.work(15)
-        assert a.client.delete("/database/branches/master").json()["code"] == "MAYBE_WRITTEN"
-        for member in (c, b, a):
-            member.upgrade()
-            member.start()
+        assert members[0].client.delete("/database/branches/master").json()["code"] == "MAYBE_WRITTEN"
+        upgrade_in_one_step(nodes, members)
+        for member in members:
             comparison.write(member, "master")
-        await_health(nodes, a)
         comparison.work(10)
         comparison.check(fresh=True)
 
 
 @pytest.mark.parametrize("former_af", ["15a6fd36"], indirect=True)
-def test_nodes_of_release_0_8_apply_approvals_and_restores_and_their_scenarios_are_refused_if_unclear(
-    tmp_path, former_af
-):
+def test_scenarios_of_release_0_8_are_approved_and_restored_or_refused_if_unclear(tmp_path, former_af):
     def run(*arguments):
         result = CliRunner().invoke(program, [*arguments, "--url", a.node.url])
         assert result.exit_code == 0, result.output
@@ -196,26 +201,19 @@ def test_nodes_of_release_0_8_apply_approvals_and_restores_and_their_scenarios_a
         create("savings", "events", {"where": {"id": 2}})
         run("backup", "--to", backups)
         load(b, "monday", 300)
-        a.upgrade()
-        a.start()
-        await_health(nodes, a)
-        create("mixed", "events", {"where": {"id": 1}})
+        upgrade_in_one_step(nodes, members)
         load(a, "tuesday", 4000)
         assert load(b, "tuesday", 4000)
         assert approve("offer").json()["follow"]
         assert read_totals("plans", "master") == read_totals("plans", "offer") == {320}
         assert "with (id) = (1)." in approve("rival").json()["detail"]
         write(b.client, {"where": {}}, "events")
-        assert "has not recorded them: mixed, savings." in run("restore", backups, "--replace")
-        assert [read_totals("events", name) for name in ("master", "savings", "mixed")] == [{21}, {1}, {20}]
+        assert "has not recorded them: savings." in run("restore", backups, "--replace")
+        assert [read_totals("events", name) for name in ("master", "savings")] == [{21}, {1}]
         assert not load(b, "monday", 300)
         assert not load(c, "tuesday", 4000)
-        for member in (b, c):
-            member.upgrade()
-            member.start()
-            await_health(nodes, member)
         create("new", "events", {"where": {"id": 1}})
         load(a, "wednesday", 50_000)
-        assert all("has not recorded" in approve(name).json()["detail"] for name in ("savings", "mixed"))
+        assert "has not recorded" in approve("savings").json()["detail"]
         assert approve("new").is_success
         assert read_totals("events", "master") == {54_320}

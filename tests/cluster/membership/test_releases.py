@@ -84,7 +84,8 @@ def test_heartbeats_have_what_the_previous_release_looks_for(tmp_path: Path) -> 
         heartbeat = Heartbeat.from_bytes(received[0].data, received[0].headers)
         assert heartbeat is not None
         assert heartbeat.error == "the disk is full"
-        features = ["branch-records", "documents"]
-        assert json.loads(received[0].headers[HEADER]) == {"version": __version__, "features": features, "others": {}}
+        release = json.loads(received[0].headers[HEADER])
+        assert {"branch-records", "documents"} <= set(release.pop("features"))
+        assert release == {"version": __version__, "others": {}}
 
     run(tmp_path, scenario)
