@@ -62,6 +62,10 @@ class ServiceUnavailableError(FrameworkError):
     retryable = True
 
 
+class TransactionError(FrameworkError):
+    """Raised when code uses a session or a transaction in a way that would lose or mix work, or writes too late."""
+
+
 class RolledBackError(FrameworkError):
     """Raised instead of a commit when an error that was caught has undone the work. An error status still stands."""
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, TypeVar
 
+from app_framework._internal.concurrency.deadline import share_timeout
 from app_framework._internal.current_user import acting_as, find_user
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.environment import Environment
@@ -106,7 +107,7 @@ class ContextState:
         elif asyncio._get_running_loop() is self.loop:
             problem = "this code runs on the application's event loop: write `await` instead"
         else:
-            with acting_as(find_user(self.loop)):
+            with acting_as(find_user(self.loop)), share_timeout():
                 return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
         coroutine.close()
         raise FrameworkError(problem)

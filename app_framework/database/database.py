@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.deadline import refuse_after_deadline
 from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework.database.commits.commit_listener import CommitListener
 from app_framework.database.core import DatabaseCore
@@ -314,6 +315,7 @@ class Database:
         Raises:
             BranchConflictError, VersionGoneError: raised by the result if the branch cannot be created.
         """
+        refuse_after_deadline()
         return self._core.create_branch(name, base, follow=follow)
 
     def delete_branch(self, name: str) -> PendingResult[Branch]:
@@ -322,6 +324,7 @@ class Database:
         Raises:
             NoSuchBranchError: raised by the result if there is no such branch.
         """
+        refuse_after_deadline()
         return self._core.delete_branch(name)
 
     def fast_forward(self, name: str, expected: int | None = None) -> PendingResult[Branch]:
@@ -335,6 +338,7 @@ class Database:
             BranchConflictError: raised by the result if the branch has changed since `expected`, or if master has
                 changed since the branch was created. For a branch that follows master, only its own rows count.
         """
+        refuse_after_deadline()
         return self._core.fast_forward(name, expected)
 
     def read(self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER) -> T:
@@ -420,6 +424,7 @@ class Database:
 
         If `new_version`, it becomes a version even if no row has changed.
         """
+        refuse_after_deadline()
         return self._core.submit_write(
             tuple(changes),
             branch=branch,

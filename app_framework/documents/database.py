@@ -18,6 +18,7 @@ from typing import Literal, TypeVar
 
 from app_framework._internal.clock import Clock, RetentionClock, SystemClock
 from app_framework._internal.concurrency.background import wait_briefly
+from app_framework._internal.concurrency.deadline import refuse_after_deadline
 from app_framework._internal.deprecation import deprecated
 from app_framework._internal.text.json_text import parse
 from app_framework.client.documents.errors import ConflictingVersion
@@ -236,6 +237,7 @@ class DocumentDatabase:
             DatabaseUnavailableError: this replica is being removed.
             ReplicationTimeoutError: the changes are stored here, but not on enough other replicas.
         """
+        refuse_after_deadline()
         if self.is_leaving:
             others = tuple(member.node for member in self.record.members if member.node != self.node)
             raise DatabaseUnavailableError(self.name, "its copy here is being removed", others)

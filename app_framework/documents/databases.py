@@ -18,6 +18,7 @@ from typing import Any
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.concurrency.deadline import refuse_after_deadline
 from app_framework._internal.deprecation import deprecated
 from app_framework.cluster.errors import (
     ConflictError,
@@ -431,6 +432,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
 
     async def delete(self, name: str) -> None:
         """Delete a database with all its documents, on every node."""
+        refuse_after_deadline()
         if self.registry.has(name):
             await clear_revocation(self.store, self.records[name].id)
         await self.registry.change(name, lambda record: record.deleted(self._nodes.members()))

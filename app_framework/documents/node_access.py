@@ -13,6 +13,7 @@ from contextlib import aclosing, suppress
 from dataclasses import astuple, dataclass
 from typing import Any
 
+from app_framework._internal.concurrency.deadline import refuse_after_deadline
 from app_framework._internal.text.json_text import parse, write
 from app_framework.client.documents.access import Document, DocumentChange, DocumentWrite, Replicas
 from app_framework.client.documents.errors import AllNodesDownError, DocumentConflictError, ReplicationTimeoutError
@@ -153,6 +154,7 @@ class NodeAccess:
         """Write changes in one transaction, and return the new change vectors."""
         if (local := await self._local()) is not None:
             return await local.write(writes, replicas=replicas, wait_s=wait_s)
+        refuse_after_deadline()
         arguments = {
             "writes": [list(astuple(document_write)) for document_write in writes],
             "replicas": replicas,

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Collection, Coroutine
 from typing import Any
 
+from app_framework._internal.concurrency.deadline import share_timeout
 from app_framework.client.background_loop import run_in
 from app_framework.client.documents.errors import SessionError
 from app_framework.client.documents.store import DocumentStore
@@ -50,7 +51,8 @@ class NodeDocumentStore(DocumentStore):
         if self._loop is None:
             work.close()
             raise _make_not_started_error()
-        return run_in(self._loop, work)
+        with share_timeout():
+            return run_in(self._loop, work)
 
 
 def _make_not_started_error() -> SessionError:

@@ -19,6 +19,7 @@ from io import BytesIO
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
 
+from app_framework._internal.concurrency.deadline import refuse_after_deadline, share_timeout
 from app_framework._internal.current_user import CURRENT_USER, NoUser, acting_as, find_user, identify_user
 from app_framework._internal.result_warnings import write_warnings
 from app_framework._internal.text import json_text
@@ -127,7 +128,7 @@ class NodeCubeAccess(CubeAccess):
 
     async def run_in_loop(self, work: Work[T]) -> T:
         """Run a coroutine in the event loop, for the user of the caller."""
-        with acting_as(find_user(self._loop)):
+        with acting_as(find_user(self._loop)), share_timeout():
             return await super().run_in_loop(work)
 
     async def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
@@ -239,6 +240,7 @@ class NodeCubeAccess(CubeAccess):
         forwarder = self._manager._find_forwarder(cube)
         key_owner = identify_user(self._find_key_owner())
         body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
+        refuse_after_deadline()
         if forwarder is not None:
             return await forwarder.forward_write(write, body, author, key_owner)
         local = check_local_write(self._whole, cube, write.table, write.node)
@@ -263,6 +265,7 @@ class NodeCubeAccess(CubeAccess):
     async def change_branch(self, cube: str, change: BranchChange, /) -> None:
         """Create or delete a branch here, or let a query cube do so on its nodes."""
         forwarder = self._manager._find_forwarder(cube)
+        refuse_after_deadline()
         author = self._check_change(describe_change(change, cube))
         with self._hiding_branches():
             if forwarder is not None:

@@ -24,14 +24,17 @@ from dataclasses import dataclass, field
 
 from sqlalchemy.exc import InternalError, OperationalError
 
-from app_framework._internal.concurrency.deadline import ExpiryError
-from app_framework.errors import FrameworkError, RolledBackError, ServiceUnavailableError
+from app_framework.errors import (
+    FrameworkError,
+    RolledBackError,
+    ServiceUnavailableError,
+    TransactionError as TransactionError,
+)
 
 SAVEPOINT_ADVICE = (
     "To continue after an error, put the statement in a savepoint, and catch the error outside of it: "
     "`async with transaction():` or `async with session.begin_nested():`"
 )
-DEADLINE_PASSED = "the request has taken longer than `server.request-timeout`, so its transaction is rolled back"
 MIXED_SESSIONS_ADVICE = (
     "Use one kind in a request: `Session` with a handler and dependencies that are all `def`, or `AsyncSession` with "
     "`async def`"
@@ -44,17 +47,6 @@ def describe_own_lock(section: str) -> str:
         f"this work waits for its own lock in `{section}`, because it writes with both Session and AsyncSession, "
         f"which are two connections. {MIXED_SESSIONS_ADVICE}"
     )
-
-
-class TransactionError(FrameworkError):
-    """Raised when code uses a session or a transaction in a way that would lose or mix work."""
-
-
-class DeadlinePassedError(TransactionError, ExpiryError):
-    """Raised when a request uses a database after its deadline."""
-
-    def __str__(self) -> str:
-        return DEADLINE_PASSED
 
 
 class FailedWorkError(TransactionError):

@@ -19,14 +19,15 @@ from sqlalchemy.pool import ConnectionPoolEntry, Pool, PoolProxiedConnection
 
 from app_framework._internal.concurrency.deadline import (
     CURRENT_DEADLINE,
+    DEADLINE_PASSED,
     Deadline,
     find_deadline,
-    note_timeout_received,
+    report_timeout,
 )
 from app_framework._internal.concurrency.uninterrupted import in_thread
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection
 from app_framework.sql.dialects.asyncpg_cancellation import cancel_and_terminate
-from app_framework.sql.errors import DEADLINE_PASSED, DeadlinePassedError, TransactionError
+from app_framework.sql.errors import TransactionError
 
 _logger = getLogger(__name__)
 
@@ -95,17 +96,6 @@ def connect_within_deadline(connect: Callable[[], PoolProxiedConnection], *, can
     return connection
 
 
-def refuse_after_deadline() -> None:
-    """Give the timeout to code that has not received it yet.
-
-    Raises:
-        DeadlinePassedError: when its deadline has expired.
-    """
-    deadline = find_deadline()
-    if deadline is not None and deadline.has_expired:
-        raise report_timeout()
-
-
 def refuse_late_statement(connection: Connection, statement: str) -> None:
     """Check that a statement may be sent.
 
@@ -118,12 +108,6 @@ def refuse_late_statement(connection: Connection, statement: str) -> None:
     deadline, _ = _find_deadline_of(info)
     if deadline is not None and deadline.has_expired and not statement.startswith("ROLLBACK"):
         raise report_timeout()
-
-
-def report_timeout() -> DeadlinePassedError:
-    """Return the error for the running code, which may record the failure from now on. The caller raises it."""
-    note_timeout_received()
-    return DeadlinePassedError()
 
 
 def cut_connection(connection: PoolProxiedConnection, reason: str) -> Coroutine[Any, Any, None]:

@@ -11,12 +11,11 @@ from typing import Any
 from sqlalchemy import Connection, Engine, NullPool, QueuePool, event
 from sqlalchemy.pool import PoolProxiedConnection
 
-from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE
+from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE, refuse_after_deadline
 from app_framework.sql.dialects.asyncpg_cancellation import connect_shielded
 from app_framework.sql.interruption import (
     connect_within_deadline,
     guard_commits,
-    refuse_after_deadline,
     refuse_late_statement,
 )
 from app_framework.sql.pool import ReservePool

@@ -15,13 +15,13 @@ from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, PoolProx
 from sqlalchemy.util import await_only
 from typing_extensions import override
 
-from app_framework._internal.concurrency.deadline import find_deadline
+from app_framework._internal.concurrency.deadline import find_deadline, refuse_after_deadline
 from app_framework.sql.admission import Admission, Ticket
 from app_framework.sql.borrowers import BORROWER, Borrower
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.dialects.asyncpg_cancellation import connect_shielded
 from app_framework.sql.errors import NoFreeConnectionError, PoolDeadlockError, UnreachableDatabaseError
-from app_framework.sql.interruption import connect_within_deadline, refuse_after_deadline
+from app_framework.sql.interruption import connect_within_deadline
 from app_framework.sql.waiting import spare_thread
 
 _logger = getLogger(__name__)

@@ -16,11 +16,11 @@ from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.pool import PoolProxiedConnection
 from typing_extensions import override
 
-from app_framework._internal.concurrency.deadline import Deadline
+from app_framework._internal.concurrency.deadline import Deadline, refuse_after_deadline, report_timeout
 from app_framework.sql.borrowers import hand_to_route
 from app_framework.sql.dialects.postgresql import refuse_aborted
 from app_framework.sql.errors import TransactionError
-from app_framework.sql.interruption import refuse_after_deadline, refuse_late_statement, report_timeout
+from app_framework.sql.interruption import refuse_late_statement
 
 if TYPE_CHECKING:
     ModelSession = Session

@@ -13,12 +13,15 @@ from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 from sqlalchemy.orm import Session
 
-from app_framework._internal.concurrency.deadline import note_timeout_received
+from app_framework._internal.concurrency.deadline import (
+    DeadlinePassedError,
+    note_timeout_received,
+    refuse_after_deadline,
+)
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework.sql.borrowers import start_for_caller
 from app_framework.sql.checkpoints import Checkpoints
-from app_framework.sql.errors import DeadlinePassedError, FailedWorkError, TransactionError
-from app_framework.sql.interruption import refuse_after_deadline
+from app_framework.sql.errors import FailedWorkError, TransactionError
 from app_framework.sql.savepoints import ENDED, FollowedSession
 from app_framework.sql.session_classes import AsyncModelSession, ModelSession
 from app_framework.sql.transactions import (

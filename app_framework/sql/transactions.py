@@ -30,8 +30,11 @@ from app_framework._internal.backoff import backoff
 from app_framework._internal.concurrency.deadline import (
     CURRENT_DEADLINE,
     RECEIVED_TIMEOUT,
+    DeadlinePassedError,
     find_deadline,
     note_timeout_received,
+    refuse_after_deadline,
+    report_timeout,
 )
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread, uninterrupted
 from app_framework._internal.system.event_loops import has_imported_psycopg, run_in_new_loop
@@ -43,13 +46,12 @@ from app_framework.sql.checkpoints import Checkpoints, flush
 from app_framework.sql.errors import (
     AbortedTransactionError,
     BusyDatabaseError,
-    DeadlinePassedError,
     DiscardedChangesError,
     EndedTransactionError,
     FailedWorkError,
     TransactionError,
 )
-from app_framework.sql.interruption import IS_FINAL_COMMIT, refuse_after_deadline, report_timeout
+from app_framework.sql.interruption import IS_FINAL_COMMIT
 from app_framework.sql.own_locks import OwnLockWatch
 from app_framework.sql.savepoints import DATABASE, TIMEOUT_S, FollowedSession
 from app_framework.sql.turns import Turn

@@ -23,6 +23,7 @@ from typing_extensions import override
 
 from app_framework._internal.clock import Clock, SystemClock
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.concurrency.deadline import refuse_after_deadline
 from app_framework._internal.current_user import CURRENT_USER, identify_user
 from app_framework._internal.log_names import LogName, is_hidden, is_log
 from app_framework._internal.text.json_text import parse
@@ -378,6 +379,7 @@ class KeyedTables(WaitingStorage):
         record = self._registry.record(name) if is_lost else self.record(name)
         if name in self._declared and not is_lost:
             raise DeclaredTableError(name, self._declared[name])
+        refuse_after_deadline()
         await self._engine_of(record).delete(record)
         await self._registry.delete(record)
 
@@ -460,6 +462,8 @@ class KeyedTables(WaitingStorage):
                 self.check_value(record, operation)
         if not self._clock.is_settled:
             await self._clock.settled()
+        if not is_log(table) and any(operation["do"] != "get" for operation in operations):
+            refuse_after_deadline()  # a log only continues a write that has begun
         owner = identify_user(CURRENT_USER.get()) if request_id else ""
         request = TableRequest(table, number, operations, request_id, owner)
         return await self._engine_of(record).run(record, request, timeout_s)
@@ -562,6 +566,7 @@ class KeyedTables(WaitingStorage):
         if table not in self._purgeable:
             raise PurgeNotAllowedError(table, self.node)
         await self._clock.settled()
+        refuse_after_deadline()
         return await self._engine_of(record).purge(record)
 
     async def conflicts(self, table: str) -> list[dict[str, Any]]:
@@ -585,6 +590,7 @@ class KeyedTables(WaitingStorage):
             NoConflictsError: the table was not created with ``on-split: available``.
         """
         record = await self.find(table)
+        refuse_after_deadline()
         return await self._engine_of(record).restore(record, node, strategy)
 
     async def send(self, table: str, stream: str, given: Mapping[str, Any], *, request_id: str = "") -> dict[str, Any]:

@@ -17,6 +17,7 @@ from contextvars import ContextVar
 from typing import Any, TypeAlias
 
 from app_framework._internal.current_user import CURRENT_USER, NoUser
+from app_framework.errors import TransactionError
 
 Cleanup: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 
@@ -24,10 +25,14 @@ GRACE_S = 0.5
 """The time in which a request can still finish after a commit that has outlasted its deadline."""
 STUCK_COMMIT_S = 2.0
 """The time after which such a commit is assumed to wait for a lock of another connection of its own request."""
+DEADLINE_PASSED = "the request has taken longer than `server.request-timeout`, so its uncommitted changes are discarded"
 
 
-class ExpiryError(Exception):
-    """Base of the errors with which code receives the timeout of its request."""
+class DeadlinePassedError(TransactionError):
+    """Raised when a request uses a database after its deadline."""
+
+    def __str__(self) -> str:
+        return DEADLINE_PASSED
 
 
 class Deadline:
@@ -176,6 +181,36 @@ def find_deadline() -> Deadline | None:
     return deadline
 
 
+def refuse_after_deadline() -> None:
+    """Give the timeout to code that has not received it yet. Call this before a write begins.
+
+    Raises:
+        DeadlinePassedError: when its deadline has expired.
+    """
+    deadline = find_deadline()
+    if deadline is not None and deadline.has_expired:
+        raise report_timeout()
+
+
+def report_timeout() -> DeadlinePassedError:
+    """Return the error for the running code, which may record the failure from now on. The caller raises it."""
+    note_timeout_received()
+    return DeadlinePassedError()
+
+
+@contextmanager
+def share_timeout() -> Iterator[None]:
+    """Surround a call that another task makes for the running code. If one has received the timeout, both have."""
+    deadline = CURRENT_DEADLINE.get()
+    if deadline is not None and deadline.has_expired and _is_handling_timeout():
+        deadline.note_receipt()
+    try:
+        yield
+    except DeadlinePassedError:
+        note_timeout_received()
+        raise
+
+
 def note_timeout_received() -> None:
     """Note that the running code gets an error because its deadline has expired. Before that, do nothing."""
     deadline = CURRENT_DEADLINE.get()
@@ -200,6 +235,6 @@ def _is_handling_timeout() -> bool:
     if task is not None and task.cancelling():
         return True
     error = sys.exception()
-    while error is not None and not isinstance(error, ExpiryError | asyncio.CancelledError):
+    while error is not None and not isinstance(error, DeadlinePassedError | asyncio.CancelledError):
         error = error.__context__
     return error is not None

@@ -20,6 +20,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.deadline import refuse_after_deadline
 from app_framework._internal.deprecation import warn_deprecated
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
 from app_framework.cluster.store.interface import RECOVERED, VALUE_BYTES_MAX
@@ -151,6 +152,7 @@ class ClusterTransactions:
             NoQuorumError: the cluster cannot decide now. Nothing was written.
             UnknownOutcomeError: the cluster stopped deciding meanwhile. The transaction may count.
         """
+        refuse_after_deadline()
         _check_distinct([check_exchange_key(exchange.key) for exchange in exchanges])
         _check_distinct([change.key for change in changes])
         found = self._databases[database]

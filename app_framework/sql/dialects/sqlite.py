@@ -27,7 +27,7 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.pool import ConnectionPoolEntry, PoolProxiedConnection, PoolResetState
 from sqlalchemy.util import await_only
 
-from app_framework._internal.concurrency.deadline import find_deadline
+from app_framework._internal.concurrency.deadline import find_deadline, refuse_after_deadline
 from app_framework._internal.system.durability import SQLITE_FULL_SYNC
 from app_framework.sql.borrowers import hold_up_others
 from app_framework.sql.checkpoints import ROLLED_BACK_BY, refuse_rolled_back
@@ -38,7 +38,6 @@ from app_framework.sql.errors import (
     TransactionError,
     describe_own_lock,
 )
-from app_framework.sql.interruption import refuse_after_deadline
 from app_framework.sql.own_locks import OWN_LOCK_WAIT_S
 from app_framework.sql.savepoints import _USERS, COMMENTS
 from app_framework.sql.transactions import current_owners, may_write, note_commit, note_conflict

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, TypeVar
 
+from app_framework._internal.concurrency.deadline import share_timeout
 from app_framework._internal.text.json_text import parse
 from app_framework._internal.text.json_values import exact_number, to_json_value
-from app_framework.client.access.modes import in_node
+from app_framework.client.access.modes import Work, in_node
 from app_framework.client.access.tables import TableAccess
 from app_framework.tables.access.checks import (
     BODY_BYTES_MAX,
@@ -24,6 +25,7 @@ from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.operations import shown
 from app_framework.tables.summary import summary_of
 
+T = TypeVar("T")
 _parse_floats = json.JSONDecoder(parse_float=exact_number).decode
 
 
@@ -46,6 +48,11 @@ class NodeTableAccess(TableAccess):
     def loop(self) -> asyncio.AbstractEventLoop:
         """The event loop of the node."""
         return self._loop
+
+    async def run_in_loop(self, work: Work[T]) -> T:
+        """Run a coroutine in the event loop, under the deadline of the caller."""
+        with share_timeout():
+            return await super().run_in_loop(work)
 
     @in_node
     async def list_tables(self, /) -> list[dict[str, Any]]:
