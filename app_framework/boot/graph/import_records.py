@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import builtins
 import contextlib
+import importlib.util
 import sys
 import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from importlib.machinery import ModuleSpec
 from itertools import accumulate
 from types import FunctionType, GetSetDescriptorType, MemberDescriptorType, ModuleType
@@ -19,6 +21,8 @@ from typing import Any
 
 _RECORD = "_af_import_record"
 """The attribute of a module's spec. A module is imported once, so later scans in the process need its record, too."""
+_unobserved: dict[str, object] = {}
+"""The modules of scanned packages that have run during a scan without a record, by name."""
 _LIBRARIES = ("site-packages", "dist-packages")
 _HOLDERS_MAX = 4  # the depth of `server.app.app`
 
@@ -59,12 +63,16 @@ def list_records(modules: Iterable[str]) -> list[ImportRecord]:
     waiting = list(modules)
     while waiting:
         name = waiting.pop()
-        spec = _read_attributes(sys.modules.get(name)).get("__spec__")
-        record = getattr(spec, _RECORD, None)
+        record = _find_record(sys.modules.get(name))
         if record is not None and name not in records:
             records[name] = record
             waiting += record.imported
     return [records[name] for name in sorted(records)]
+
+
+def list_unobserved(modules: Iterable[str]) -> list[str]:
+    """Return those of some modules that were first imported during a scan, which could not record their effects."""
+    return [name for name in modules if name in _unobserved and _unobserved[name] is sys.modules.get(name)]
 
 
 @contextlib.contextmanager
@@ -77,28 +85,42 @@ def record_imports(packages: Iterable[str], sources: Iterable[object]) -> Iterat
     """
     recorder = _Recorder({package.partition(".")[0] for package in packages})
     recorder.watch_existing(sources)
-    hook = recorder.run_import
-    sys.meta_path.insert(0, recorder)
-    builtins.__import__ = hook  # finders see only the first import of each module
+    with contextlib.ExitStack() as hooks:
+        # A finder in `sys.meta_path` would not do: hooks such as typeguard's put theirs before it, at any time.
+        for owner in (sys.modules["importlib._bootstrap"], importlib.util):
+            hooks.enter_context(_wrap(owner, "_find_spec", recorder.find_spec))
+        hooks.enter_context(_wrap(builtins, "__import__", recorder.run_import))  # only a first import finds a spec
+        hooks.callback(recorder.stop)
+        yield
+
+
+@contextlib.contextmanager
+def _wrap(owner: ModuleType, name: str, wrapper: Callable[..., object]) -> Iterator[None]:
+    """Let the calls of a function go to a wrapper, whose first argument is that function."""
+    original = getattr(owner, name)
+    hook = partial(wrapper, original)
+    setattr(owner, name, hook)
     try:
         yield
     finally:
-        recorder.stop()
-        if builtins.__import__ is hook:  # else a module has put its own hook around it
-            builtins.__import__ = recorder.original_import
-        with contextlib.suppress(ValueError):
-            sys.meta_path.remove(recorder)
+        if getattr(owner, name) is hook:  # else a module has put its own hook around it
+            setattr(owner, name, original)
+
+
+def _find_record(module: object) -> ImportRecord | None:
+    return getattr(_read_attributes(module).get("__spec__"), _RECORD, None)
 
 
 class _Recorder:
-    """A finder that compares the routers and applications whenever an own module begins or ends."""
+    """Compares the routers and applications whenever an own module begins or ends."""
 
     def __init__(self, packages: set[str]) -> None:
-        self.original_import = builtins.__import__
         self._packages = packages
+        self._earlier = set(sys.modules.copy())
         self._thread: int | None = threading.get_ident()
         self._running: list[tuple[ModuleType, ImportRecord]] = []
-        self._searched: set[str] = set()  # another finder may delegate to all finders, too
+        self._searched: set[str] = set()  # a finder may search for the same name, as that of wrapt does
+        self._has_missed_module = False
         self._routers: dict[int, tuple[Any, WebState]] = {}
         self._applications: dict[int, tuple[Any, WebState]] = {}
 
@@ -113,25 +135,34 @@ class _Recorder:
                 self._watch(list(variables.values()))
 
     def stop(self) -> None:
-        """Record nothing more, even if a module has retained a hook or a loader."""
+        """Record nothing more, even if a module has retained a hook or a loader. Note the modules without a record."""
         self._thread = None
+        for name, module in sys.modules.copy().items():
+            if name in self._earlier or name.partition(".")[0] not in self._packages or _is_namespace(module):
+                continue
+            record = _find_record(module)
+            if record is None or record.module != name:  # a module may put another one in its place
+                _unobserved[name] = module
 
-    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        """Return what the other finders return, with a loader that records if the module is an own one."""
+    def find_spec(self, find: Callable[..., ModuleSpec | None], name: str, *where: Any) -> ModuleSpec | None:
+        """Return what the finders return, with a loader that records if the module is an own one."""
         if threading.get_ident() != self._thread or name in self._searched:
-            return None
+            return find(name, *where)
         self._searched.add(name)
         try:
-            finders = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
-            spec = next(filter(None, (finder.find_spec(name, path, target) for finder in finders)), None)
+            spec = find(name, *where)
         finally:
             self._searched.remove(name)
-        if spec is not None and hasattr(spec.loader, "exec_module") and self._is_own(name, spec.origin):
-            spec.loader = _RecordingLoader(spec, self)  # type: ignore[assignment]
+        if spec is not None and spec.loader is not None and self._is_own(name, spec.origin):
+            if hasattr(spec.loader, "exec_module"):
+                spec.loader = _RecordingLoader(spec, self)  # type: ignore[assignment]
+            else:
+                self._has_missed_module = True
         return spec
 
     def run_import(
         self,
+        original_import: Callable[..., ModuleType],
         name: str,
         globals: Any = None,  # noqa: A002 - callers of `__import__` use these keywords
         locals: Any = None,  # noqa: A002
@@ -139,7 +170,7 @@ class _Recorder:
         level: int = 0,
     ) -> ModuleType:
         """Run an import statement, and record its names for the module that is running."""
-        module = self.original_import(name, globals, locals, fromlist, level)
+        module = original_import(name, globals, locals, fromlist, level)
         if self._running and threading.get_ident() == self._thread:
             _, record = self._running[-1]
             full_name = _read_attributes(module).get("__name__", name) if level else name
@@ -158,12 +189,14 @@ class _Recorder:
         if self._running:
             _, importer = self._running[-1]
             importer.imported.add(spec.name)
-            self._record_effects()
+            self._record_effects(*self._running[-1])
+        elif self._has_missed_module:  # its changes are not those of this module
+            self._record_effects(module, ImportRecord(""))
         self._running.append((module, record))
         try:
             loader.exec_module(module)
         finally:
-            self._record_effects()
+            self._record_effects(module, record)
             self._running.pop()
 
     def _is_own(self, name: str, file: object) -> bool:
@@ -174,11 +207,10 @@ class _Recorder:
             return False
         return not any(folder in file for folder in _LIBRARIES)
 
-    def _record_effects(self) -> None:
-        """Attribute everything since the last call to the module that is running."""
+    def _record_effects(self, module: ModuleType, record: ImportRecord) -> None:
+        """Attribute everything since the last call to a module."""
         if "starlette.routing" not in sys.modules:
             return
-        module, record = self._running[-1]
         for router, before in list(self._routers.values()):
             if router.routes != before.routes:
                 after = _read_router(router)
@@ -226,6 +258,12 @@ class _RecordingLoader:
             self._spec.loader = self._loader
             module.__loader__ = self._loader
         self._recorder.run_module(module, self._spec, self._loader)
+
+
+def _is_namespace(module: object) -> bool:
+    """Return whether a module is a package without `__init__.py`, which has no code."""
+    attributes = _read_attributes(module)
+    return "__path__" in attributes and attributes.get("__file__") is None
 
 
 def _read_router(router: Any) -> WebState:

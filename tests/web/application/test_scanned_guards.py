@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import importlib.util
 import logging
 import sys
 from collections.abc import Iterable
@@ -435,11 +436,154 @@ def test_a_scan_evaluates_no_proxy(project: Project) -> None:
 @pytest.mark.parametrize("code", ["", "raise ValueError"])
 def test_a_scan_leaves_the_import_system_as_it_was(project: Project, code: str) -> None:
     write(project, SCANNED, web=API, zones=code)
-    before = (builtins.__import__, list(sys.meta_path))
+
+    def read_hooks() -> list[object]:
+        finding = (sys.modules["importlib._bootstrap"], importlib.util)
+        return [builtins.__import__, *sys.meta_path, *(vars(module)["_find_spec"] for module in finding)]
+
+    before = read_hooks()
     if code:
         project.web_runner().fails()
     else:
         project.web_runner().prepare()
-    assert (builtins.__import__, sys.meta_path) == before
+    assert read_hooks() == before
     module = project.load("shop.web")
     assert type(module.__loader__) is type(module.__spec__.loader) is SourceFileLoader
+
+
+HOOKS = """
+import importlib.util, sys, threading
+from importlib.machinery import PathFinder, SourceFileLoader
+
+class Replacing:  # like typeguard
+    class Loader(SourceFileLoader):
+        def exec_module(self, module):
+            super().exec_module(module)
+            module.IS_HOOKED = True
+
+    def find_spec(self, name, path=None, target=None):
+        if name.startswith("shop.") and (spec := PathFinder.find_spec(name, path, target)):
+            spec.loader = self.Loader(name, spec.origin)
+            return spec
+
+class Chaining:  # like wrapt and ddtrace
+    searched = set()
+
+    class Loader:
+        def __init__(self, loader): self.loader = loader
+        def create_module(self, spec): return None
+        def exec_module(self, module):
+            self.loader.exec_module(module)
+            module.IS_HOOKED = True
+
+    def find_spec(self, name, path=None, target=None):
+        if name.startswith("shop.") and name not in self.searched:
+            self.searched.add(name)
+            spec = importlib.util.find_spec(name)
+            spec.loader = self.Loader(spec.loader)
+            return spec
+
+def load_file(name, *_):
+    spec = importlib.util.spec_from_file_location(name, name.replace(".", "/") + ".py")
+    module = sys.modules[name] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+class Legacy:
+    load_module = staticmethod(load_file)
+
+    def find_spec(self, name, path=None, target=None):
+        return importlib.util.spec_from_loader(name, self) if name == "shop.dev" else None
+"""
+DEVELOPMENT = f"{USE_API}{OVERRIDE}"
+
+
+@pytest.fixture
+def hooks(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
+    project.write({"hooks.py": HOOKS})
+
+
+@pytest.mark.usefixtures("hooks")
+@pytest.mark.parametrize(
+    ("main", "hook", "then"),
+    [
+        pytest.param(LISTED, "Replacing", "", marks=pytest.mark.promise),
+        pytest.param(SCANNED, "Replacing", "import shop.dev", marks=pytest.mark.slow),
+        pytest.param(
+            LISTED, "Replacing", "import importlib; importlib.import_module('shop.dev')", marks=pytest.mark.slow
+        ),
+        pytest.param(LISTED, "Chaining", "", marks=pytest.mark.slow),
+    ],
+    ids=["by the scan", "by a statement", "by import_module", "with a chained loader"],
+)
+def test_an_import_hook_of_a_scanned_module_hides_no_override(
+    project: Project, main: str, hook: str, then: str
+) -> None:
+    write(
+        project,
+        main,
+        web=API,
+        dev=DEVELOPMENT,
+        checks=f"import hooks, sys\nsys.meta_path.insert(0, hooks.{hook}())\n{then}",
+    )
+    assert "shop.dev changes the dependency_overrides" in refuse(project)
+    assert project.load("shop.dev").IS_HOOKED
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("hooks")
+@pytest.mark.parametrize("hook", ["Replacing", "Chaining"])
+def test_an_earlier_import_hook_works_and_causes_no_warning(
+    project: Project, caplog: pytest.LogCaptureFixture, hook: str
+) -> None:
+    write(project, f"import hooks, sys\nsys.meta_path.insert(0, hooks.{hook}())\n{LISTED}", web=API, prices="")
+    assert serve(project, "/orders") == [403]
+    assert (project.load("shop.prices").IS_HOOKED, read_warnings(caplog)) == (True, [])
+
+
+@pytest.mark.slow
+def test_a_module_whose_assertions_pytest_rewrites_is_observed(project: Project) -> None:
+    write(
+        project,
+        LISTED,
+        web=API,
+        rewritten=DEVELOPMENT,
+        checks="import pytest\npytest.register_assert_rewrite('shop.rewritten')",
+    )
+    assert "shop.rewritten changes the dependency_overrides" in refuse(project)
+    assert "@pytest_ar" in vars(project.load("shop.rewritten"))
+
+
+@pytest.mark.usefixtures("hooks")
+@pytest.mark.filterwarnings("ignore::ImportWarning")
+@pytest.mark.parametrize(
+    ("checks", "dev"),
+    [
+        pytest.param(
+            "sys.meta_path.insert(0, hooks.Legacy())", DEVELOPMENT, marks=pytest.mark.promise, id="old loader"
+        ),
+        pytest.param("hooks.load_file('shop.dev')", "", marks=pytest.mark.slow, id="from its file"),
+        pytest.param(
+            "thread = hooks.threading.Thread(target=__import__, args=['shop.dev'])\nthread.start()\nthread.join()",
+            "",
+            marks=pytest.mark.slow,
+            id="in a thread",
+        ),
+        pytest.param(
+            "", "import sys\nsys.modules[__name__] = sys.modules['shop.checks']", marks=pytest.mark.slow, id="replaced"
+        ),
+    ],
+)
+def test_a_warning_names_a_module_that_the_scan_could_not_observe(
+    project: Project, caplog: pytest.LogCaptureFixture, checks: str, dev: str
+) -> None:
+    """The module after it is not blamed for its changes, and a second application in the process warns too."""
+    write(project, LISTED, web=API, checks=f"import hooks, sys\n{checks}", dev=dev, prices="")
+    project.write({"shop/plain/folder.py": ""})
+    for _ in range(2):
+        caplog.clear()
+        serve(project)
+        (warning,) = read_warnings(caplog)
+        assert "could not observe the import of shop.dev," in warning
+        del sys.modules["main"]

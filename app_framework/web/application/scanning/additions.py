@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
@@ -12,7 +13,7 @@ from starlette.middleware.gzip import GZipMiddleware
 from starlette.routing import BaseRoute, Host, Mount
 
 from app_framework.boot.config.errors import offer_to_ignore
-from app_framework.boot.graph.import_records import ImportRecord, WebChange, list_records
+from app_framework.boot.graph.import_records import ImportRecord, WebChange, list_records, list_unobserved
 from app_framework.boot.inspection.source_text import SourceText
 from app_framework.boot.origin import locate_line
 from app_framework.web.application.parts import is_application, list_parts, list_wrapped
@@ -176,7 +177,19 @@ class _ImportedChanges:
                 f"Leave them out with {write_exclusions(bypasses)}. If this node needs their changes, import them and "
                 "list them in Application(sources=[…]).",
             )
-        return warnings
+        return [*warnings, *self._describe_unobserved()]
+
+    def _describe_unobserved(self) -> Iterator[str]:
+        """Yield a warning for each scanned module whose changes are unknown."""
+        listed = {id(module) for module in self._code.listed}
+        scanned = (name for scan in self._code.scans for name in (scan.package, *scan.names) if not scan.excludes(name))
+        for name in list_unobserved(dict.fromkeys(scanned)):
+            if id(sys.modules[name]) not in listed:
+                yield (
+                    f"the scan could not observe the import of {name}, so it cannot tell whether this module bypasses "
+                    "a guard. If the application needs it, import it before the scan. Otherwise, leave it out with "
+                    f"{write_exclusions([name])}. {offer_to_ignore(name)}"
+                )
 
     def _list_foreign_changes(self, record: ImportRecord) -> Iterator[WebChange]:
         if record.module in self._of_listed:
