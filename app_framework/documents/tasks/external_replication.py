@@ -235,7 +235,7 @@ def read_for_replica(
             if count >= DOCUMENTS_MAX or chars >= CHARS_MAX:
                 last = id_
                 break
-        after = progress.after(last, reader.known)
+        after = progress.after_sweep(last, reader.known)
         restarts = file.restarts_in(connection)
     seen = after.known if query == DocumentQuery() else EMPTY
     content = b"".join(page_chunks(Page(file.log, 0, seen, items)))

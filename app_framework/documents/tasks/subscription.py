@@ -1,8 +1,7 @@
 """Record of a subscription in the consensus store: its query, its worker, and the documents that were processed.
 
 Every node of the database can continue a subscription, so its progress must not depend on the order in which one node
-received the documents. They are delivered in the order of their ids. For each range of ids, the progress has a change
-vector: every change in it is processed.
+received the documents. For each range of ids, the progress has a change vector: every change in it is processed.
 
 >>> progress = ReadDocuments.begin()
 >>> progress = progress.after("users/5", ChangeVector.parse("A:7"))  # the first batch ended there, when A was at 7
@@ -19,8 +18,9 @@ from __future__ import annotations
 import base64
 import binascii
 import functools
+import itertools
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from decimal import Decimal
 from typing import Any, Self
@@ -52,9 +52,11 @@ class ReadDocuments:
 
     Args:
         spans: ranges of ids in their order. The last one has no end.
+        start: the id after which the search for the newest changes goes on; empty for the first id.
     """
 
     spans: tuple[IdRange, ...]
+    start: str = ""
 
     @classmethod
     def begin(cls, known: ChangeVector = EMPTY) -> ReadDocuments:
@@ -66,42 +68,83 @@ class ReadDocuments:
         """Every change that is processed, whatever the id of its document is."""
         return functools.reduce(ChangeVector.common, (span.known for span in self.spans))
 
+    @property
+    def horizon(self) -> ChangeVector:
+        """Every change that is processed in at least one range."""
+        return EMPTY.merge(*(span.known for span in self.spans))
+
     def covers(self, id_: str, vector: ChangeVector) -> bool:
         """Return whether a version of a document is processed."""
         span = next(candidate for candidate in self.spans if candidate.last is None or id_ <= candidate.last)
         return span.known.covers(vector)
 
-    def after(self, last: str | None, known: ChangeVector) -> ReadDocuments:
-        """Return the progress after all documents up to an id were processed, as a node had them at one moment.
+    def after(self, last: str | None, known: ChangeVector, *, first: str = "") -> ReadDocuments:
+        """Return the progress after some changes of the documents in a range of ids were processed.
 
         Args:
-            last: the id; None for all documents.
+            last: the last id of the range; None for all that follow.
+            known: the changes.
+            first: the id before the range; empty for a range from the beginning.
+        """
+        spans = []
+        for span in _split(_split(self.spans, first), last):
+            has_begun = span.last is None or span.last > first
+            has_ended = last is not None and (span.last is None or span.last > last)
+            is_processed = has_begun and not has_ended
+            spans.append(IdRange(span.last, span.known.merge(known)) if is_processed else span)
+        return replace(self, spans=tuple(_joined(spans)))
+
+    def after_sweep(self, last: str | None, known: ChangeVector) -> ReadDocuments:
+        """Return the progress after the documents from `start` on were processed, as a node had them at one moment.
+
+        Args:
+            last: the last id, which is not above `start` if the sweep has wrapped around; None for all documents.
             known: every change that the node knew at this moment.
         """
-        spans: list[IdRange] = []
-        for number, span in enumerate(self.spans):
-            processed = IdRange(span.last, span.known.merge(known))
-            if last is None or (span.last is not None and span.last <= last):
-                spans.append(processed)
-                continue
-            if not spans or spans[-1].last is None or spans[-1].last < last:
-                spans.append(replace(processed, last=last))
-            spans += self.spans[number:]
-            break
-        return ReadDocuments(tuple(_joined(spans)))
+        if last is None:
+            return replace(self.after(None, known), start="")
+        if last > self.start:
+            return replace(self.after(last, known, first=self.start), start=last)
+        return replace(self.after(None, known, first=self.start).after(last, known), start=last)
+
+    def list_ranges(self) -> list[tuple[str, IdRange]]:
+        """Return the ranges from `start` on and then those before it, each with the id that precedes it."""
+        spans = _split(self.spans, self.start)
+        ranges = list(zip(["", *(span.last or "" for span in spans)], spans, strict=False))
+        return sorted(ranges, key=lambda found: found[0] < self.start)
 
     def map_known(self, change: Callable[[ChangeVector], ChangeVector]) -> ReadDocuments:
         """Return the progress with another vector in each range."""
-        return ReadDocuments(tuple(IdRange(span.last, change(span.known)) for span in self.spans))
+        return replace(self, spans=tuple(IdRange(span.last, change(span.known)) for span in self.spans))
 
     def as_json(self) -> list[list[str | None]]:
-        """Return the progress for a record or a token."""
-        return [[span.last, str(span.known)] for span in self.spans]
+        """Return the progress for a record or a token.
+
+        An empty range marks `start`. Nodes of 0.9 ignore it, but they would refuse a further field.
+        """
+        document: list[list[str | None]] = []
+        for span in _split(self.spans, self.start):
+            document.append([span.last, str(span.known)])
+            if span.last == self.start:
+                document.append([span.last, str(span.known)])
+        return document
 
     @classmethod
     def of(cls, document: Iterable[Iterable[str | None]]) -> ReadDocuments:
         """Return the progress that `as_json` has returned."""
-        return cls(tuple(IdRange(last, ChangeVector.parse(known or "")) for last, known in document))
+        spans = [IdRange(last, ChangeVector.parse(known or "")) for last, known in document]
+        starts = (span.last for span, following in itertools.pairwise(spans) if span == following)
+        return cls(tuple(_joined(spans)), next(starts, None) or "")
+
+
+def _split(spans: Sequence[IdRange], last: str | None) -> Sequence[IdRange]:
+    """Return the same progress with a range that ends at an id, if there is an id."""
+    if not last:
+        return spans
+    place = next(number for number, span in enumerate(spans) if span.last is None or span.last >= last)
+    if spans[place].last == last:
+        return spans
+    return [*spans[:place], IdRange(last, spans[place].known), *spans[place:]]
 
 
 def _joined(spans: Iterable[IdRange]) -> list[IdRange]:

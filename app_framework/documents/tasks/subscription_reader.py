@@ -1,4 +1,10 @@
-"""Reads the next documents of a subscription from the file of a replica, in the order of their ids."""
+"""Reads the next documents of a subscription from the file of a replica.
+
+Documents are read in rounds. The first batch of a round fixes its horizon: the changes that the replica knows then. The
+following batches have only the rest of these changes, so a round ends however much is written, and the progress needs
+only a few ranges of ids. A document that changes again waits for the next round. Each round begins where the first
+batch of the round before it ended, so that documents which change all the time take turns.
+"""
 
 # ruff: noqa: S608 - all values are bound
 
@@ -7,12 +13,12 @@ from __future__ import annotations
 import sqlite3
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.query import DocumentQuery
-from app_framework.documents.model.restarts import Restarts
+from app_framework.documents.model.restarts import Restarts, remove_markers
 from app_framework.documents.search.sql import Parameters, add_functions, fulfils, in_collection
 from app_framework.documents.storage.database_file import CONFLICTED, PARTITION, SINGLE, DatabaseFile
 from app_framework.documents.storage.document import metadata_text, with_metadata
@@ -74,15 +80,28 @@ def read_batch(
     with file.snapshot() as connection:
         reader = NewDocuments(connection, file.log, query, wanted=wanted)
         restarts = file.restarts_in(connection)
-        progress, known = _rewind(progress, file.log, unconfirmed, restarts), restarts.mark(reader.known)
+        progress = _rewind(progress, file.log, unconfirmed, restarts)
         documents: list[str] = []
-        for id_, text in reader.documents(progress):
-            if text:
-                documents.append(text)
-                chars_max -= len(text)
-            if len(documents) >= size or chars_max <= 0 or time.monotonic() > until_s:
-                return SubscriptionBatch(tuple(documents), progress.after(id_, known), is_last=False)
-        return SubscriptionBatch(tuple(documents), progress.after(None, known), is_last=True)
+
+        def fill(rows: Iterator[tuple[str, int | None]]) -> str | None:
+            """Add documents to the batch. Return the id at which it has ended; None if it has room for more."""
+            nonlocal chars_max
+            for id_, row in rows:
+                if row is not None:
+                    documents.append(reader.read_text(row))
+                    chars_max -= len(documents[-1])
+                if len(documents) >= size or chars_max <= 0 or time.monotonic() > until_s:
+                    return id_
+            return None
+
+        # Another replica may have begun the round, with changes that this one lacks.
+        horizon = remove_markers(progress.horizon).common(reader.known)
+        last = fill(reader.rows_up_to(progress, horizon))
+        progress = progress.after(last, restarts.mark(horizon))
+        if last is None:
+            last = fill(reader.rows(progress))
+            progress = progress.after_sweep(last, restarts.mark(reader.known))
+        return SubscriptionBatch(tuple(documents), progress, is_last=last is None)
 
 
 def count_new(
@@ -158,16 +177,12 @@ class NewDocuments:
         self._condition = f"{in_collection(query, parameters)} AND ({is_wanted} OR d.body IS NULL AND {without_body})"
         self._values = parameters.values
 
-    def documents(self, progress: ReadDocuments) -> Iterator[tuple[str, str]]:
-        """Yield the id and the text of each new document, and ids without a text up to which there is none."""
-        for id_, row in self.rows(progress):
-            if row is None:
-                yield id_, ""
-                continue
-            key, collection, text, modified, own, body = self._connection.execute(_DOCUMENT, (row,)).fetchone()
-            if body is None:
-                own = DELETED
-            yield id_, with_metadata(body or "{}", metadata_text(key, collection, text, modified, own))
+    def read_text(self, row: int) -> str:
+        """Return a document with its `@metadata`."""
+        key, collection, vector, modified, own, body = self._connection.execute(_DOCUMENT, (row,)).fetchone()
+        if body is None:
+            own = DELETED
+        return with_metadata(body or "{}", metadata_text(key, collection, vector, modified, own))
 
     def count(self, progress: ReadDocuments) -> int:
         """Return the number of new documents, see `count_new`."""
@@ -177,7 +192,7 @@ class NewDocuments:
             last = _AFTER_ALL_IDS if span.last is None else span.last
             after = self._after(span)
             if self._is_in_log(after):
-                count += sum(1 for _ in self._new_rows(span, first, last, after))
+                count += sum(1 for _ in self._new_rows(span, first, last))
             else:
                 values = {**self._values, "partition": PARTITION, "first": first, "last": last, "after": after}
                 count += self._connection.execute(
@@ -199,26 +214,38 @@ class NewDocuments:
             return self._base  # the file began as a copy, and everything in it is processed
         return after
 
-    def _new_rows(self, span: IdRange, first: str, last: str, after: int) -> Iterator[tuple[str, int]]:
-        """Yield the id and the row of each new document in a range of ids."""
-        for row, id_, vector, state, is_news in self._rows(first, last, after):
+    def rows(self, progress: ReadDocuments) -> Iterator[tuple[str, int | None]]:
+        """Yield the id and the row of each new document, and ids without a row up to which there is none.
+
+        The ids begin after the start of the progress, and wrap around; see `ReadDocuments.after_sweep`.
+        """
+        for first, span in progress.list_ranges():
+            yield from self._visit(span, first)
+
+    def rows_up_to(self, progress: ReadDocuments, horizon: ChangeVector) -> Iterator[tuple[str, int | None]]:
+        """Yield the same as `rows`, but from the first id on, and without documents that changed after a horizon."""
+        for first, span in replace(progress, start="").list_ranges():
+            if not span.known.covers(horizon):
+                yield from self._visit(span, first, IdRange(span.last, span.known.merge(horizon)))
+
+    def _visit(self, span: IdRange, first: str, goal: IdRange | None = None) -> Iterator[tuple[str, int | None]]:
+        last = _AFTER_ALL_IDS if span.last is None else span.last
+        for start, end in self._ranges(first, last, self._after(span)):
+            yield from self._new_rows(span, start, end, goal)
+            if end != _AFTER_ALL_IDS:
+                yield end, None
+
+    def _new_rows(self, span: IdRange, first: str, last: str, goal: IdRange | None = None) -> Iterator[tuple[str, int]]:
+        """Yield the id and the row of each new document in a range of ids, unless it is still new at a goal."""
+        goal_after = 0 if goal is None else self._after(goal)
+        for row, id_, vector, state, is_news, sequence in self._rows(first, last, self._after(span)):
             # A strategy may show a document of a conflict without a new version.
             is_new = state != SINGLE or (is_news and self._is_for_replicas)
             version = ChangeVector.parse(vector)
+            if goal is not None and sequence > goal_after and (is_new or not goal.known.covers(version)):
+                continue
             if is_new or not (span.known.covers(version) or self._processed.covers(version)):
                 yield id_, row
-
-    def rows(self, progress: ReadDocuments) -> Iterator[tuple[str, int | None]]:
-        """Yield the id and the row of each new document, and ids without a row up to which there is none."""
-        first = ""
-        for span in progress.spans:
-            last = _AFTER_ALL_IDS if span.last is None else span.last
-            after = self._after(span)
-            for start, end in self._ranges(first, last, after):
-                yield from self._new_rows(span, start, end, after)
-                if end != _AFTER_ALL_IDS:
-                    yield end, None
-            first = last
 
     def _ranges(self, first: str, last: str, after: int) -> Iterator[tuple[str, str]]:
         """Yield ranges of ids that are visited at once."""
@@ -231,8 +258,8 @@ class NewDocuments:
             first = end
         yield first, last
 
-    def _rows(self, first: str, last: str, after: int) -> Iterator[tuple[int, str, str, int, int]]:
-        """Yield row, id, vector, state and `is_news` of the documents in a range that have changed after a position."""
+    def _rows(self, first: str, last: str, after: int) -> Iterator[tuple[int, str, str, int, int, int]]:
+        """Yield the columns of the documents in a range that have changed after a position."""
         values = {**self._values, "partition": PARTITION, "first": first, "last": last, "after": after}
         if self._is_in_log(after):
             tables = (
@@ -242,7 +269,7 @@ class NewDocuments:
         else:
             tables = "documents d WHERE d.partition=:partition AND d.sequence>:after"
         yield from self._connection.execute(
-            f"SELECT d.id, d.key, d.vector, d.state, d.is_news FROM {tables} AND d.key>:first AND d.key<=:last "
-            f"AND {self._condition} ORDER BY d.key",
+            f"SELECT d.id, d.key, d.vector, d.state, d.is_news, d.sequence FROM {tables} "
+            f"AND d.key>:first AND d.key<=:last AND {self._condition} ORDER BY d.key",
             values,
         )

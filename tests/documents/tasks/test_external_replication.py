@@ -66,7 +66,7 @@ class Destination:
 @pytest.mark.slow
 @pytest.mark.parametrize("query", [{}, {"collection": "Orders", "where": {"Total": {"from": 30}}}], ids=["all", "some"])
 @pytest.mark.parametrize("seed", sample(2, range(5)))
-def test_every_version_arrives_in_order_whatever_is_lost(
+def test_every_version_arrives_whatever_is_lost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, query: dict[str, Any], seed: int
 ) -> None:
     """Documents change meanwhile, and the sender dies between any two batches: only the record of the task is left."""
@@ -106,7 +106,7 @@ async def replicate(nodes: Nodes, query: dict[str, Any], chance: random.Random) 
             if json.loads(mine.body or "")["Total"] >= least:
                 assert copy is not None
                 assert copy.versions == (mine,)
-        assert all(page == sorted(page) and len(page) <= BATCH for page in there.pages)
+        assert all(len(page) == len(set(page)) <= BATCH for page in there.pages)
         sent = [id_ for page in there.pages for id_ in page]
         assert len(set(sent)) >= DOCUMENTS - 2 * least
         assert len(sent) < 3 * DOCUMENTS, "it began again"
