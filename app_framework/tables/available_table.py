@@ -28,7 +28,14 @@ from app_framework.documents.errors import (
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.resolution import own_logs, resolve
 from app_framework.documents.model.versions import Version
-from app_framework.documents.storage.database_file import CONFLICTED, Change, ChangedDocument, DatabaseFile, Item
+from app_framework.documents.storage.database_file import (
+    CONFLICTED,
+    PARTITION,
+    Change,
+    ChangedDocument,
+    DatabaseFile,
+    Item,
+)
 from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
@@ -366,15 +373,15 @@ class AvailableTables(ForwardingEngine):
         return await asyncio.to_thread(self._scan, record, prefix, tag, limit)
 
     def _scan(self, record: TableRecord, prefix: str, tag: str, limit: int) -> Keys:
-        wanted = {"prefix": prefix, "length": len(prefix), "tag": tag, "now": self.nodes.clock.now_ms(), "limit": limit}
+        wanted = {"prefix": prefix, "tag": tag, "now": self.nodes.clock.now_ms(), "limit": limit}
         with self._databases[database_of(record.name)].file.snapshot() as connection:
             rows = connection.execute(
                 "SELECT key, sequence FROM documents WHERE (body IS NOT NULL OR state=:conflicted) "
-                "AND key>=:prefix AND substr(key, 1, :length)=:prefix "
+                "AND partition=:partition AND key>=:prefix AND key<(:prefix || x'ff') "
                 "AND coalesce(json_extract(body, '$.expires'), :now)>=:now "
                 "AND (:tag='' OR EXISTS (SELECT 1 FROM json_each(body, '$.tags') t WHERE t.value=:tag)) "
                 "AND substr(key, 1, 1)<>:mark ORDER BY key LIMIT :limit",
-                {**wanted, "conflicted": CONFLICTED, "mark": REQUEST_PREFIX},
+                {**wanted, "partition": PARTITION, "conflicted": CONFLICTED, "mark": REQUEST_PREFIX},
             )
             return [(key, sequence) for key, sequence in rows]
 

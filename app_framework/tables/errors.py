@@ -199,3 +199,20 @@ class UnclearOutcomeError(ServiceUnavailableError):
             f"partition {self.partition} of table {self.table!r} did not respond in time; the change may have been "
             "made, so read the entry before you send it again"
         )
+
+
+@dataclass(eq=False)
+class ListTimeoutError(ServiceUnavailableError):
+    """Raised when a node is alive, but takes too long to find the keys of a list."""
+
+    code = "TIMEOUT"
+    retryable = False
+    table: str
+    node: str
+    timeout_s: float
+
+    def __str__(self) -> str:
+        return (
+            f"node {self.node!r} has not listed its keys of table {self.table!r} within {self.timeout_s:g} s; "
+            "narrow the list with `prefix`"
+        )

@@ -238,28 +238,30 @@ class TableFile:
             raise
 
     def scan(
-        self, partitions: Sequence[int], *, prefix: str, tag: str, now_ms: int, limit: int
-    ) -> list[tuple[str, int]]:
-        """Return keys and numbers of the entries of some partitions, by key. Call it in a thread.
+        self, choose_partitions: Callable[[], Sequence[int]], *, prefix: str, tag: str, now_ms: int, limit: int
+    ) -> tuple[Sequence[int], list[tuple[str, int]]]:
+        """Return some partitions, and the keys and numbers of their entries by key. Call it in a thread.
 
         Args:
-            partitions: the partitions.
+            choose_partitions: returns the partitions. It is called when the moment of the list is fixed.
             prefix: the beginning of the keys.
             tag: a tag that the entries have; empty for all.
             now_ms: the present time, which decides what has expired.
             limit: the largest number of entries.
         """
         with self.snapshot() as connection:
-            rows = connection.execute(
-                "SELECT key, sequence FROM rows r WHERE value IS NOT NULL AND key>=? AND substr(key, 1, ?)=? "
+            connection.execute("SELECT count(*) FROM meta").fetchone()  # the first read fixes the snapshot, not BEGIN
+            partitions = choose_partitions()
+            rows = connection.execute(  # no text in UTF-8 has the byte FF
+                "SELECT key, sequence FROM rows r WHERE value IS NOT NULL AND key>=? AND key<(? || x'ff') "
                 "AND substr(key, 1, 1)<>? AND partition IN (SELECT value FROM json_each(?)) AND NOT EXISTS "
                 "(SELECT 1 FROM expiring e WHERE e.partition=r.partition AND e.key=r.key AND e.sequence=r.sequence "
                 " AND e.expires<=?) "
                 "AND (?='' OR EXISTS (SELECT 1 FROM json_each(r.value, '$.tags') t WHERE t.value=?)) "
                 "ORDER BY key LIMIT ?",
-                (prefix, len(prefix), prefix, REQUEST_PREFIX, json.dumps(partitions), now_ms, tag, tag, limit),
+                (prefix, prefix, REQUEST_PREFIX, json.dumps(partitions), now_ms, tag, tag, limit),
             )
-            return [(key, sequence) for key, sequence in rows]
+            return partitions, [(key, sequence) for key, sequence in rows]
 
     def size(self) -> tuple[int, int]:
         """Return the number of entries in the file, copies of other nodes' entries included, and its bytes."""

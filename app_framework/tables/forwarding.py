@@ -10,7 +10,7 @@ from typing import Any
 from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, RemoteError
 from app_framework.tables.engine import TableEngine
-from app_framework.tables.errors import PartitionUnavailableError, UnclearOutcomeError
+from app_framework.tables.errors import ListTimeoutError, PartitionUnavailableError, UnclearOutcomeError
 from app_framework.tables.nodes import TableNodes
 from app_framework.tables.operations import PURGE
 from app_framework.tables.partition import SILENCE_S
@@ -21,6 +21,8 @@ from app_framework.tables.requests import TableRequest, pack, unpack
 
 RETRY_S = 0.05
 TIMEOUT_S = 5.0
+SCAN_S = 60.0
+"""The longest time for which a list waits for a node that is alive."""
 HEARTBEAT_S = 0.6
 """The time that a node without a majority waits before it refuses, in case that the network has just been repaired."""
 COPY_AFTER_S = 1.0
@@ -155,13 +157,30 @@ class ForwardingEngine(TableEngine):
                 limit.reschedule(asyncio.get_running_loop().time())
 
     async def scan_on(self, node: str, record: TableRecord, wanted: Mapping[str, Any]) -> Any:
-        """Return the response of a node to `scan`; None if it does not respond."""
+        """Return the response of a node to `scan`; None if it is not there. A node that is alive gets more time.
+
+        Raises:
+            ListTimeoutError: the node is alive, and has not responded within `SCAN_S`.
+        """
         if node == self.nodes.name:
             return await self.scan(record, **wanted)
-        assert self.nodes.messenger is not None
         request = json.dumps({"table": record.name, **wanted}).encode()
+        scanning = asyncio.create_task(self._request_scan(node, request))
         try:
-            reply = await self.nodes.messenger.request(subject_of(node, "keys"), request, timeout_s=TIMEOUT_S)
-            return json.loads(await unpack(self.nodes.messenger, reply.data))
+            await asyncio.wait([scanning], timeout=TIMEOUT_S)
+            while not scanning.done():
+                if not self.nodes.is_alive((node, "")) or node in self.nodes.links().unreachable_from(self.nodes.name):
+                    return None
+                await asyncio.wait([scanning], timeout=HEARTBEAT_S)
+            return scanning.result()
+        except DeadlineExceededError:
+            raise ListTimeoutError(record.name, node, SCAN_S) from None
         except (MessengerError, RemoteError):
             return None
+        finally:
+            scanning.cancel()
+
+    async def _request_scan(self, node: str, request: bytes) -> Any:
+        assert self.nodes.messenger is not None
+        reply = await self.nodes.messenger.request(subject_of(node, "keys"), request, timeout_s=SCAN_S)
+        return json.loads(await unpack(self.nodes.messenger, reply.data))

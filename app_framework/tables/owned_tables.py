@@ -7,6 +7,7 @@ replaces owners that are dead.
 from __future__ import annotations
 
 import asyncio
+import functools
 import json
 import logging
 import secrets
@@ -481,10 +482,13 @@ class OwnedTables(ForwardingEngine):
             for number in sorted(left):
                 owners[self.order_of(record, number)[0]].append(number)
             scans = (self.scan_on(node, record, {**wanted, "partitions": numbers}) for node, numbers in owners.items())
-            for result in await asyncio.gather(*scans):
-                if result is not None:
-                    left -= {*result[0]}
-                    found.update(result[1])
+            began_s = loop.time()
+            results = await asyncio.gather(*scans)
+            for numbers, keys in filter(None, results):
+                left -= {*numbers}
+                found.update(keys)
+            if None not in results and any(numbers for numbers, _ in results):
+                end_s += loop.time() - began_s  # the time for reading is not time for finding owners
             record = self.registry.record(record.name)
             if not left or loop.time() > end_s:
                 missing = {self.order_of(record, number)[0] for number in left}
@@ -501,17 +505,16 @@ class OwnedTables(ForwardingEngine):
         """
         if (replicas := self._replicas.get(record.name)) is None:
             return [] if partitions is None else ([], [])  # its file is being opened, and it owns nothing yet
-        if partitions is None:
-            numbers = [number for number, partition in enumerate(record.partitions) if partition.owner == replicas.id]
-        else:
-            await replicas.renew_leases(partitions)
-            numbers = [number for number in partitions if replicas.serves(number)]
         now_ms = self.nodes.clock.now_ms()
-        found = await asyncio.to_thread(replicas.file.scan, numbers, prefix=prefix, tag=tag, now_ms=now_ms, limit=limit)
+        scan = functools.partial(replicas.file.scan, prefix=prefix, tag=tag, now_ms=now_ms, limit=limit)
         if partitions is None:
+            owned = [number for number, partition in enumerate(record.partitions) if partition.owner == replicas.id]
+            _, found = await asyncio.to_thread(scan, lambda: owned)
             return found
-        # Another node may have become the owner since. Then this list is outdated.
-        return [number for number in numbers if replicas.serves(number)], found
+        await replicas.renew_leases(partitions)
+        leased = [number for number in partitions if replicas.serves(number)]
+        # The list is that of its first moment, so the leases need not outlast the scan.
+        return await asyncio.to_thread(scan, lambda: [number for number in leased if replicas.serves(number)])
 
     async def expired(self, record: TableRecord, limit: int) -> Sequence[tuple[int, str]]:
         """Return expired entries of the partitions that this node owns."""
