@@ -26,7 +26,7 @@ from app_framework.feeds.declaration_checks import NEEDS_KEY
 from app_framework.feeds.feed import FeedState
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
-from app_framework.messaging.typed.headers import ID_HEADER, OPTIONAL_HEADER, TYPE_HEADER
+from app_framework.messaging.typed.headers import ID_HEADER, OPTIONAL_HEADER, TYPE_HEADER, read_event_id
 from app_framework.olap.execution.row_formats import RowFormat
 
 _logger = logging.getLogger(__name__)
@@ -171,7 +171,7 @@ class SubjectFeed:
             raise UserError(self.state.last_refusal)
         # The key makes a repetition harmless, unless it arrives after a later event for the same row.
         event = hashlib.blake2b(
-            repr((call.headers[TYPE_HEADER], call.headers[ID_HEADER])).encode(), digest_size=16
+            repr((call.headers[TYPE_HEADER], read_event_id(call.headers))).encode(), digest_size=16
         ).digest()
         outcome = self._events.get(event)
         if outcome is None or (outcome.done() and isinstance(outcome.result(), Exception)):

@@ -17,7 +17,7 @@ from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import MessagingProperties
 from app_framework.messaging.service import Call
-from app_framework.messaging.typed.headers import ID_CHARS_MAX, ID_HEADER, TYPE_HEADER
+from app_framework.messaging.typed.headers import ID_CHARS_MAX, ID_HEADER, TYPE_HEADER, read_event_id
 from app_framework.messaging.typed.message_type import InvalidMessageError
 from app_framework.outbox.publisher import NoListenerError, Outbox
 from app_framework.outbox.tables import make_digest
@@ -81,7 +81,7 @@ class Inbox:
     async def _receive(self, call: Call) -> bytes:
         if ID_HEADER not in call.headers or TYPE_HEADER not in call.headers:
             raise InvalidMessageError(f"a durable event needs the headers {ID_HEADER} and {TYPE_HEADER}")
-        await self._outbox.accept(call.headers[ID_HEADER], call.headers[TYPE_HEADER], call.data)
+        await self._outbox.accept(read_event_id(call.headers), call.headers[TYPE_HEADER], call.data)
         return b"{}"
 
     async def _read(self, stream: str, arrived: Message) -> None:
@@ -91,7 +91,7 @@ class Inbox:
         position, _, stored_ns = (
             words[5:8] if len(words) == 9 else words[7:10]
         )  # the longer form has domain and account
-        event = arrived.headers.get(ID_HEADER) or f"{stream}.{position}.{stored_ns}"
+        event = read_event_id(arrived.headers) or f"{stream}.{position}.{stored_ns}"
         subject = arrived.headers.get(TYPE_HEADER, arrived.subject)
         try:
             await self._outbox.accept(

@@ -26,6 +26,7 @@ from app_framework.messaging.typed.listeners import PHASE, Listener, bind_listen
 from app_framework.outbox.backlog import list_former_names
 from app_framework.outbox.delays import MOVED_MAX, Delays
 from app_framework.outbox.dispatcher import WINDOW_MAX, Dispatcher, describe_error
+from app_framework.outbox.duplicates import StreamDuplicates
 from app_framework.outbox.heartbeat import Heartbeat
 from app_framework.outbox.inbox import Inbox, name_inbox
 from app_framework.outbox.limits import ConnectionBudget, HungThreads, SharedLimits
@@ -89,9 +90,10 @@ class DurableEvents(Lifecycle):
         places = properties.durable.connections or max(1, self._sessions.database.settings.pool_size // 2)
         hung = HungThreads(self._context.availability.liveness, self.outbox.overdue)
         limits = SharedLimits(ConnectionBudget(places, len(targets)), hung)
+        duplicates = StreamDuplicates(self._messenger, properties)
         for name in properties.forward:
             subject = properties.subjects.get(name) or name_inbox(name)
-            targets.append(ReceiverTarget(FORWARD + name, subject, self._messenger, properties.durable))
+            targets.append(ReceiverTarget(FORWARD + name, subject, self._messenger, duplicates, properties.durable))
         for target in targets:
             self.dispatchers[target.name] = Dispatcher(target, self._queue, self._sessions, limits, self._poll_s)
         self.outbox.on_commit = self.wake

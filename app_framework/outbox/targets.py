@@ -6,7 +6,7 @@ import inspect
 import json
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 import sqlalchemy as sa
@@ -23,10 +23,11 @@ from app_framework.messaging.errors import MessengerError, PayloadTooLargeError,
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.properties import DurableProperties
 from app_framework.messaging.typed.declarations import ATTEMPTS, BACKOFF_S, Delivery
-from app_framework.messaging.typed.headers import ID_HEADER, OPTIONAL_HEADER, REPEATED_HEADER, TYPE_HEADER
+from app_framework.messaging.typed.headers import EVENT_HEADER, ID_HEADER, OPTIONAL_HEADER, REPEATED_HEADER, TYPE_HEADER
 from app_framework.messaging.typed.listeners import Listener
 from app_framework.messaging.typed.message_type import INVALID_PAYLOAD, InvalidMessageError, list_fields
 from app_framework.outbox.attempt import OVERDUE_FACTOR, Attempt
+from app_framework.outbox.duplicates import StreamDuplicates, StreamReceipt
 from app_framework.outbox.queue import Claim, Queue
 from app_framework.outbox.retirement import set_aside
 from app_framework.outbox.sessions import Sessions
@@ -236,10 +237,13 @@ class ReceiverTarget(Target):
 
     is_refused = _row.dead_since.is_not(None)
 
-    def __init__(self, name: str, subject: str, messenger: Messenger, properties: DurableProperties) -> None:
+    def __init__(
+        self, name: str, subject: str, messenger: Messenger, duplicates: StreamDuplicates, properties: DurableProperties
+    ) -> None:
         super().__init__(name, properties)
         self._subject = subject
         self._messenger = messenger
+        self._duplicates = duplicates
 
     @override
     def find_revivable(self, connection: sa.Connection, queue: Queue) -> list[int]:
@@ -255,11 +259,19 @@ class ReceiverTarget(Target):
         headers = {ID_HEADER: claim.event, TYPE_HEADER: claim.type}
         if optional := list_fields(claim.type, are_optional=True):
             headers[OPTIONAL_HEADER] = json.dumps(sorted(optional))
-        if claim.attempts > 1 or claim.error:
+        is_retry = claim.attempts > 1 or bool(claim.error)
+        if is_retry:
             headers[REPEATED_HEADER] = "true"
+        receipt = await self._send(claim, headers)
+        if not await self._duplicates.is_stored(receipt, self._subject, claim.type, claim.event, is_retry=is_retry):
+            own_id = f"{claim.event}:{self._subject}"
+            await self._send(claim, headers | {ID_HEADER: own_id, EVENT_HEADER: claim.event, REPEATED_HEADER: "true"})
+        await complete()
+
+    async def _send(self, claim: Claim, headers: Mapping[str, str]) -> StreamReceipt:
         reply = await self._messenger.request(self._subject, claim.body, headers=headers, timeout_s=self.timeout_s)
         raise_jetstream_error(self._subject, reply.data)
-        await complete()
+        return StreamReceipt.parse(reply.data)
 
     @override
     def choose_backoff(self, claim: Claim, error: Exception) -> float | None:
