@@ -24,6 +24,7 @@ CODES: Mapping[str, tuple[int, str]] = {
     "ALREADY_EXISTS": (409, "Already exists"),
     "NO_OWNER": (409, "No node owns these rows"),
     "UNKNOWN_VERSION": (410, "That version is gone"),
+    "CURSOR_EXPIRED": (410, "Begin again with the first page"),
     "TOO_LARGE": (413, "Too large"),
     "UNSUPPORTED_MEDIA_TYPE": (415, "Unsupported media type"),
     "WRONG_NODE": (421, "Another node answers this"),

@@ -80,6 +80,24 @@ class DocumentQueryError(UserError):
 
 
 @dataclass(eq=False)
+class CursorExpiredError(UserError):
+    """Raised when the next pages of a query would leave out documents, or repeat some."""
+
+    code = "CURSOR_EXPIRED"
+    reason: str
+
+    def __str__(self) -> str:
+        return f"the cursor cannot be continued: {self.reason}. Discard the pages, and begin again without `cursor`"
+
+
+class TextIndexBehindError(ServiceUnavailableError):
+    """Raised when a search cannot be continued yet, because its index lacks documents."""
+
+    def __str__(self) -> str:
+        return "the index for full text on this node lacks documents of the next page; send the same query again soon"
+
+
+@dataclass(eq=False)
 class AttachmentTooLargeError(UserError):
     """Raised when the content of an attachment is larger than the limit."""
 

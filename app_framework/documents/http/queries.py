@@ -59,7 +59,7 @@ INDEXES = {
 
 
 @router.post("/databases/{database}/query")
-@answers(FoundDocuments, "INVALID_QUERY", takes=f"{SCHEMAS}:DocumentQuery")
+@answers(FoundDocuments, "INVALID_QUERY", "CURSOR_EXPIRED", takes=f"{SCHEMAS}:DocumentQuery")
 async def query_documents(database: Name, request: Request, databases: Databases) -> Response:
     """Query documents that fulfil all conditions, ordered by their ids or as requested."""
     started_s = time.monotonic()
@@ -68,7 +68,7 @@ async def query_documents(database: Name, request: Request, databases: Databases
 
 
 @router.get("/databases/{database}/query", operation_id="queryDocumentsByAddress")
-@answers(FoundDocuments, "INVALID_QUERY", parameters=f"{SCHEMAS}:DOCUMENT_PARAMETERS")
+@answers(FoundDocuments, "INVALID_QUERY", "CURSOR_EXPIRED", parameters=f"{SCHEMAS}:DOCUMENT_PARAMETERS")
 async def query_by_address(database: Name, request: Request, databases: Databases) -> Response:
     """Query documents by an address. The response is that of a POST. Repeat `where.NAME=VALUE` for a list of values."""
     started_s = time.monotonic()

@@ -28,6 +28,7 @@ from app_framework.documents.model.query import (
     kind_of,
 )
 from app_framework.documents.search.index_file import IDS, Index, IndexView
+from app_framework.documents.search.relevance import Ranking, SearchWords
 from app_framework.documents.search.sql import Parameters, all_of, any_of, around, order_terms
 from app_framework.documents.storage.database_file import PARTITION
 
@@ -80,22 +81,32 @@ def plan(
     return _build_statement(query, after, index, sources, parameters)
 
 
-def plan_search(query: DocumentQuery, after: Sequence[object], index: Index) -> DocumentQueryPlan:
+def plan_search(
+    query: DocumentQuery, after: Sequence[object], index: Index, ranking: Ranking | None
+) -> DocumentQueryPlan:
     """Return the statement for a query with words, which needs an index for full text.
 
-    Without an order, documents come by relevance.
+    Args:
+        query: the query.
+        after: the position after which the documents begin; empty for the beginning.
+        index: the index for full text.
+        ranking: the order by relevance; None if the query has an order of its own.
     """
     parameters = Parameters()
-    table = f"indexes.{index.table} i CROSS JOIN documents d ON d.id = i.rowid"
-    words = parameters.bind(full_text_query(query.search or ""))
-    source = _DocumentSource(table, f"i.{index.table} MATCH {words}", () if query.order else [("i.rank", "''")])
+    if ranking is None:
+        tables = f"indexes.{index.table} i CROSS JOIN documents d ON d.id = i.rowid"
+        words = parameters.bind(parse_search(query.search or "").text)
+        source = _DocumentSource(tables, f"i.{index.table} MATCH {words}")
+    else:
+        tables = f"({ranking.write_select(parameters)}) i CROSS JOIN documents d ON d.id = i.document"
+        source = _DocumentSource(tables, "1", [("i.rank", "''")])
     return _build_statement(query, after, index, [source], parameters)
 
 
-def full_text_query(text: str) -> str:
+def parse_search(text: str) -> SearchWords:
     """Return the query of SQLite's full-text search for words that must all occur, or must not after a hyphen.
 
-    >>> full_text_query('engine "on fire" turb* -diesel')
+    >>> parse_search('engine "on fire" turb* -diesel').text
     '("engine" "on fire" "turb"*) NOT "diesel"'
 
     Raises:
@@ -118,7 +129,7 @@ def full_text_query(text: str) -> str:
             f'`search` has 1 to {WORDS_MAX} words, such as: engine "on fire" turb* -diesel. One must occur',
         )
     found = " ".join(words[""])
-    return " NOT ".join([f"({found})", *words["-"]]) if words["-"] else found
+    return SearchWords(tuple(words[""]), " NOT ".join([f"({found})", *words["-"]]) if words["-"] else found)
 
 
 _WORDS = re.compile(r'(?P<sign>(?<!\S)-(?=["\w])|)(?:"(?P<phrase>[^"]*)"|(?P<word>[^\s"*]+))(?P<star>\*?)')

@@ -9,25 +9,32 @@ order, so that its memory does not depend on the size of the documents. The seco
 from __future__ import annotations
 
 import asyncio
-import base64
-import hashlib
 import json
+import math
 import sqlite3
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from typing import ParamSpec, TypeVar
 
 from app_framework._internal.text.json_text import quoted
-from app_framework.documents.errors import DatabaseFileError, DocumentQueryError, DocumentQueryTimeoutError
+from app_framework.documents.errors import (
+    CursorExpiredError,
+    DatabaseFileError,
+    DocumentQueryTimeoutError,
+    TextIndexBehindError,
+)
 from app_framework.documents.model.query import ID, LAST_MODIFIED, METADATA, DocumentQuery
-from app_framework.documents.search.index_file import TEXT, DocumentIndexes, IndexView
-from app_framework.documents.search.plan import DocumentQueryPlan, fields_to_index, full_text_query, plan, plan_search
-from app_framework.documents.search.sql import SQLITE_MIN, Parameters, add_functions, value_of
-from app_framework.documents.storage.database_file import CONFLICTED, DatabaseFile
+from app_framework.documents.search.cursors import Cursor
+from app_framework.documents.search.index_file import TEXT, DocumentIndexes, Index, IndexView
+from app_framework.documents.search.plan import DocumentQueryPlan, fields_to_index, parse_search, plan, plan_search
+from app_framework.documents.search.relevance import Ranking, TextStatistics
+from app_framework.documents.search.sql import SQLITE_MIN, Parameters, add_functions, in_collection, value_of
+from app_framework.documents.storage.database_file import CONFLICTED, PARTITION, DatabaseFile
 from app_framework.documents.storage.document import metadata_text, time_text, with_metadata
 
 P = ParamSpec("P")
@@ -54,6 +61,7 @@ class DocumentAnswer:
 
     Raises:
         DocumentQueryError: the cursor does not belong to the query.
+        CursorExpiredError: the cursor cannot be continued.
     """
 
     def __init__(
@@ -75,7 +83,8 @@ class DocumentAnswer:
         """The cursor of the next page. It is known after the last document, and None if there is none."""
         self._query = query
         self._deadline_s = (time.monotonic() if started_s is None else started_s) + query.timeout_s
-        self._after = _read_cursor(query)
+        self._after = Cursor.of(query)
+        self._needed = 0  # the last change that the index for full text must have, so that no match is left out
         self._is_closed = False
         self._lock = threading.Lock()
         self._stack = ExitStack()
@@ -83,7 +92,7 @@ class DocumentAnswer:
         self._indexes = indexes
         self._view: IndexView | None = None
         if query.search is not None:
-            full_text_query(query.search)  # refuses it before anything is sent
+            parse_search(query.search)  # refuses it before anything is sent
         self._connection: sqlite3.Connection
 
     def _open(self) -> None:
@@ -94,6 +103,7 @@ class DocumentAnswer:
             self._connection = self._stack.enter_context(self._file.snapshot())
         else:
             if self._query.search is not None:
+                self._needed = self._file.end
                 self._indexes.request(self._query.collection, [TEXT])
                 self._indexes.wait_for_text(self._query.collection, min(WAIT_S, self._query.timeout_s / 2))
             self._connection, self._view = self._stack.enter_context(self._indexes.snapshot())
@@ -201,7 +211,7 @@ class DocumentAnswer:
                 if row is None:
                     return
                 if number == query.limit:
-                    self.cursor = _encode_cursor(query, last)
+                    self.cursor = replace(self._after, position=last).encode(query)
                     return
                 last = (*row[2:], row[1])
                 yield row[0]
@@ -212,12 +222,53 @@ class DocumentAnswer:
 
     def _plan(self) -> DocumentQueryPlan | None:
         """Return the statement that finds the documents; None if words are searched and there is no index yet."""
-        if self._query.search is None:
-            return plan(self._connection, self._query, self._after, self._view)
-        index = self._view.find(self._query.collection, TEXT) if self._view else None
+        query = self._query
+        if query.search is None:
+            return plan(self._connection, query, self._after.position, self._view)
+        index = self._view.find(query.collection, TEXT) if self._view else None
         end = int(self._connection.execute("SELECT value FROM meta WHERE name='end'").fetchone()[0])
-        self.is_stale = index is None or self._view is None or not index.is_complete or self._view.position < end
-        return plan_search(self._query, self._after, index) if index else None
+        if self._view is None or index is None or not index.is_complete:
+            self.is_stale = has_gaps = True
+        else:
+            self.is_stale = self._view.position < end
+            has_gaps = self.is_stale and self._has_documents_between(self._view.position, self._needed)
+        if has_gaps and self._after.position:
+            raise TextIndexBehindError
+        if index is None:
+            return None
+        self._after = replace(self._after, has_gaps=has_gaps)
+        ranking = None if query.order else self._continue_ranking(index, query.search)
+        return plan_search(query, self._after.position, index, ranking)
+
+    def _has_documents_between(self, after: int, last: int) -> bool:
+        """Return whether a document of the query's collection had its last change in a part of the change log."""
+        parameters = Parameters()
+        bind = parameters.bind
+        sql = (
+            "SELECT 1 FROM log l CROSS JOIN documents d ON d.partition=l.partition AND d.key=l.key "
+            f"AND d.sequence=l.sequence WHERE l.partition={PARTITION} AND l.sequence>{bind(after)} "
+            f"AND l.sequence<={bind(last)} AND d.body IS NOT NULL AND {in_collection(self._query, parameters)} LIMIT 1"
+        )
+        return self._connection.execute(sql, parameters.values).fetchone() is not None
+
+    def _continue_ranking(self, index: Index, search: str) -> Ranking:
+        """Return the ranks that the first page has used, and record their statistics for the next page.
+
+        Raises:
+            CursorExpiredError: the cursor has no statistics, and the ranks have moved.
+        """
+        words = parse_search(search)
+        present = TextStatistics.read(self._connection, index.table, words)
+        ranking = Ranking(index.table, words, self._after.statistics or present, present)
+        position = self._after.position
+        if position and self._after.statistics is None:  # it is from a node of 0.9
+            former, rest, id_ = position
+            rank = ranking.find_rank(self._connection, id_)
+            if rank is None or not isinstance(former, float) or not math.isclose(rank, former, rel_tol=1e-14):
+                raise CursorExpiredError("documents have changed since the page before, and with them all ranks")
+            position = (rank, rest, id_)
+        self._after = replace(self._after, position=position, statistics=ranking.wanted)
+        return ranking
 
     def _count_conflicted(self) -> int:
         """Return the number of documents with an open conflict."""
@@ -245,31 +296,3 @@ def _take_piece(texts: Iterator[str]) -> tuple[list[str], bool]:
         if size >= PIECE_CHARS:
             return parts, False
     return parts, True
-
-
-def _encode_cursor(query: DocumentQuery, position: Sequence[object]) -> str:
-    text = json.dumps([_hash_query(query), *position], separators=(",", ":"))
-    return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
-
-
-def _read_cursor(query: DocumentQuery) -> Sequence[object]:
-    """Return the position after which a page begins; an empty one for the first page."""
-    if not query.cursor:
-        return ()
-    try:
-        text = base64.urlsafe_b64decode(query.cursor + "=" * (-len(query.cursor) % 4))
-        fingerprint, *position = json.loads(text)
-    except (ValueError, TypeError):
-        fingerprint = ""
-        position = []
-    is_position = all(value is None or isinstance(value, str | float) for value in position)
-    terms = len(query.order) or (query.search is not None)
-    if fingerprint != _hash_query(query) or len(position) != 2 * terms + 1 or not is_position:
-        raise DocumentQueryError("cursor", "the cursor belongs to another query; repeat the query that returned it")
-    return tuple(position)
-
-
-def _hash_query(query: DocumentQuery) -> str:
-    """Return a hash of what all pages of a query have in common. A cursor with another one is refused."""
-    same = (query.collection, query.where, query.any, query.search, query.order)
-    return hashlib.blake2s(repr(same).encode(), digest_size=8).hexdigest()
