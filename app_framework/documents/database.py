@@ -116,6 +116,7 @@ class DocumentDatabase:
         self._retention_clock = RetentionClock(self._clock)
         self._listeners: list[Callable[[], object]] = []
         self._confirmed = asyncio.Event()
+        self._incoming = asyncio.Lock()
         self._met: set[str] = set()
         """The log ids of the replicas that know no change of this file which it lacks."""
         self._waiters: dict[_Waiter, None] = {}
@@ -422,10 +423,18 @@ class DocumentDatabase:
         Raises:
             RestoredFileError: the file of this replica is an older copy of itself.
         """
-        has_lost_numbers = self.file.knowledge[1].forks(page.restarts, page.seen, own=page.log)
-        if not has_lost_numbers and not self._must_supersede(page.restarts):
-            self._check(page.seen, page.log)
-        return await self.in_transaction(lambda: self.file.apply(page))
+        async with self._incoming:
+            has_lost_numbers = self.file.knowledge[1].forks(page.restarts, page.seen, own=page.log)
+            if not has_lost_numbers and not self._must_supersede(page.restarts):
+                self._check(page.seen, page.log)
+            applying = self.in_transaction(lambda: self.file.apply(page))
+        return await applying
+
+    @asynccontextmanager
+    async def _pause_incoming(self) -> AsyncGenerator[None, None]:
+        """Let further calls of `apply` wait. Ordinary writes on this node go on."""
+        async with self._incoming:
+            yield
 
     async def confirm_with_others(self) -> None:
         """Confirm the change numbers of this file, before anybody else gets its changes.

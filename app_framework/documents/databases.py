@@ -56,7 +56,7 @@ from app_framework.documents.replication.resolver_versions import ResolverVersio
 from app_framework.documents.replication.service import SENDING
 from app_framework.documents.settings import ConflictResolver, DocumentDatabaseSettings
 from app_framework.documents.storage.database_file import Page, Pull
-from app_framework.documents.transactions.compare_exchange import TransactionLog
+from app_framework.documents.transactions.compare_exchange import TRANSACTIONS, VALUES, TransactionLog
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
@@ -347,14 +347,24 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
     async def entries(self, name: str, *, is_stale: bool = False) -> Mapping[str, bytes]:
         """Return what the consensus store has of a database beside its record, in the form for `restore`.
 
-        With `is_stale`, return it as this node last knew it, which needs no majority.
+        The compare-exchange values and the transaction log are of one moment. With `is_stale`, return everything as
+        this node last knew it, which needs no majority.
         """
         id_ = self.record(name).id
         read = self.registry.known_entries if is_stale else self.store.entries
+        log = await read(f"{TRANSACTIONS}.{id_}")
+        entries = [*log, *await read(f"{VALUES}.{id_}")]
+        if await read(f"{TRANSACTIONS}.{id_}") == log:
+            for prefix in ENTRIES:
+                if prefix not in (TRANSACTIONS, VALUES):
+                    entries += await read(f"{prefix}.{id_}")
+        else:
+            entries = [*await read("documents")]  # only one listing is of one moment, although it has all databases
         return {
             f"{prefix}/{entry.key.removeprefix(f'{prefix}.{id_}').removeprefix('.')}": entry.value
             for prefix in ENTRIES
-            for entry in await read(f"{prefix}.{id_}")
+            for entry in entries
+            if f"{entry.key}.".startswith(f"{prefix}.{id_}.")
         }
 
     async def is_free(self, name: str) -> bool:
@@ -371,7 +381,7 @@ class DocumentDatabases(Mapping[str, DocumentDatabase]):
         id_ = self.record(name).id
         entries = [entry for prefix in ENTRIES for entry in await self.store.entries(f"{prefix}.{id_}")]
         # A restore leaves a log without transactions, which only has the next index.
-        log = f"documents.transactions.{id_}"
+        log = f"{TRANSACTIONS}.{id_}"
         return all(entry.key == log and not TransactionLog.from_bytes(entry.value, 0).last for entry in entries)
 
     async def _former_record(self, name: str, *, may_be_empty: bool = False) -> DatabaseRecord | None:

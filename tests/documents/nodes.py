@@ -23,6 +23,7 @@ class Nodes:
         self.folder = folder
         self.network = MemoryNetwork()
         self.store = LocalConsensusStore(None)
+        self.inactive: set[str] = set()  # the nodes that the cluster knows to be down
 
     @asynccontextmanager
     async def node(
@@ -39,6 +40,7 @@ class Nodes:
             nodes=lambda: ["a", "b", "c"],
             tag=str.upper,
             cluster=lambda: "cluster" if asyncio.get_running_loop().time() >= joins_s else "",
+            inactive=lambda: self.inactive,
             clock=LoopClock(),
             resolvers=resolvers,
             is_durable=False,

@@ -80,6 +80,10 @@ def _create(
         click.echo(as_json([described(backup) for backup in done]))
     else:
         click.echo(table(HEADS, map(row, done)))
+    for backup in done:
+        if backup.kind == "databases":
+            for warning in backup.facts.get("warnings", ()):
+                say(f"Warning: the backup of {backup.kind}/{backup.name} {warning}.")
     if failed:
         raise CommandError(
             "Not everything was backed up:\n" + "\n".join(failed), "Fix the problem and run the command again."

@@ -21,13 +21,14 @@ from app_framework._internal.system.durability import set_synchronous
 from app_framework.backup.errors import DamagedSourceError, InvalidPositionError
 from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
+from app_framework.documents.backup.moment import describe_tear
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.model.restarts import Restarts
 from app_framework.documents.replication.wire import page_chunks, read_page
 from app_framework.documents.settings import DocumentDatabaseSettings
 from app_framework.documents.storage.attachments import PART_BYTES, ArrivingContent, ContentReader, hashes_in
-from app_framework.documents.storage.database_file import DatabaseFile, check_content
+from app_framework.documents.storage.database_file import DatabaseFile, check_content, copy_snapshot
 
 _CHANGES = """
 CREATE TABLE changes(number INTEGER PRIMARY KEY, lines BLOB NOT NULL);  -- a page of changes, see `page_lines`
@@ -36,11 +37,14 @@ CREATE TABLE contents(hash TEXT, number INTEGER, part BLOB NOT NULL, PRIMARY KEY
 _ENTRIES = "CREATE TABLE entries(key TEXT PRIMARY KEY, value BLOB NOT NULL)"
 
 
-def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
+def write_documents(
+    file: DatabaseFile, snapshot: sqlite3.Connection, id_: str, position: Mapping[str, Any] | None, path: Path
+) -> BackupContent:
     """Write a backup of a database into a file.
 
     Args:
         file: the file of the replica.
+        snapshot: reads the state to back up.
         id_: the id of the database.
         position: the position of the backup before; None for a full one.
         path: the new file.
@@ -49,16 +53,15 @@ def write_documents(file: DatabaseFile, id_: str, position: Mapping[str, Any] | 
         _check_position(position)
     if position is not None and position["id"] == id_:
         seen = ChangeVector.parse(position["seen"])
-        if not file.is_outdated_by(
-            seen
-        ):  # else it is an older copy, and its changes have numbers that were used before
+        # An older copy has changes with numbers that were used before.
+        if not file.is_outdated_by(seen):
             with suppress(OutdatedReplicaError):
-                content = _write_changes(file, position, seen, path)
+                content = _write_changes(file, snapshot, position, seen, path)
                 if damage := find_damage(path, check_pages):
                     raise DamagedSourceError(str(file.path), damage)
                 return content
     path.unlink(missing_ok=True)
-    file.copy_to(path)
+    copy_snapshot(snapshot, path)
     if damage := find_damage(path, check_pages_and_indexes, check_content):
         file.soundness.report(find_damage(file.path, check_pages_and_indexes, check_content))
         raise DamagedSourceError(str(file.path), damage)
@@ -91,13 +94,15 @@ def _check_position(position: Mapping[str, Any]) -> None:
         raise InvalidPositionError("cursors") from None
 
 
-def _write_changes(file: DatabaseFile, position: Mapping[str, Any], seen: ChangeVector, path: Path) -> BackupContent:
+def _write_changes(
+    file: DatabaseFile, source: sqlite3.Connection, position: Mapping[str, Any], seen: ChangeVector, path: Path
+) -> BackupContent:
     """Write what has changed after a position.
 
     Raises:
         OutdatedReplicaError: the tombstones after it are gone.
     """
-    with file.snapshot() as source, _opened(path) as target:
+    with _opened(path) as target:
         target.executescript(_CHANGES)
         target.execute("BEGIN")
         page = file.changes_in(source, position["cursors"], seen)
@@ -144,8 +149,8 @@ def add_entries(
 
 def read_documents(
     files: Sequence[Path], path: Path, log: str, settings: DocumentDatabaseSettings, *, is_durable: bool = True
-) -> Mapping[str, bytes]:
-    """Make the file of a new replica from backups, and return the entries for the consensus store.
+) -> tuple[Mapping[str, bytes], str]:
+    """Make the file of a new replica from backups.
 
     Args:
         files: the file of a full backup, which is moved, and those of the incremental ones after it.
@@ -153,6 +158,9 @@ def read_documents(
         log: the new log id.
         settings: the settings of the database.
         is_durable: whether to wait for the disk.
+
+    Returns:
+        The entries for the consensus store, and how they contradict the file; see `describe_tear`.
 
     Raises:
         sqlite3.DatabaseError: a file is not the file of a backup.
@@ -173,9 +181,9 @@ def read_documents(
                 lines = (line for (chunk,) in source.execute("SELECT lines FROM changes ORDER BY number")
                          for line in chunk.splitlines(keepends=True))  # fmt: skip
                 file.apply(read_page(lines))
+        return entries, describe_tear(file, entries)
     finally:
         file.close()
-    return entries
 
 
 def check_documents(path: Path, facts: Mapping[str, Any], *, has_functions: bool = False) -> list[str]:

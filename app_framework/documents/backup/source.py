@@ -13,14 +13,14 @@ from typing_extensions import override
 
 from app_framework._internal.files.disk import measure_with_logs
 from app_framework.backup.source import BackupContent, BackupSource
-from app_framework.cluster.store.majority import STORE_TIMEOUT_S, check_majority
+from app_framework.cluster.store.majority import check_majority
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.backup.content import add_entries, check_documents, read_documents, write_documents
+from app_framework.documents.backup.moment import Moment, find_moment
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.settings import ConflictResolver
 from app_framework.documents.tasks.record import PAUSED, PREFIX as TASKS, TaskRecord
 from app_framework.documents.transactions.cluster_transactions import skip_lost_indexes
-from app_framework.errors import ServiceUnavailableError
 from app_framework.storage.deletion import list_deleted_ids
 
 _logger = logging.getLogger("app_framework.backup.node")  # the name that `logging.level` knows
@@ -43,14 +43,14 @@ class DocumentBackups(BackupSource):
         database = self._databases[name]
         record = database.record
         await database.confirm_with_others()
-        content = await asyncio.to_thread(write_documents, database.file, record.id, position, path)
-        try:
-            async with asyncio.timeout(STORE_TIMEOUT_S):
-                entries = await self._databases.entries(name)
-        except (ServiceUnavailableError, TimeoutError) as error:
-            entries = await self._databases.entries(name, is_stale=True)
-            _logger.warning("the backup of %r has the compare-exchange values that this node knew: %s", name, error)
-        content = await asyncio.to_thread(add_entries, path, entries, content, position)
+        moment, unreached = await find_moment(self._databases, database)
+
+        def copy() -> BackupContent:
+            with moment.closing:  # in this thread, which goes on when the request is cancelled
+                written = write_documents(database.file, moment.snapshot, record.id, position, path)
+            return add_entries(path, moment.entries, written, position)
+
+        content = await asyncio.to_thread(copy)
         facts = {
             **content.facts,
             "settings": record.settings,
@@ -58,6 +58,10 @@ class DocumentBackups(BackupSource):
             "isDynamic": record.is_dynamic,
             "withTasks": True,
         }
+        if warnings := _list_warnings(moment, unreached):
+            facts["warnings"] = warnings
+        for warning in warnings:
+            _logger.warning("the backup of database %r %s", name, warning)
         return BackupContent(content.position, facts, is_incremental=content.is_incremental, is_empty=content.is_empty)
 
     @override
@@ -68,12 +72,18 @@ class DocumentBackups(BackupSource):
     @override
     async def restore(self, name: str, files: Sequence[Path], facts: Mapping[str, Any]) -> Sequence[str]:
         settings = self._databases.versions.settings_of(facts["settings"], is_stored=True)
-        notes = []
+        notes = [f"the backup of database {name!r} {warning}" for warning in facts.get("warnings", ())]
         if not facts.get("withTasks") and "table" not in facts:
             notes.append(f"this backup of {name!r} does not include tasks; if it had any, create them again")
 
         def make_file(path: Path, log: str) -> Mapping[str, bytes]:
-            entries = dict(skip_lost_indexes(read_documents(files, path, log, settings)))
+            stored, tear = read_documents(files, path, log, settings)
+            if tear:
+                notes.append(
+                    f"the backup of database {name!r} is not of one moment: {tear}. Check the data that cluster "
+                    "transactions wrote at the time of the backup"
+                )
+            entries = dict(skip_lost_indexes(stored))
             for key in [entry_key for entry_key in entries if entry_key.startswith(f"{TASKS}/")]:
                 task = TaskRecord.from_bytes(entries[key], 0)
                 # In a running node, the table may have other rows, or follow the database beside this one.
@@ -143,6 +153,16 @@ class DocumentBackups(BackupSource):
     def _is_deleted(self, name: str) -> bool:
         record = self._databases.records.get(name)
         return record is None or record.is_deleted
+
+
+def _list_warnings(moment: Moment, unreached: Sequence[str]) -> list[str]:
+    """Return what a backup may lack, as sentences without their subject."""
+    warnings = [f"may lack the last writes of node {node}, for which it could not wait" for node in unreached]
+    if moment.is_stale:
+        warnings.append("has the compare-exchange values that its node last knew, because no majority responded")
+    if moment.is_behind:
+        warnings.append("was made while the last cluster transactions were not visible on its node")
+    return warnings
 
 
 def open_scratch_databases(folder: Path, resolvers: Sequence[ConflictResolver] = ()) -> DocumentDatabases:

@@ -130,7 +130,7 @@ async def delete_value(
 
 
 @router.post("/databases/{database}/transactions", operation_id="executeClusterTransaction")
-@answers({"index": int, "documents": list[Written]}, *_CODES, "ALREADY_EXISTS")
+@answers({"index": int, "documents": list[Written]}, *_CODES, "ALREADY_EXISTS", "TIMEOUT")
 async def execute(
     database: Name, body: JsonBody[ClusterTransaction], request: Request, transactions: Transactions
 ) -> Response:

@@ -97,6 +97,10 @@ class Link:
             if end > self.state.position or self.state.position > self._database.file.known[log]:
                 self._wake.set()
 
+    def pull_now(self) -> None:
+        """Pull although the other replica has announced nothing."""
+        self._wake.set()
+
     async def close(self) -> None:
         """Stop following."""
         await self._tasks.stop()

@@ -1010,6 +1010,11 @@ class DatabaseFile:
             return True
         return bool(reader_restarts.forks(restarts, known, own=self.log))
 
+    def known_in(self, connection: sqlite3.Connection) -> ChangeVector:
+        """Return every change that a snapshot has."""
+        meta = dict(connection.execute("SELECT name, value FROM meta WHERE name IN ('seen', 'end')"))
+        return ChangeVector.parse(meta["seen"]).advance(self.log, int(meta["end"]))
+
     @staticmethod
     def restarts_in(connection: sqlite3.Connection) -> Restarts:
         """Return the restarts that a snapshot knows."""
@@ -1086,10 +1091,8 @@ class DatabaseFile:
 
     def copy_to(self, path: Path) -> None:
         """Write a copy of the whole file as of one moment, for a new replica. Writers do not wait for it."""
-        with self.snapshot() as source, closing(sqlite3.connect(path, isolation_level=None)) as target:
-            source.execute("SELECT 1 FROM meta").fetchone()  # the snapshot begins with the first read
-            source.backup(target)
-            target.execute("PRAGMA journal_mode=DELETE")  # one file, without a second one beside it
+        with self.snapshot() as source:
+            copy_snapshot(source, path)
 
     @contextmanager
     def snapshot(self) -> Iterator[sqlite3.Connection]:
@@ -1253,6 +1256,14 @@ def _split_items(items: Iterable[Item]) -> Iterator[list[Item]]:
             chars = 0
     if part:
         yield part
+
+
+def copy_snapshot(source: sqlite3.Connection, path: Path) -> None:
+    """Write everything that a snapshot reads into a new file."""
+    with closing(sqlite3.connect(path, isolation_level=None)) as target:
+        source.execute("SELECT 1 FROM meta").fetchone()  # the snapshot begins with the first read
+        source.backup(target)
+        target.execute("PRAGMA journal_mode=DELETE")  # one file, without a second one beside it
 
 
 def check_content(connection: sqlite3.Connection) -> str:

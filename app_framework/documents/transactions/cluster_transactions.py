@@ -1,7 +1,7 @@
 """Cluster transactions: they write documents of one database only if compare-exchange values are as expected.
 
 A transaction counts when the consensus store has it whole. Every node of the database then writes its documents, with
-the change vectors that were decided with it, so that it does not matter how many nodes write them.
+the change vectors that were decided with it, so that it does not matter how many nodes write them; see `replay`.
 
 async def reserve(transactions: ClusterTransactions) -> None:
     name = CompareExchange("names/ada", index=0, value="users/1")
@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import secrets
+import sqlite3
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -20,6 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from app_framework._internal.clock import Clock, SystemClock
+from app_framework._internal.concurrency.background import wait_briefly
 from app_framework._internal.concurrency.deadline import refuse_after_deadline
 from app_framework._internal.deprecation import warn_deprecated
 from app_framework.cluster.errors import ConflictError, NoQuorumError, UnknownOutcomeError
@@ -34,16 +36,21 @@ from app_framework.documents.errors import (
     InvalidDocumentError,
 )
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
-from app_framework.documents.model.versions import Version
+from app_framework.documents.model.resolution import resolve
+from app_framework.documents.model.versions import Version, newest
+from app_framework.documents.replication.catch_up import are_lost, watch_commits
 from app_framework.documents.storage.attachments import attachments_of, with_attachments
-from app_framework.documents.storage.database_file import Change, ChangedDocument, Item, Page, Revision, new_log_id
+from app_framework.documents.storage.database_file import Change, DatabaseFile, new_log_id
 from app_framework.documents.transactions.compare_exchange import (
     SHELVES,
     SPARE_BYTES,
+    TRANSACTIONS,
+    VALUES,
     BucketsFullError,
     CompareExchange,
     CountedTransaction,
     TransactionLog,
+    TransactionPendingError,
     TransactionTooLargeError,
     ValueBucket,
     WrittenDocument,
@@ -54,17 +61,24 @@ from app_framework.documents.transactions.compare_exchange import (
     place_of,
     placed,
 )
+from app_framework.documents.transactions.holds import HOLD_S
+from app_framework.documents.transactions.replay import (
+    build_page,
+    find_missing,
+    read_unwritten_versions,
+    replay,
+)
 from app_framework.errors import ServiceUnavailableError
 
 _logger = logging.getLogger("app_framework.documents.cluster_transactions")
 
-TRANSACTIONS = "documents.transactions"
-VALUES = "documents.values"
 TAG = "TX"
 """The tag of transactions in change vectors."""
 ATTEMPTS_MAX = 100
 BACKOFF_S = 0.02
 RETRY_S = 1.0
+VISIBLE_S = 15.0
+"""The time that a request waits for the changes on which its transaction builds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +107,10 @@ class CommitResult:
 
     index: int
     vectors: tuple[ChangeVector, ...]
+
+
+class _HeldError(Exception):
+    """Raised when a transaction has to wait for a backup."""
 
 
 class ClusterTransactions:
@@ -151,29 +169,59 @@ class ClusterTransactions:
             TransactionTooLargeError: the transaction does not fit into the consensus store.
             NoQuorumError: the cluster cannot decide now. Nothing was written.
             UnknownOutcomeError: the cluster stopped deciding meanwhile. The transaction may count.
+            TransactionPendingError: it counts, but builds on changes that have not reached this node yet.
         """
-        refuse_after_deadline()
         _check_distinct([check_exchange_key(exchange.key) for exchange in exchanges])
         _check_distinct([change.key for change in changes])
         found = self._databases[database]
         operation = operation or secrets.token_hex(8)
+        loop = asyncio.get_running_loop()
+        hold_ends_s = loop.time() + HOLD_S
+        while True:
+            refuse_after_deadline()
+            try:
+                may_wait = loop.time() < hold_ends_s
+                committed, log = await self._commit(found, exchanges, changes, operation, may_wait=may_wait)
+                break
+            except _HeldError:
+                await asyncio.sleep(5 * BACKOFF_S)
+        if changes:
+            await self._await_documents(found, log, committed.index)
+        return committed
+
+    async def _commit(
+        self,
+        database: DocumentDatabase,
+        exchanges: Sequence[CompareExchange],
+        changes: Sequence[Change],
+        operation: str,
+        *,
+        may_wait: bool,
+    ) -> tuple[CommitResult, TransactionLog]:
+        """Write a transaction into the consensus store, and return its result and the log that has it.
+
+        Raises:
+            _HeldError: a backup holds transactions, and this one `may_wait`.
+        """
         unclear: UnknownOutcomeError | None = None
-        async with self._locks.setdefault(found.record.id, asyncio.Lock()):
+        async with self._locks.setdefault(database.record.id, asyncio.Lock()):
             for _ in range(ATTEMPTS_MAX):
                 try:
-                    committed = await self._attempt(found, exchanges, changes, operation)
+                    committed = await self._attempt(database, exchanges, changes, operation, may_wait=may_wait)
                 except UnknownOutcomeError as error:
                     # the next attempt finds the operation in the log
                     unclear = error
                     committed = None
-                except NoQuorumError:
+                except (NoQuorumError, DatabaseUnavailableError):
                     if unclear is None:
                         raise
                     raise unclear from None
                 if committed is not None:
                     return committed
                 await asyncio.sleep(BACKOFF_S * secrets.choice(range(1, 10)))
-        raise DatabaseUnavailableError(database, "too many concurrent cluster transactions from other nodes; try again")
+        raise DatabaseUnavailableError(
+            database.name, "too many concurrent cluster transactions from other nodes; try again"
+        )
 
     async def _attempt(
         self,
@@ -182,7 +230,9 @@ class ClusterTransactions:
         changes: Sequence[Change],
         operation: str,
         more: frozenset[int] = frozenset(),
-    ) -> CommitResult | None:
+        *,
+        may_wait: bool,
+    ) -> tuple[CommitResult, TransactionLog] | None:
         """Try once. Returns None if another node was quicker. Values may also get a place in the buckets `more`."""
         id_ = database.record.id
         store = self._databases.store
@@ -191,19 +241,24 @@ class ClusterTransactions:
         numbers = {bucket_of(exchange.key) for exchange in exchanges} | more
         log, stored = await self._read(id_, numbers | (await self._unsettled(id_)))
         buckets = {number: bucket.after(log.last, number) for number, bucket in stored.items()}
-        await self._apply(database, log)
+        waiting = await replay(log, database.file, database.apply)
         if (done := log.operations.get(operation)) is not None:
             documents = next((counted.documents for counted in log.transactions if counted.number == done), ())
-            return CommitResult(done, tuple(ChangeVector.parse(document.vector) for document in documents))
+            return CommitResult(done, tuple(ChangeVector.parse(document.vector) for document in documents)), log
         check_exchanges(exchanges, buckets)
-        if changes and await self._replace_lost(database, log):
-            return None
+        if changes:
+            if log.hold and may_wait:
+                raise _HeldError
+            if await self._replace_lost(database, log):
+                return None
+            if waiting is not None and self._has_inactive_replica(database):
+                await self._write_documents(database, log)  # refuses a transaction that could not become visible
         transaction = self._transaction(database, log, exchanges, changes)
         try:
             transaction = placed(transaction, buckets)
         except BucketsFullError as error:
             room = await self._find_space(id_, buckets, error.size)
-            return await self._attempt(database, exchanges, changes, operation, more | {room})
+            return await self._attempt(database, exchanges, changes, operation, more | {room}, may_wait=may_wait)
         new = log.after(transaction, operation, self._unconfirmed(database, log))
         check_sizes(new, transaction)
         if log.last is not None and not log.last.touched <= buckets.keys():
@@ -215,13 +270,14 @@ class ClusterTransactions:
             await write_record(store, key, new.as_bytes(), log.revision, op_id=f"{operation}-{transaction.number}")
         except ConflictError:
             return None
-        with suppress(ServiceUnavailableError):  # the transaction counts, and `run` tries again to write its documents
-            await self._apply(database, new)
-        return CommitResult(
-            transaction.number, tuple(ChangeVector.parse(document.vector) for document in transaction.documents)
-        )
+        vectors = tuple(ChangeVector.parse(document.vector) for document in transaction.documents)
+        return CommitResult(transaction.number, vectors), new
 
     # -- deciding ------------------------------------------------------------------------------------------------------
+
+    def _has_inactive_replica(self, database: DocumentDatabase) -> bool:
+        members, inactive = self._databases.working_nodes(database.name)
+        return any(node in inactive for node in members)
 
     async def _find_space(self, id_: str, buckets: Mapping[int, ValueBucket], size: int) -> int:
         """Return another bucket that has space for a value.
@@ -285,7 +341,7 @@ class ClusterTransactions:
         exchanges: Sequence[CompareExchange],
         changes: Sequence[Change],
     ) -> CountedTransaction:
-        """Return the transaction, after the documents were compared with those of this node, which are the newest."""
+        """Return the transaction, after its documents were compared with those of this node and of the log."""
         written = [exchange for exchange in exchanges if exchange.is_written]
         number = max(log.number, log.floor, self._recovered_us or 0) + 1
         transaction = CountedTransaction(
@@ -302,7 +358,11 @@ class ClusterTransactions:
         if not chain or database.file.known[chain] > former:  # the consensus store was recovered from an older copy
             chain = new_log_id(TAG)
             former = 0
-        documents = tuple(_written(database, change, chain, number) for change in changes)
+        file = database.file
+        origin = EMPTY.advance(chain, number)
+        with file.snapshot() as snapshot:
+            unwritten = read_unwritten_versions(log, file, snapshot)
+            documents = tuple(_written(file, snapshot, change, unwritten.get(change.key), origin) for change in changes)
         return replace(transaction, log=chain, former=former, documents=documents)
 
     def _unconfirmed(self, database: DocumentDatabase, log: TransactionLog) -> list[CountedTransaction]:
@@ -347,20 +407,54 @@ class ClusterTransactions:
 
     # -- documents -----------------------------------------------------------------------------------------------------
 
-    async def _apply(self, database: DocumentDatabase, log: TransactionLog) -> bool:
-        """Write the documents of the last transactions that this node lacks.
+    async def _await_documents(self, database: DocumentDatabase, log: TransactionLog, number: int) -> None:
+        """Wait until this node shows the documents of a transaction, so that its client reads its own writes.
 
-        Returns:
-            False if it lacks earlier ones, which it gets from the other replicas.
+        Raises:
+            TransactionPendingError: the changes on which it builds have not arrived in time.
         """
-        for transaction in log.transactions:
-            known = database.file.known[transaction.log] if transaction.documents else transaction.number
-            if known >= transaction.number:
-                continue
-            if known < transaction.former:
-                return False
-            await database.apply(_page(transaction, database))
-        return True
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + VISIBLE_S
+        with watch_commits(database) as committed:
+            while True:
+                committed.clear()
+                try:
+                    waiting = await replay(log, database.file, database.apply)
+                except ServiceUnavailableError:  # the transaction counts, and `run` tries again to write its documents
+                    return
+                if waiting is None or waiting.number > number or database.file.is_closed:
+                    return
+                if loop.time() > deadline_s:
+                    raise TransactionPendingError(
+                        f"the transaction is committed with index {number}, but not visible on node {database.node} "
+                        f"after {VISIBLE_S:g} s, because it builds on changes that have not arrived there. To wait "
+                        "longer, send it again with the same `operation`"
+                    )
+                await wait_briefly(committed, RETRY_S)
+                if not committed.is_set():
+                    with suppress(ServiceUnavailableError):
+                        await self._write_documents(database, log)
+
+    async def _write_documents(self, database: DocumentDatabase, log: TransactionLog) -> None:
+        """Write the documents that this node lacks, also those that build on lost changes.
+
+        Raises:
+            DatabaseUnavailableError: they build on changes that only a node that does not respond may have.
+        """
+        file = database.file
+        while (waiting := await replay(log, file, database.apply)) is not None:
+            if file.known[waiting.log] < waiting.former:  # see `_replace_lost`
+                return
+            if not await are_lost(self._databases, database, missing := find_missing(waiting, file)):
+                return
+            if await database.apply(build_page(waiting, file)):
+                _logger.warning(
+                    "cluster transaction %d of database %r is applied without the changes up to %s on which it builds, "
+                    "because no node in service has them",
+                    waiting.number,
+                    database.name,
+                    missing,
+                )
 
     async def run(self) -> None:
         """Write the documents of transactions that this node has not executed, or not finished, until cancelled."""
@@ -385,14 +479,17 @@ class ClusterTransactions:
             for database in tuple(self._databases.values()):
                 if (log := self._pending.get(database.record.id)) is not None:
                     with suppress(ServiceUnavailableError):  # the other replicas send what is missing
-                        await self._replace_lost(database, log)
+                        if not await self._replace_lost(database, log):
+                            await self._write_documents(database, log)
 
     async def _finish_pending(self) -> None:
         here = {database.record.id: database for database in self._databases.values()}
         members = {record.id for record in self._databases.records.values() if record.member(self._databases.node)}
         for id_, log in tuple(self._pending.items()):
             try:
-                is_done = id_ not in members or (id_ in here and await self._apply(here[id_], log))
+                is_done = id_ not in members
+                if not is_done and (database := here.get(id_)) is not None:
+                    is_done = await replay(log, database.file, database.apply) is None
             except ServiceUnavailableError as error:
                 _logger.debug("the documents of a cluster transaction are written soon: %s", error)
                 continue
@@ -407,7 +504,7 @@ def skip_lost_indexes(entries: Mapping[str, bytes]) -> Mapping[str, bytes]:
     """
     key = f"{TRANSACTIONS}/"
     log = TransactionLog.from_bytes(entries[key], 0) if key in entries else TransactionLog()
-    return {**entries, key: replace(log, floor=time.time_ns() // 1000).as_bytes()}
+    return {**entries, key: replace(log, floor=time.time_ns() // 1000, hold="").as_bytes()}
 
 
 def _check_distinct(keys: Sequence[str]) -> None:
@@ -425,8 +522,17 @@ def _name_bucket(id_: str, number: int) -> str:
     return f"{VALUES}.{id_}.{number:02}"
 
 
-def _written(database: DocumentDatabase, change: Change, log: str, number: int) -> WrittenDocument:
+def _written(
+    file: DatabaseFile, snapshot: sqlite3.Connection, change: Change, unwritten: Version | None, origin: ChangeVector
+) -> WrittenDocument:
     """Return a document with the vector that it has on every node.
+
+    Args:
+        file: the file of this node.
+        snapshot: reads it.
+        change: the change of the document.
+        unwritten: its version in an earlier transaction that still waits on this node.
+        origin: the new transaction in its log.
 
     Raises:
         ConcurrencyError: the document has another version than expected.
@@ -435,37 +541,26 @@ def _written(database: DocumentDatabase, change: Change, log: str, number: int) 
     """
     if change.is_patch:
         raise InvalidDocumentError(f"a cluster transaction writes whole documents, and {change.key!r} is a patch")
-    found = database.read(change.key)
-    present = found.resolution.vector if found else EMPTY
+    versions = file.versions_of(snapshot, change.key)
+    if unwritten is not None:
+        versions = newest((*versions, unwritten))
+    vector = origin.merge(*(version.vector for version in versions))
+    resolution = resolve(versions, file.strategies) if versions else None
+    present = EMPTY
+    found = False
+    if resolution is not None and (resolution.version is None or resolution.version.body is not None):
+        present = resolution.vector
+        found = True
     if change.is_new and found:
         raise DocumentExistsError(change.key)
     if change.expected is not None and change.expected != present:
         raise ConcurrencyError(change.key, str(change.expected), str(present))
-    vector = database.file.vector_of(change.key).advance(log, number)
-    collection = change.collection or (found.versions[-1].collection if found else "")
+    collection = change.collection or (versions[-1].collection if found else "")
     metadata = change.metadata
     if found and change.body is not None:  # a document keeps its attachments when its fields change
-        ordered = sorted(found.versions, key=lambda version: version.modified_ms)
+        ordered = sorted(versions, key=lambda version: version.modified_ms)
         attachments = {
             name: attachment for version in ordered for name, attachment in attachments_of(version.metadata).items()
         }
         metadata = with_attachments(metadata, attachments) if attachments else metadata
     return WrittenDocument(change.key, str(vector), collection, change.body, metadata)
-
-
-def _page(transaction: CountedTransaction, database: DocumentDatabase) -> Page:
-    """Return a transaction as a page of changes, as if another replica had sent it."""
-    origin = EMPTY.advance(transaction.log, transaction.number)
-    items: list[Item] = []
-    for document in transaction.documents:
-        version = Version(
-            ChangeVector.parse(document.vector),
-            document.body,
-            transaction.time_ms,
-            document.collection,
-            document.metadata,
-        )
-        if database.file.retained_revisions(document.collection):
-            items.append(Revision(document.id, version, origin, "written"))
-        items.append(ChangedDocument(document.id, (version,)))
-    return Page(transaction.log, transaction.number, origin, items)

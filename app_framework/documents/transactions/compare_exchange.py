@@ -18,6 +18,9 @@ from app_framework.documents.errors import CompareExchangeError, InvalidDocument
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.errors import ServiceUnavailableError, UserError
 
+TRANSACTIONS = "documents.transactions"
+VALUES = "documents.values"
+"""The prefixes of the keys of logs and buckets. The id of the database follows."""
 SHELVES = 64
 """The number of entries that share the values of a database."""
 SPARE_BYTES = 512
@@ -50,6 +53,12 @@ class TransactionsWaitError(ServiceUnavailableError):
     """Raised when the nodes of a database lack so many transactions that there is no space for another one."""
 
     code = "OVERLOADED"
+
+
+class TransactionPendingError(ServiceUnavailableError):
+    """Raised when a transaction counts, but this node cannot show its documents yet."""
+
+    code = "TIMEOUT"
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +125,7 @@ class TransactionLog:
     chain: tuple[str, int] = ("", 0)  # the log id and the number of the last transaction with documents
     revision: int = 0  # the revision of the entry; 0 if it does not exist
     floor: int = 0  # after a restore: a number above all that the lost database may have given
+    hold: str = ""  # the id of the backup for which transactions with documents wait, see `holds`
 
     @property
     def last(self) -> CountedTransaction | None:
@@ -140,7 +150,8 @@ class TransactionLog:
         operations = {**self.operations, operation: transaction.number}
         last = dict(list(operations.items())[-OPERATIONS_RETAINED:])
         chain = (transaction.log, transaction.number) if transaction.documents else self.chain
-        return TransactionLog((*retained, transaction), last, chain, self.revision)
+        hold = "" if transaction.documents else self.hold
+        return TransactionLog((*retained, transaction), last, chain, self.revision, hold=hold)
 
     @property
     def required(self) -> dict[str, int]:
@@ -176,8 +187,12 @@ class TransactionLog:
     def as_bytes(self) -> bytes:
         """Return the value for the consensus store."""
         transactions = [transaction.as_json() for transaction in self.transactions]
-        floor = {"floor": self.floor} if self.floor else {}
-        return _json({"transactions": transactions, "operations": self.operations, "chain": self.chain, **floor})
+        stored: dict[str, object] = {"transactions": transactions, "operations": self.operations, "chain": self.chain}
+        if self.floor:
+            stored["floor"] = self.floor
+        if self.hold:
+            stored["hold"] = self.hold
+        return _json(stored)
 
     @classmethod
     def from_bytes(cls, value: bytes, revision: int) -> TransactionLog:
@@ -194,7 +209,8 @@ class TransactionLog:
             for fields in stored["transactions"]
         )
         log, number = stored["chain"]
-        return cls(transactions, stored["operations"], (log, number), revision, stored.get("floor", 0))
+        floor = stored.get("floor", 0)
+        return cls(transactions, stored["operations"], (log, number), revision, floor, stored.get("hold", ""))
 
 
 @dataclass(frozen=True, slots=True)
