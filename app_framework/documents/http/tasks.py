@@ -39,7 +39,7 @@ from app_framework.web.content.request_body import JsonBody, RequestBody
 from app_framework.web.errors import InvalidBodyError
 
 PAGE_BYTES_MAX = 512 << 20
-"""The largest page of another database. A sender ends a page after 8 million letters, or after one document."""
+"""The largest page of another database. A sender ends a page after 64 million letters, or after one document."""
 MEMORY_BYTES = 8 << 20
 
 router = APIRouter(tags=["databases"], route_class=ReplicaRoute)

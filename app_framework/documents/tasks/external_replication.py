@@ -3,6 +3,9 @@
 The documents arrive with their change vectors, deletions, conflicts, revisions and attachments, as a replica of the
 same cluster gets them. So the other side finds conflicts, and resolves them by its own settings. What it knows already
 is not sent, so two databases can replicate to each other.
+
+The destination stores each request in one transaction. So it shows whole transactions as long as one request has
+everything that it lacks.
 """
 
 from __future__ import annotations
@@ -35,6 +38,8 @@ NEEDS_NEW_DESTINATION = (
 DOCUMENTS_MAX = 5_000
 CHARS_MAX = 8 << 20
 """The number and the size of the documents in one request."""
+WHOLE_FACTOR = 8
+"""The factor by which a request may exceed both limits, so that a destination with whole transactions keeps them."""
 REVISIONS_MAX = 10_000
 """The number of revisions of one document that are sent."""
 
@@ -49,6 +54,7 @@ class ReplicationBatch:
     is_last: bool  # whether there are no further ones
     restarts: Restarts  # those that the file knew
     seen: ChangeVector  # every change that the file knew
+    is_oversized: bool = False  # whether it exceeds the usual limits, see `WHOLE_FACTOR`
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +85,7 @@ class ReplicationSender:
     http: OutgoingHttp  # sends the requests
     _position: DestinationState | None = field(default=None, init=False)
     _next: NextBatch | None = field(default=None, init=False)
+    _may_exceed: bool = field(default=True, init=False)  # false after an oversized batch has failed
 
     async def send(self, database: DocumentDatabase, record: TaskRecord, now: str) -> tuple[TaskRecord, bool]:
         """Send the next documents. Returns the record after them, and whether these were all.
@@ -114,10 +121,14 @@ class ReplicationSender:
             self._next = self._read(database.file, batch.progress, position)
         known = batch.progress.known if self.query == DocumentQuery() else EMPTY
         if batch.documents or not position.known.covers(known):
+            if batch.is_oversized:
+                self._may_exceed = False  # if it fails, a proxy may refuse its size, or the network be too slow for it
             response = await self._store(database, position, batch.content)
             position = DestinationState(position.url, position.replica, ChangeVector.parse(str(response["known"])))
         # While there is more, its response is the newest position. Later, others may have sent the same documents.
         self._position = None if batch.is_last else position
+        if batch.is_last:
+            self._may_exceed = True
         # A replica that has been away may not know all restarts yet.
         markers = markers.only(key for key, _ in markers if AFTER not in key).merge(
             restarts.merge(batch.restarts).as_markers()
@@ -129,8 +140,12 @@ class ReplicationSender:
 
     def _read(self, file: DatabaseFile, progress: ReadDocuments, position: DestinationState) -> NextBatch:
         """Begin to read documents. What the destination gets meanwhile is at most sent twice."""
+        is_whole = len(progress.spans) == 1 and bool(
+            progress.known
+        )  # neither the first copy nor a backlog is under way
+        factor = WHOLE_FACTOR if is_whole and self._may_exceed else 1
         content = asyncio.get_running_loop().run_in_executor(
-            QUERY_THREADS, read_for_replica, file, self.query, progress, position.known
+            QUERY_THREADS, read_for_replica, file, self.query, progress, position.known, factor
         )
         content.add_done_callback(lambda read: read.cancelled() or read.exception())  # it may not be needed any more
         return NextBatch(file, progress, position.replica, content)
@@ -202,7 +217,7 @@ def _read_response(url: str, response: HttpResponse) -> Mapping[str, Any]:
 
 
 def read_for_replica(
-    file: DatabaseFile, query: DocumentQuery, progress: ReadDocuments, known_there: ChangeVector
+    file: DatabaseFile, query: DocumentQuery, progress: ReadDocuments, known_there: ChangeVector, factor: int = 1
 ) -> ReplicationBatch:
     """Return the next documents for another database. This reads the file, so call it in a thread.
 
@@ -211,6 +226,7 @@ def read_for_replica(
         query: the documents.
         progress: the documents that were sent.
         known_there: every change that the other database knows.
+        factor: multiplies the limits of the batch.
     """
     # Revisions and open conflicts may have content that does not fulfil the conditions.
     is_selective = bool(query.where or query.any)
@@ -218,6 +234,8 @@ def read_for_replica(
     count = 0
     chars = 0
     last = None
+    is_full = False
+    is_oversized = False
     with file.snapshot() as connection:
         wanted: Wanted = "deletions" if is_selective else "conflicts"
         reader = NewDocuments(connection, file.log, query, wanted=wanted, known=known_there)
@@ -232,11 +250,16 @@ def read_for_replica(
                     if not progress.covers(id_, revision.origin) and not known_there.covers(revision.origin):
                         items.append(revision)
                         chars += len(revision.version.body or "")
-            if count >= DOCUMENTS_MAX or chars >= CHARS_MAX:
+            if is_full:
+                is_oversized = True
+            is_full = count >= DOCUMENTS_MAX or chars >= CHARS_MAX
+            if count >= factor * DOCUMENTS_MAX or chars >= factor * CHARS_MAX:
                 last = id_
                 break
         after = progress.after_sweep(last, reader.known)
         restarts = file.restarts_in(connection)
     seen = after.known if query == DocumentQuery() else EMPTY
     content = b"".join(page_chunks(Page(file.log, 0, seen, items)))
-    return ReplicationBatch(content, count, after, is_last=last is None, restarts=restarts, seen=reader.known)
+    return ReplicationBatch(
+        content, count, after, is_last=last is None, restarts=restarts, seen=reader.known, is_oversized=is_oversized
+    )

@@ -6,8 +6,10 @@ import io
 import json
 import random
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import httpx
 import pytest
@@ -71,6 +73,7 @@ def test_every_version_arrives_whatever_is_lost(
 ) -> None:
     """Documents change meanwhile, and the sender dies between any two batches: only the record of the task is left."""
     monkeypatch.setattr(replication_task, "DOCUMENTS_MAX", BATCH)
+    monkeypatch.setattr(replication_task, "WHOLE_FACTOR", 1)
     simulate(lambda: replicate(Nodes(tmp_path), query, random.Random(seed)))
 
 
@@ -110,6 +113,36 @@ async def replicate(nodes: Nodes, query: dict[str, Any], chance: random.Random) 
         sent = [id_ for page in there.pages for id_ in page]
         assert len(set(sent)) >= DOCUMENTS - 2 * least
         assert len(sent) < 3 * DOCUMENTS, "it began again"
+
+
+@pytest.mark.parametrize(("bytes_max", "sizes"), [(10**6, [25]), (1_300, [10, 10, 5])], ids=["whole", "refused"])
+def test_a_transaction_beyond_the_size_of_a_batch_arrives_whole(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bytes_max: int, sizes: list[int]
+) -> None:
+    """If a proxy refuses so large a request, it arrives in parts rather than never."""
+    monkeypatch.setattr(replication_task, "DOCUMENTS_MAX", BATCH)
+
+    async def run(nodes: Nodes) -> None:
+        async with nodes.node("a") as a:
+            await a.create("Shop", nodes=["a"])
+            await a.create("Copy", nodes=["a"])
+            there = Destination(a["Copy"], mock.Mock(random=lambda: 1))
+
+            async def proxy(request: httpx.Request) -> httpx.Response:
+                return httpx.Response(413) if len(await request.aread()) > bytes_max else await there.answer(request)
+
+            http = OutgoingHttp(transport=httpx.MockTransport(proxy))
+            sender = ReplicationSender(TARGET, DocumentQuery(), http)
+            record = TaskRecord("offsite", {"replicate": {"to": "http://there", "database": "Copy"}})
+            for count in (1, 25):
+                await a["Shop"].write([change_of(f"orders/{number:03}", b"{}") for number in range(count)])
+                for _ in range(5):
+                    with suppress(DeliveryError):
+                        record, _ = await sender.send(a["Shop"], record, "")
+            await http.close()
+            assert [len(page) for page in there.pages] == [1, *sizes]
+
+    virtually(run)(tmp_path)
 
 
 @virtually
