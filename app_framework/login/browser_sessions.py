@@ -285,11 +285,17 @@ class BrowserSessions(Sessions, Lifecycle):
 
     def of_same_user(self, user: Principal) -> list[SessionRecord]:
         """Return the open sessions of a user, the newest first. A token or another account may have the same name."""
-        return [
-            record
-            for record in self.records.of(user.name)
-            if user._account == (name_account(record.subject) if record.subject else "")
-        ]
+        return [record for record in self.records.of(user.name) if _belongs_to(record, user)]
+
+    async def end_own(self, user: Principal, id_: str) -> None:
+        """End a session if it belongs to a user, also if this node has not received its record yet.
+
+        Raises:
+            ServiceUnavailableError: this node does not know the session, and the cluster does not respond.
+        """
+        record = self.records.record(id_) or await self.records.fetch_open(id_)
+        if record is not None and not record.is_ended and _belongs_to(record, user):
+            await self.end(record)
 
     async def begin(self, session: Session, client: str, details: SessionDetails, *, once: bool = False) -> str:
         """Return the cookie of a new session. Without a majority, the list of open sessions gets it later.
@@ -364,6 +370,11 @@ class BrowserSessions(Sessions, Lifecycle):
 
     def __repr__(self) -> str:
         return f"<BrowserSessions in the cookie {self.cookie!r}>"
+
+
+def _belongs_to(record: SessionRecord, user: Principal) -> bool:
+    account = name_account(record.subject) if record.subject else ""
+    return record.name == user.name and user._account == account
 
 
 def _parse_cookies(header: bytes) -> Mapping[str, str]:

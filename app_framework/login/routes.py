@@ -273,9 +273,7 @@ async def end_session(id_: str, request: Request, sessions: Autowired[BrowserSes
     """End one of the user's sessions on all nodes."""
     principal = principal_of(request)
     assert principal is not None, "the page needs a login"
-    for record in sessions.of_same_user(principal):
-        if record.id == id_:
-            await sessions.end(record)
+    await sessions.end_own(principal, id_)
     return redirect(request, "/login/sessions")
 
 

@@ -9,8 +9,9 @@ from dataclasses import asdict, astuple, dataclass, fields
 from typing import Any
 
 from app_framework._internal.clock import RetentionClock
+from app_framework.cluster.errors import InvalidKeyError
 from app_framework.cluster.state.clocks import ClusterClock
-from app_framework.cluster.store.interface import Entry, FollowedStore
+from app_framework.cluster.store.interface import Entry, FollowedStore, check_key
 from app_framework.cluster.store.records import change_record
 from app_framework.errors import ServiceUnavailableError
 
@@ -114,8 +115,20 @@ class SessionRecords:
         Raises:
             ServiceUnavailableError: the cluster does not respond.
         """
-        (entry,) = await self._store.read([_key(id_)])
-        return entry is not None and not SessionRecord.from_bytes(entry.value).is_ended
+        return await self.fetch_open(id_) is not None
+
+    async def fetch_open(self, id_: str) -> SessionRecord | None:
+        """Return the record of an open session, also one that another node has begun a moment ago.
+
+        Raises:
+            ServiceUnavailableError: the cluster does not respond.
+        """
+        try:
+            (entry,) = await self._store.read([check_key(_key(id_))])
+        except InvalidKeyError:
+            return None
+        record = None if entry is None else SessionRecord.from_bytes(entry.value)
+        return None if record is None or record.is_ended else record
 
     def of(self, name: str) -> list[SessionRecord]:
         """Return the open sessions of a user, the newest first."""

@@ -136,6 +136,24 @@ def test_a_user_sees_and_ends_own_sessions(node: ApplicationContext, browsers: B
     assert ben.get("/cubes").status_code == 200
 
 
+def test_a_node_ends_a_session_whose_record_it_has_not_received_yet(
+    node: ApplicationContext, browsers: Browsers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ben = browsers.logged_in(node, "ben")
+    other = browsers.logged_in(node, "ben")
+    ana = browsers.logged_in(node)
+    listed = other.get("/login/sessions", params={"format": "json"}).json()["sessions"]
+    (theirs,) = (session["id"] for session in listed if session["current"])
+    store = node[BrowserSessions].records._store
+    known = store.known
+    for user, status in ((ana, 200), (ben, 401)):
+        with monkeypatch.context() as patch:
+            patch.setattr(store, "known", lambda prefix: [entry for entry in known(prefix) if theirs not in entry.key])
+            assert user.post(f"/login/sessions/{theirs}/end").status_code == 303
+        assert other.get("/cubes", headers={"accept": "*/*"}).status_code == status
+    assert ben.post("/login/sessions/no such id */end").status_code == 303
+
+
 @pytest.mark.slow
 def test_a_login_and_a_logout_need_no_majority(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, browsers: Browsers
