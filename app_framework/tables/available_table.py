@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import sqlite3
 from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -240,10 +241,12 @@ class AvailableTables(ForwardingEngine):
             return await self._restore_here(record, **arguments)
         if what == "purge":
             return await self._purge_here(record)
-        return await asyncio.to_thread(self._conflicts_here, record)
-
-    def _conflicts_here(self, record: TableRecord) -> list[dict[str, Any]]:
         database = self._databases[database_of(record.name)]
+        return await asyncio.to_thread(self._conflicts_here, database, self._list_conflicted(database))
+
+    def _conflicts_here(self, database: DocumentDatabase, keys: Sequence[str]) -> list[dict[str, Any]]:
+        with database.file.snapshot() as connection:
+            conflicts = [*self._open_conflicts(database, keys, connection)]
         return [
             {
                 "key": key,
@@ -252,7 +255,7 @@ class AvailableTables(ForwardingEngine):
                     for node, version in versions
                 ],
             }
-            for key, versions in self._open_conflicts(database)
+            for key, versions in conflicts
         ]
 
     async def _restore_here(self, record: TableRecord, node: str, strategy: object) -> dict[str, Any]:
@@ -262,34 +265,48 @@ class AvailableTables(ForwardingEngine):
         conflicts = {"default": strategy or "manual"}
         merge = self._databases.versions.settings_of({"conflicts": conflicts}).strategy("")
         report: dict[str, Any] = {"restored": 0, "open": 0, "replaced": []}
-        changes = []
-        for key, versions in self._open_conflicts(database):
-            ordered = sorted((version for _, version in versions), key=lambda version: version.modified_ms)
-            written = [version for by, version in versions if by == node]
-            chosen: Version | None
-            if merge:
-                chosen = merge(tuple(ordered))
-            elif written:
-                chosen = written[-1]
-            else:
-                chosen = None
-            if chosen is None:
-                report["open"] += 1
-                continue
-            changes.append(_change(key, chosen.body))
-            lost = [[by, version.body] for by, version in versions if version.body != chosen.body]
-            report["replaced"].append({"key": key, "entry": chosen.body, "lost": lost})
-        if changes:
-            await database.write(changes)
+        keys = self._list_conflicted(database)
+
+        def work() -> int:
+            # It reads in its own transaction, so that it replaces no value that a client has put meanwhile.
+            changes = []
+            for key, versions in self._open_conflicts(database, keys, database.file.writer):
+                ordered = sorted((version for _, version in versions), key=lambda version: version.modified_ms)
+                written = [version for by, version in versions if by == node]
+                chosen: Version | None
+                if merge:
+                    chosen = merge(tuple(ordered))
+                elif written:
+                    chosen = written[-1]
+                else:
+                    chosen = None
+                if chosen is None:
+                    report["open"] += 1
+                    continue
+                changes.append(_change(key, chosen.body))
+                lost = [[by, version.body] for by, version in versions if version.body != chosen.body]
+                report["replaced"].append({"key": key, "entry": chosen.body, "lost": lost})
+            if changes:
+                database.file.write(changes, now_ms=now_ms)
+            return len(changes)
+
+        now_ms = self.nodes.clock.now_ms()
+        report["restored"] = await database.in_transaction(work)
+        if report["restored"]:
             await self._is_copied(record, database, database.file.end)  # other nodes serve some of the keys
-        report["restored"] = len(changes)
         return report
 
-    def _open_conflicts(self, database: DocumentDatabase) -> Iterator[tuple[str, list[tuple[str | None, Version]]]]:
+    def _list_conflicted(self, database: DocumentDatabase) -> list[str]:
+        """Return the keys of open conflicts. It uses the connection of the event loop, so call it there."""
+        return database.file.conflicted(limit=CONFLICTS_MAX, is_open=True)
+
+    def _open_conflicts(
+        self, database: DocumentDatabase, keys: Sequence[str], connection: sqlite3.Connection
+    ) -> Iterator[tuple[str, list[tuple[str | None, Version]]]]:
         """Yield the keys of open conflicts, with their versions and the nodes that wrote them."""
         nodes = {member.log: member.node for member in database.record.members}
-        for key in database.file.conflicted(limit=CONFLICTS_MAX, is_open=True):
-            found = database.file.read(key)
+        for key in keys:
+            found = database.file.read(key, connection)
             if found is not None and found.resolution.version is None and not key.startswith(REQUEST_PREFIX):
                 logs = [own_logs(version, found.versions) for version in found.versions]
                 by = [next((nodes[log] for log in version_logs if log in nodes), None) for version_logs in logs]

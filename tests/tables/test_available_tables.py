@@ -56,6 +56,24 @@ def test_both_sides_of_a_split_accept_a_change_and_one_node_wins_afterwards(tmp_
     run_virtually(main)
 
 
+def test_a_restore_keeps_a_value_that_was_put_just_before_it(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with hive(tmp_path, "ab", **AVAILABLE) as nodes:
+            a, b = nodes.nodes.values()
+            await do(a, "put", "price", value=1)
+            await nodes.until(lambda: len(a.preferred_nodes("entries", 0)) == 2)
+            nodes.network.split("a", "b")
+            await do(a, "put", "price", value=10)
+            await do(b, "put", "price", value=20)
+            nodes.network.heal()
+            await has_healed(nodes, 1)
+            first = nodes.nodes[a.preferred_nodes("entries", a.record("entries").partition_of("price"))[0]]
+            await asyncio.gather(do(first, "put", "price", value=30), first.restore("entries", node="a"))
+            assert [await value(a, "price"), await value(b, "price")] == [30, 30]
+
+    run_virtually(main)
+
+
 def test_a_key_may_end_with_a_slash(tmp_path: Path) -> None:
     """The id of a document that ends with one gets a number."""
 
