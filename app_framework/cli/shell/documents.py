@@ -76,13 +76,17 @@ class Documents:
 
     def conflicts(self, _: Sequence[str]) -> Lines:
         """Print the documents that were changed on several nodes at the same time."""
-        text = self._client.send("GET", f"{self._path}/conflicts")
+        conflicts: list[Any] = []
+        after = ""
+        while page := parse(self._client.send("GET", f"{self._path}/conflicts?after={quote(after, safe='')}")):
+            conflicts += page
+            after = page[-1]["id"]
         if self._json:
-            yield text
+            yield write(conflicts)
             return
         rows = [
             [found["id"], version["node"] or "", version["changeVector"], write(version["document"])]
-            for found in parse(text)
+            for found in conflicts
             for version in found["versions"]
         ]
         yield table(("DOCUMENT", "NODE", "CHANGE VECTOR", "CONTENT"), rows) if rows else "no conflicts"

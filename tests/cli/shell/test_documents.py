@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.cli.conftest import Af
-from tests.documents.http.document_nodes import DocumentCluster, document_nodes
+from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
 
 
 @pytest.fixture(scope="module")
@@ -70,6 +70,18 @@ def test_conflicts_are_shown_with_all_versions(af: Af, nodes: DocumentCluster) -
     done = af("shell", "--url", nodes["a"].url, "-c", "use Fork", "-c", "get users/1")
     assert done.exit_code == 1
     assert "was changed on several nodes at the same time" in done.stderr
+
+
+def test_conflicts_beyond_the_first_page_are_shown(af: Af, nodes: DocumentCluster) -> None:
+    ids = [f"carts/{number:03} & more" for number in range(101)]
+    nodes.network.hold("a", "b")
+    for name, node in nodes.items():
+        changes = [{"id": id_, "document": {"Node": name}} for id_ in ids]
+        node.http.post("/databases/Fork/docs", json=changes).raise_for_status()
+    nodes.network.release("a", "b")
+    until(lambda: nodes["a"].http.get(f"/databases/Fork/docs/{ids[-1]}").status_code == 409, "the conflicts")
+    listed = json.loads(run(af, nodes, "use Fork", "conflicts", output="json").splitlines()[-1])
+    assert [conflict["id"] for conflict in listed if conflict["id"].startswith("carts/")] == ids
 
 
 @pytest.mark.parametrize(
