@@ -11,6 +11,8 @@ import pytest
 
 from app_framework.boot import ApplicationContext
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
+from app_framework.documents.model.query import DocumentQuery
+from app_framework.documents.search.cursors import Cursor
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.documents.http.document_nodes import until
@@ -224,3 +226,10 @@ def test_declared_databases_and_tables_are_there_before_the_first_request(tmp_pa
         assert client.put("/databases/One/docs/users/1", json={}).status_code == 201
         assert client.put("/databases/Two/docs/users/1", json={}).status_code == 404
         assert client.get("/tables/stock/partitions").status_code == 200
+
+
+def test_a_cursor_that_cannot_be_continued_says_to_begin_again(client: Client) -> None:
+    query = {"search": "ada", "limit": 1}
+    cursor = Cursor((-1.0, "", "users/1"), has_gaps=True).encode(DocumentQuery.parse(query))
+    response = client.post("/databases/Spade/query", json={**query, "cursor": cursor})
+    assert (response.status_code, response.json()["code"]) == (410, "CURSOR_EXPIRED")
