@@ -17,15 +17,21 @@ endif
 BIN := $(ENV)/bin
 USUAL := not acceptance and not soak and not installed
 PROCESSES := (browser or processes)
+QUICK := (promise or not slow)
+# Three workers run whole files, in the order of tests/durations.txt.
+WORKERS := -n 3 --dist loadfile --longest-first
 BRIEF := --brief --quiet -rfE -o console_output_style=classic
 # A test that hangs prints the stacks of all threads and ends the run, also if it holds the GIL.
 DEADLINE := -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true --max-worker-restart 0
 # RESUME=FILE leaves out the tests that earlier runs with this file have passed.
 RESUMED := $(if $(RESUME),--resume=$(RESUME))
 # Parts that run a test with other options have files of their own.
-ACCEPTANCE := $(addprefix acceptance-,scenarios deployment packages rewrites windows)
+ACCEPTANCE := $(addprefix acceptance-,types scenarios deployment packages rewrites windows)
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
+# The two files that are left out cross many values, and take longer than all others together.
+CORE := tests/boot tests/web 'tests/docs/test_pages.py::test_every_block_of[README.md]' \
+	--ignore tests/boot/inspection/test_marks_and_ways.py --ignore tests/web/application/test_scanned_guards.py
 # Otherwise, every process that a test or the demo starts would compile the source again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -53,7 +59,7 @@ UV := .make/uv/bin/uv
 DOWNLOAD = $(BIN)/python -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest $(@D)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows test-budget coverage check check-javascript acceptance $(ACCEPTANCE) soak peers bench docs lock release clean
+.PHONY: help demo run test test-slow test-processes test-durability test-all test-installed test-windows test-core coverage check check-javascript acceptance $(ACCEPTANCE) soak peers bench docs lock release clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' Makefile
@@ -65,20 +71,24 @@ run: $(DEMO) ## start one node of the sample application
 	@exec $(BIN)/af run sample_app.main:app $(ARGS)
 
 test: $(READY) ## run the default suite; with ARGS, also the selected tests of test-slow and test-processes
-	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and not slow and not $(PROCESSES))" $(RESUMED) \
+	@$(BIN)/python -m pytest -m "$(USUAL)$(if $(ARGS),, and $(QUICK) and not $(PROCESSES))" $(RESUMED) \
 		$(if $(ARGS),-n 2 --dist loadfile $(ARGS),-n 3 --dist each --divide-files --skip-marked-files $(BRIEF) $(DEADLINE))
 
 test-slow: $(READY) ## run the tests that are too slow for the default suite, such as comparisons on generated data
-	@$(BIN)/python -m pytest -m "$(USUAL) and slow and not $(PROCESSES)" -n 3 --dist loadfile $(DEADLINE) $(ARGS)
+	@$(BIN)/python -m pytest -m "$(USUAL) and not $(QUICK) and not $(PROCESSES)" $(WORKERS) $(DEADLINE) $(ARGS)
 
 test-processes: $(READY) ## run the tests that need a browser, or nodes in processes of their own
-	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" -n 3 --dist loadfile $(DEADLINE) $(ARGS)
+	@$(BIN)/python -m pytest -m "$(USUAL) and $(PROCESSES)" $(WORKERS) $(DEADLINE) $(ARGS)
 
 test-durability: $(READY) ## kill real nodes and restore their disks, and look for what they had acknowledged
 	@$(BIN)/python -m pytest -m durability -n 3 --maxschedchunk 1 $(DEADLINE) $(ARGS)
 
 test-all: $(READY) ## run the tests of test, test-slow, test-processes and test-durability together
-	@$(BIN)/python -m pytest -m "($(USUAL)) or durability" -n 3 --dist loadfile --slowest-files 25 $(BRIEF) $(RESUMED) $(DEADLINE) $(ARGS)
+	@$(BIN)/python -m pytest -m "($(USUAL)) or durability" $(WORKERS) $(BRIEF) $(RESUMED) $(DEADLINE) \
+		$(if $(RECORD_DURATIONS),--record-durations) $(ARGS)
+
+test-core: $(READY) ## test boot, web and the README, which depend most on the version of Python; for PYTHON=python3.14
+	@$(BIN)/python -m pytest -m "$(USUAL) and not $(PROCESSES)" -n 2 --dist loadfile $(BRIEF) $(DEADLINE) $(CORE) $(ARGS)
 
 test-installed: $(READY) $(UV) ## test each starter alone, installed from wheels; needs a package index
 	@$(BIN)/python -m pytest -m "installed and not acceptance" tests/starters $(DEADLINE) $(ARGS)
@@ -86,13 +96,6 @@ test-installed: $(READY) $(UV) ## test each starter alone, installed from wheels
 test-windows: $(READY) release $(UV) ## run a developer's tour with Windows' CPython under Wine
 	@tests/platforms/install-windows .make/windows dist
 	@$(BIN)/python -m tests.platforms.under_wine .make/windows $(ARGS)
-
-test-budget: $(READY) ## propose the tests that should leave the default suite; ARGS=--write marks them
-	@rm -rf .make/test-budget
-	@$(BIN)/python -m pytest -m "$(USUAL) and not slow and not $(PROCESSES)" -n 3 --dist each --divide-files $(BRIEF) \
-		-p tests.budget.recorder --record-lines .make/test-budget
-	@$(BIN)/python -m tests.budget.propose .make/test-budget $(ARGS)
-	@$(if $(findstring --write,$(ARGS)),$(BIN)/ruff check --quiet --select I --fix tests && $(BIN)/ruff format --quiet tests)
 
 coverage: $(READY) ## run the tests of test, test-slow and test-processes, and show the branches that none takes
 	@$(BIN)/coverage erase
@@ -103,8 +106,8 @@ check: $(READY) check-javascript ## check style, types, import layers and import
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy --platform linux
-	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin -p app_framework -p sample_app
-	@$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 -p app_framework -p sample_app
+	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin-system --follow-imports skip app_framework/_internal/system
+	@$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32-system --follow-imports skip app_framework/_internal/system
 	@$(BIN)/mypy --strict tests/typing
 	@$(BIN)/python -m pytest tests/architecture $(RESUMED) $(ARGS)
 
@@ -127,6 +130,10 @@ acceptance-packages: $(READY) .make/clickhouse-25.8 .make/clickhouse-26.3 .make/
 acceptance-rewrites: $(READY) ## the comparisons of cubes with SQL, with every rewrite of the planner
 	@$(BIN)/python -m pytest -m "$(USUAL)" --rewrites always tests/olap -k "$(ORACLES)" -n 2 --dist loadfile \
 		$(RESUMED:%=%.rewrites) $(ARGS)
+
+acceptance-types: $(READY) ## the types of all packages for macOS and Windows; check has only those that know the system
+	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin -p app_framework -p sample_app
+	@$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 -p app_framework -p sample_app
 
 acceptance-windows: ## the same as test-windows
 	@$(MAKE) --no-print-directory test-windows ARGS=

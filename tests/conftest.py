@@ -32,10 +32,11 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests import tools
 from tests.brief_report import BriefReport
 from tests.divided_files import DividedFiles
-from tests.marked_files import OUTSIDE_MARKS, MarkedFiles
+from tests.file_durations import RECORDS, FileDurations, read_durations
+from tests.file_order import FileOrder
+from tests.marked_files import OTHER_SUITES, MarkedFiles
 from tests.open_connections import OpenConnections
 from tests.passed_tests import PassedTests
-from tests.slowest_files import SlowestFiles
 
 if TYPE_CHECKING:
     from app_framework.database.engine.engine_pool import EnginePool
@@ -87,7 +88,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--brief", action="store_true", help="print only the progress and the result")
     parser.addoption("--divide-files", action="store_true", help="with --dist each, give each file to one worker")
     parser.addoption("--skip-marked-files", action="store_true", help="import no file outside of the default suite")
-    parser.addoption("--slowest-files", type=int, metavar="N", help="name the N files whose tests took longest")
+    parser.addoption("--longest-first", action="store_true", help="start with the longest files, and name the slowest")
+    parser.addoption("--record-durations", action="store_true", help="write the seconds of each file that runs")
     parser.addoption("--resume", type=Path, help="a file of passed tests, which this run leaves out and extends")
 
 
@@ -106,8 +108,11 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(DividedFiles(config))
     if config.getoption("--skip-marked-files"):
         config.pluginmanager.register(MarkedFiles())
-    if count := config.getoption("--slowest-files"):
-        config.pluginmanager.register(SlowestFiles(count))
+    if is_ordered := config.getoption("--longest-first"):
+        config.pluginmanager.register(FileOrder(read_durations(RECORDS)))
+    records = RECORDS if config.getoption("--record-durations") else None
+    if (is_ordered or records) and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(FileDurations(records))
     if passed := config.getoption("--resume"):
         config.pluginmanager.register(PassedTests(passed.resolve(), is_worker=hasattr(config, "workerinput")))
     if config.getoption("--hypothesis-profile") != "soak":
@@ -143,15 +148,11 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Tests over the budget are slow ones. They have their own mark, because CI also runs them on the newest Python.
-
-    The test of a guarantee stays in the default suite, also in a file that is over the budget.
-    """
-    if item.get_closest_marker("promise"):
-        if other := next((name for name in OUTSIDE_MARKS if item.get_closest_marker(name)), None):
-            raise pytest.UsageError(f"{item.nodeid} has the mark promise, but the mark {other} keeps it from make test")
-    elif item.get_closest_marker("over_budget") and not item.get_closest_marker("slow"):
+    """The test of a guarantee stays in the default suite, also in a slow file, so no other suite may have it."""
+    if item.get_closest_marker("over_budget"):
         item.add_marker(pytest.mark.slow)
+    if item.get_closest_marker("promise") and (other := next(filter(item.get_closest_marker, OTHER_SUITES), None)):
+        raise pytest.UsageError(f"{item.nodeid} has the mark promise, but the mark {other} keeps it from make test")
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-OUTSIDE_MARKS = ("acceptance", "browser", "installed", "processes", "slow", "soak")
-MARKED = re.compile(rf"^pytestmark = \[?pytest\.mark\.({'|'.join(OUTSIDE_MARKS)}|over_budget)\b".encode(), re.MULTILINE)
+OTHER_SUITES = ("acceptance", "browser", "installed", "processes", "soak")
+MARKED = re.compile(
+    rf"^pytestmark = \[?pytest\.mark\.({'|'.join(OTHER_SUITES)}|slow|over_budget)\b".encode(), re.MULTILINE
+)
 
 
 class MarkedFiles:

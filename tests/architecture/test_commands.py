@@ -7,6 +7,7 @@ import shutil
 import subprocess
 
 import pytest
+import yaml
 
 from tests.architecture.source_tree import ROOT
 
@@ -22,3 +23,11 @@ def test_every_make_command_in_the_pages_exists(help_page: str) -> None:
     pages = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *(ROOT / "docs").rglob("*.md")]
     text = "\n".join(page.read_text(encoding="utf-8") for page in pages)
     assert set(re.findall(r"`make ([a-z-]+)", text)) <= set(re.findall(r"^  make (\S+)", help_page, re.MULTILINE))
+
+
+def test_the_workflow_has_a_job_for_each_part_of_ci() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text(encoding="utf-8"))
+    script = (ROOT / ".ci/run").read_text(encoding="utf-8")
+    (parts,) = re.findall(r"^parts=\((.*)\)", script, re.MULTILINE)
+    handled = re.findall(r"^([a-z-]+)\)$", script, re.MULTILINE)
+    assert workflow["jobs"]["run"]["strategy"]["matrix"]["part"] == parts.split() == handled

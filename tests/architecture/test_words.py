@@ -47,7 +47,7 @@ def files() -> Iterator[Path]:
     """Yield the files with text of ours."""
     for path in sorted(ROOT.rglob("*")):
         parts = path.relative_to(ROOT).parts
-        hidden = parts[0].startswith(".") and len(parts) > 1 and parts[0] != ".ci"
+        hidden = parts[0].startswith(".") and len(parts) > 1 and parts[0] not in (".ci", ".github")
         ours = not hidden and not any(part in NOT_OURS or part.endswith(".egg-info") for part in parts)
         if ours and path.is_file() and path.suffix in TEXT and path != Path(__file__):
             yield path
