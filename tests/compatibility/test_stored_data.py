@@ -515,7 +515,7 @@ def is_answered(case: Mapping[str, Any], url: str) -> bool:
         )
         return found["last"].status_code != httpx.codes.SERVICE_UNAVAILABLE
 
-    until(answered, f"{case['path']} answers", lambda: found["last"].text)
+    until(answered, f"{case['path']} answers", lambda: found["last"].text, START_DEADLINE_S)
     response = found["last"]
     if "hex" in case:
         return (response.status_code, response.content.hex()) == (case["status"], case["hex"])
