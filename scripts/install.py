@@ -25,8 +25,8 @@ PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check")
 LOCKED = ("--require-hashes", "--only-binary", ":all:")
 UV_DEFAULTS = {
     "UV_SYSTEM_CERTS": "1",
-    # pip also takes each version from whichever index has it. The hashes of the locks make that safe.
-    "UV_INDEX_STRATEGY": "unsafe-first-match",
+    # pip also takes each wheel from whichever index has one for this Python. The hashes of the locks make that safe.
+    "UV_INDEX_STRATEGY": "unsafe-best-match",
     # uv gives up early, because pip is the next attempt.
     "UV_HTTP_RETRIES": "1",
     "UV_HTTP_CONNECT_TIMEOUT": "5",
