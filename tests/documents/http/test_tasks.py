@@ -209,6 +209,29 @@ def test_a_webhook_gets_each_version_and_is_tried_again(nodes: DocumentCluster) 
 
 
 @pytest.mark.slow
+def test_a_webhook_gets_old_documents_while_others_change_during_each_request(nodes: DocumentCluster) -> None:
+    nodes.create("Shop", "a")
+    a = nodes["a"]
+    orders = {f"orders/{number}" for number in range(5)}
+    with receiving() as receiver:
+
+        def move_couriers(ids: list[str]) -> int:
+            if not orders <= {*receiver.accepted, *ids}:
+                for number in range(2):
+                    write(a, f"couriers/{number}", {"At": len(receiver.requests)})
+            return 200
+
+        receiver.answers = move_couriers
+        move_couriers([])
+        for id_ in orders:
+            write(a, id_, {})
+        put_task(a, "export", {"webhook": {"url": receiver.url, "size": 2}})
+        until(lambda: orders <= {*receiver.accepted}, "the orders")
+        until(lambda: task(a, "export")["state"] == "idle", "nothing to do")
+        assert sorted(id_ for id_ in receiver.accepted if id_ in orders) == sorted(orders)
+
+
+@pytest.mark.slow
 def test_each_request_to_a_webhook_has_all_its_attempts(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a = nodes["a"]
