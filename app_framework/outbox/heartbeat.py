@@ -115,7 +115,7 @@ class Heartbeat:
             await asyncio.to_thread(self._thread.join, self._database.settings.pool_timeout_s)
 
     async def _run(self, first: concurrent.futures.Future[None]) -> None:
-        own = SqlDatabase(replace(self._database.settings, pool_size=1, slow_s=0))
+        own = SqlDatabase(replace(self._database.settings, pool_size=1, pool_reserve=0, slow_s=0))
         try:
             await self._execute(own, self._beat)
         except Exception as error:

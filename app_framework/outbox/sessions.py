@@ -122,7 +122,7 @@ class Sessions:
 
     @cached_property
     def _spare(self) -> SqlDatabase:
-        return SqlDatabase(replace(self.database.settings, pool_size=1))
+        return SqlDatabase(replace(self.database.settings, pool_size=1, pool_reserve=0))
 
     def _list_open(self, whole: Transaction) -> list[AnySession]:
         keys = (self.database.async_session, self.database.session)

@@ -1,32 +1,25 @@
-"""Decides who gets the next connection of a pool, so that work with a second transaction does not deadlock.
+"""Decides who gets the next connection of a pool.
 
-The *depth* of a borrower is the number of connections that cannot return while it waits. The deepest borrowers come
-first, and each depth leaves one connection of the reserve to the next. So one of them can always go on.
+All work waits in one queue for the ordinary connections. The *depth* of a borrower is the number of connections that
+may not return while it waits. Each depth has one reserved connection, which less deep work never takes. So the deepest
+work can always go on. The depth is a guess, so it only gives rights, and never fails work.
 """
 
 from __future__ import annotations
 
-import math
 import threading
 import time
 from bisect import insort
-from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from app_framework.sql.borrowers import Borrower
 
-RESERVE_MAX = 2
-"""The number of reserved connections. With two, any number of requests can nest three transactions."""
-CONNECTIONS_PER_RESERVED = 3
-LEND_AFTER = 0.4
-"""The share of a waiting borrower's time after which holders, such as streams, are not expected to need the reserve."""
-LEND_AFTER_S_MAX = 4.0
-OVERTAKE_WITHIN = 0.3
-"""The share of the timeout by which a borrower can overtake others of its depth, if its work is older."""
-PRESUME_AFTER = 0.2
-"""The share of the timeout after which holders are assumed to wait for the tasks and threads that they have started."""
+OVERTAKE_SHARE = 0.5
+"""The share of a borrower's timeout in which second transactions can overtake it."""
+OVERTAKES_MAX = 2
+"""How often one piece of work can overtake: for its second transaction, and for a third one inside of that."""
 
 
 @dataclass(eq=False, slots=True)
@@ -34,145 +27,198 @@ class Ticket:
     """The claim of a borrower to one connection."""
 
     borrower: Borrower
-    depth: int  # at most the size of the reserve, but 1 without a reserve
-    since_s: float  # when it began to wait, and later when it was admitted
-    timeout_s: float  # how long it can wait
-    rank_s: float = 0.0  # its place in the queue, the lowest first
-    decision: Future[bool] | None = None  # False for the victim of a deadlock; None without a wait
+    arrived_s: float
+    overtaken_until_s: float  # the end of the time in which second transactions can overtake it
+    outer: tuple[Ticket, ...] = ()  # while it waits: the holders that it may block
+    decision: Future[None] | None = None  # done when it is admitted; None without a wait
+    is_holding: bool = False
+    reserve: int = 0  # the depth whose reserved connection it holds; 0 for an ordinary one
+    inner: list[Ticket] = field(default_factory=list)  # the waiting tickets that may block it
+    overtakes_left: int = OVERTAKES_MAX  # for one of these, and those inside of it
+    is_beyond_size: bool = False  # whether more than `size` were admitted with it, so that a database may refuse it
+    was_refused: bool = False  # whether that has happened to its borrower, which now waits for an ordinary connection
+
+    @property
+    def depth(self) -> int:
+        """The deepest reserved connection that it may take."""
+        if self.was_refused:
+            return 0
+        held = [ticket.reserve for ticket in self.outer if ticket.is_holding]
+        # Work on a reserved connection needs the next one, also if the work that has started it has ended.
+        return max(len(held), max(held, default=-1) + 1, self.borrower.holds_up_others)
+
+    @property
+    def rank(self) -> tuple[bool, float]:
+        """Its place in the queue. An overload must refuse requests, and not lose the writes of accepted ones."""
+        return not self.borrower.is_after_commit, self.arrived_s
 
 
 class Admission:
     """The holders of a pool's connections, and the borrowers that wait for one. Any thread may call it.
 
     Args:
-        size: the number of connections.
-        timeout_s: how long borrowers wait.
+        size: the number of ordinary connections.
+        reserve: the number of further ones for second transactions.
         clock: returns the current time.
     """
 
-    def __init__(self, size: int, timeout_s: float, clock: Callable[[], float] | None = None) -> None:
+    def __init__(self, size: int, reserve: int, clock: Callable[[], float] | None = None) -> None:
         self._size = size
-        self._reserve = min(RESERVE_MAX, size // CONNECTIONS_PER_RESERVED)
-        self._timeout_s = timeout_s
+        self._reserve = reserve
         self._clock = clock or time.monotonic
         self._lock = threading.RLock()  # the garbage collector may return a connection at any time
         self._holders: list[Ticket] = []
-        self._queues: list[deque[Ticket]] = [deque() for _ in range(max(self._reserve, 1) + 1)]  # by depth
+        self._reserved: dict[int, Ticket] = {}  # those of the holders with a reserved connection, by its depth
+        self._queue: list[Ticket] = []
         self._leaving: list[Ticket] = []
         self._is_deciding = False
 
     @property
-    def has_free_connection(self) -> bool:
-        """Whether a connection is not in use. It may be reserved."""
-        return len(self._holders) < self._size
+    def has_waiting(self) -> bool:
+        """Whether a borrower waits."""
+        return bool(self._queue)
 
-    def request(self, borrower: Borrower, remaining_s: float = math.inf) -> Ticket:
+    def count_blocked(self) -> int:
+        """Return the number of ordinary connections whose work, or a task of it, waits for a further one."""
+        with self._lock:
+            return sum(bool(holder.inner) and not holder.reserve for holder in tuple(self._holders))
+
+    def request(self, borrower: Borrower, timeout_s: float) -> Ticket:
         """Admit a borrower, or let it wait for the `decision` of its ticket. Either way, `release` must follow.
 
         Args:
             borrower: the work that needs a connection.
-            remaining_s: the time until the deadline of its request.
+            timeout_s: how long it can wait.
         """
         with self._lock:
-            ticket = Ticket(borrower, 0, self._clock(), min(self._timeout_s, remaining_s))
-            if self._size - len(self._holders) > self._reserve and not any(self._queues):
+            now_s = self._clock()
+            ticket = Ticket(borrower, now_s, now_s + OVERTAKE_SHARE * timeout_s)
+            if self._has_room:  # then nobody waits
+                ticket.is_holding = True
                 self._holders.append(ticket)
                 return ticket
-            blocked = [holder for holder in tuple(self._holders) if borrower.may_block(holder.borrower)]
-            ticket.depth = min(max(len(blocked), borrower.holds_up_others), len(self._queues) - 1)
-            # Old work goes first, so that it ends and frees a connection. Otherwise, all share one reserved connection.
-            began_s = blocked[0].since_s if blocked else ticket.since_s
-            ticket.rank_s = max(began_s, ticket.since_s - OVERTAKE_WITHIN * self._timeout_s)
-            if borrower.is_after_commit:  # an overload must refuse requests, and not lose the writes of accepted ones
-                ticket.rank_s -= 2 * self._timeout_s  # more than any other has waited or overtaken
-            ticket.decision = Future()
-            insort(self._queues[ticket.depth], ticket, key=lambda waiting: waiting.rank_s)
-            self.decide()
-            return ticket
+            return self._enqueue(ticket)
+
+    def request_again(self, refused: Ticket) -> Ticket:
+        """Let the borrower of a ticket that was withdrawn wait for an ordinary connection, at its former place."""
+        with self._lock:
+            ticket = Ticket(refused.borrower, refused.arrived_s, refused.overtaken_until_s, was_refused=True)
+            return self._enqueue(ticket)
 
     def release(self, ticket: Ticket) -> None:
         """Give back a connection, or stop waiting for it."""
         with self._lock:
             self._leaving.append(ticket)
-            self.decide()
+            if not self._is_deciding:  # otherwise, the garbage collector has interrupted a decision, which goes on
+                self._decide()
 
-    def decide(self) -> None:
-        """Admit the borrowers whose turn it is, or end a deadlock. Waiting borrowers call this from time to time."""
+    def withdraw(self, ticket: Ticket) -> None:
+        """Release a ticket whose connection could not be opened."""
         with self._lock:
-            if self._is_deciding:  # the garbage collector has interrupted the loop below, which goes on afterwards
-                return
             self._is_deciding = True
-            try:
-                while self._remove_one() or self._decide_one() or self._leaving:
-                    pass
-            finally:
-                self._is_deciding = False
+            self._remove_holder(ticket)
+            if self._has_room and self._reserved:  # the database may have given its last connection to the reserve
+                self._make_ordinary()
+            self._decide()
+
+    @property
+    def _has_room(self) -> bool:
+        return len(self._holders) - len(self._reserved) < self._size
+
+    def _enqueue(self, ticket: Ticket) -> Ticket:
+        self._is_deciding = True
+        ticket.outer = tuple(holder for holder in self._holders if ticket.borrower.may_block(holder.borrower))
+        ticket.decision = Future()
+        insort(self._queue, ticket, key=lambda waiting: waiting.rank)
+        for holder in ticket.outer:
+            holder.inner.append(ticket)
+        self._decide()
+        return ticket
+
+    def _decide(self) -> None:
+        """Remove the tickets that leave, and admit the borrowers whose turn it is."""
+        self._is_deciding = True
+        try:
+            while self._remove_one() or self._admit_one() or self._leaving:
+                pass
+        finally:
+            self._is_deciding = False
+
+    def _dequeue(self, ticket: Ticket) -> None:
+        self._queue.remove(ticket)
+        for holder in ticket.outer:
+            holder.inner.remove(ticket)
+        ticket.outer = ()
 
     def _remove_one(self) -> bool:
         if not self._leaving:
             return False
         ticket = self._leaving.pop()
-        if ticket in self._holders:
-            self._holders.remove(ticket)
-        elif ticket in self._queues[ticket.depth]:
-            self._queues[ticket.depth].remove(ticket)
+        if ticket.is_holding:
+            self._remove_holder(ticket)
+        elif ticket in self._queue:
+            self._dequeue(ticket)
         return True
 
-    def _decide_one(self) -> bool:
-        queue = next((queue for queue in reversed(self._queues) if queue), None)
-        if queue is None:
-            return False
-        free = self._size - len(self._holders)
-        if not free:
-            return self._end_deadlock()
-        if free > self._reserve - queue[0].depth or not (recent := self._list_recent_holders(queue[0])):
-            ticket = queue.popleft()
-        elif self._are_all_blocked(recent, Borrower.may_block):
-            ticket = self._find_blocking(Borrower.may_block)[0]
-            self._queues[ticket.depth].remove(ticket)
-        else:
-            return False
-        ticket.since_s = self._clock()
+    def _remove_holder(self, ticket: Ticket) -> None:
+        self._holders.remove(ticket)
+        self._reserved.pop(ticket.reserve, None)
+        ticket.is_holding = False
+        ticket.reserve = 0
+
+    def _admit_one(self) -> bool:
+        if self._has_room:
+            if self._queue:
+                self._admit(self._choose_next(), reserve=0)
+                return True
+            if self._reserved:  # so that long work, such as a stream, does not occupy the reserve for ever
+                self._make_ordinary()
+                return True
+        elif len(self._reserved) < self._reserve:
+            for ticket in self._queue:
+                if reserve := self._find_reserve(ticket):
+                    self._admit(ticket, reserve)
+                    return True
+        return False
+
+    def _choose_next(self) -> Ticket:
+        """Return the first of the queue, unless a second transaction overtakes it.
+
+        Otherwise, new requests would fill the pool, and then run their second transactions one by one on the reserve.
+        """
+        now_s = self._clock()
+        for holder in self._holders:  # old work first, so that it ends and frees its connections
+            if holder.inner and holder.overtakes_left:
+                second = holder.inner[0]
+                passed = self._queue[: self._queue.index(second)]
+                if all(now_s < other.overtaken_until_s and not other.borrower.is_after_commit for other in passed):
+                    return second
+        return self._queue[0]
+
+    def _find_reserve(self, ticket: Ticket) -> int:
+        """Return the deepest free reserved connection that a ticket may take, or 0."""
+        if not ticket.outer and not ticket.borrower.holds_up_others:  # most of a long queue
+            return 0
+        depths = range(min(ticket.depth, self._reserve), 0, -1)
+        return next((depth for depth in depths if depth not in self._reserved), 0)
+
+    def _admit(self, ticket: Ticket, reserve: int) -> None:
+        if ticket.outer:  # it takes over their right to overtake, or a batch would always come first
+            ticket.overtakes_left = max(ticket.outer[-1].overtakes_left - 1, 0)
+            for holder in ticket.outer:
+                holder.overtakes_left = 0
+        self._dequeue(ticket)
+        ticket.is_holding = True
+        ticket.reserve = reserve
         self._holders.append(ticket)
+        if reserve:
+            self._reserved[reserve] = ticket
+        if self._reserved:
+            for holder in self._holders:
+                holder.is_beyond_size = True
         assert ticket.decision is not None
-        ticket.decision.set_result(True)
-        return True
+        ticket.decision.set_result(None)
 
-    def _list_recent_holders(self, waiting: Ticket) -> list[Ticket]:
-        """Return the holders for whose second transactions a waiting borrower leaves the reserve."""
-        since_s = self._clock() - min(LEND_AFTER * waiting.timeout_s, LEND_AFTER_S_MAX)
-        return [holder for holder in self._holders if holder.since_s > since_s]
-
-    def _end_deadlock(self) -> bool:
-        """Reject a borrower that blocks a holder, if every holder is blocked."""
-        if self._are_all_blocked(self._holders, Borrower.blocks):
-            victim = self._choose_victim(Borrower.blocks)
-        elif self._are_all_blocked(self._holders, Borrower.may_block):
-            victim = self._choose_victim(Borrower.may_block)
-            if self._clock() - max(victim.since_s, self._holders[-1].since_s) < PRESUME_AFTER * self._timeout_s:
-                return False
-        else:
-            return False
-        self._queues[victim.depth].remove(victim)
-        assert victim.decision is not None
-        victim.decision.set_result(False)
-        return True
-
-    def _choose_victim(self, blocks: Callable[[Borrower, Borrower], bool]) -> Ticket:
-        """Return the last blocking borrower, if possible one whose client learns of the failure."""
-        return min(reversed(self._find_blocking(blocks)), key=lambda ticket: ticket.borrower.is_after_commit)
-
-    def _are_all_blocked(self, holders: list[Ticket], blocks: Callable[[Borrower, Borrower], bool]) -> bool:
-        nested = self._list_nested()
-        return all(any(blocks(ticket.borrower, holder.borrower) for ticket in nested) for holder in holders)
-
-    def _find_blocking(self, blocks: Callable[[Borrower, Borrower], bool]) -> list[Ticket]:
-        """Return the waiting borrowers that block a holder, the deepest first, and then in the order of their queue."""
-        return [
-            ticket
-            for ticket in self._list_nested()
-            if any(blocks(ticket.borrower, holder.borrower) for holder in self._holders)
-        ]
-
-    def _list_nested(self) -> list[Ticket]:
-        return [ticket for queue in reversed(self._queues[1:]) for ticket in queue]
+    def _make_ordinary(self) -> None:
+        """Count a reserved connection as an ordinary one."""
+        self._reserved.pop(min(self._reserved)).reserve = 0

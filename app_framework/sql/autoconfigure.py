@@ -443,6 +443,7 @@ def open_database(
             own.slow_statement.total_seconds(),
             creates_file,
             own.migration_lock_wait.total_seconds(),
+            own.pool_reserve,
             _is_preview=is_preview,
         )
     )

@@ -1,6 +1,6 @@
 """The work that takes a connection, and whether it holds up the work that has taken another one.
 
-Python does not show which task or thread waits for which. So a wait is either certain or only likely.
+Python does not show which task or thread waits for which. So this is a guess, from who has started whom.
 """
 
 from __future__ import annotations
@@ -68,12 +68,8 @@ class Borrower:
             runner.identity, runner.ancestors, request, is_in_route, _HOLDS_UP_OTHERS.get(), IS_AFTER_COMMIT.get()
         )
 
-    def blocks(self, holder: Borrower) -> bool:
-        """Return whether a holder certainly keeps its connection for as long as this borrower waits."""
-        return holder.identity == self.identity or (self.is_in_route and self._shares_route(holder))
-
     def may_block(self, holder: Borrower) -> bool:
-        """Return whether that is likely, because the holder has started this borrower. It may not wait for it."""
+        """Return whether a holder is likely to keep its connection for as long as this borrower waits."""
         return holder.identity == self.identity or holder.identity in self.ancestors or self._shares_route(holder)
 
     def _shares_route(self, holder: Borrower) -> bool:

@@ -53,11 +53,12 @@ class DatabaseSettings:
 
     section: str  # the section of the configuration, for messages and metrics: ``sql`` or ``sql.databases.crm``
     url: URL
-    pool_size: int = defaults.POOL_SIZE  # the number of connections of each engine
+    pool_size: int = defaults.POOL_SIZE  # the number of ordinary connections of each engine
     pool_timeout_s: float = defaults.POOL_TIMEOUT_S  # how long work waits for a free connection
     slow_s: float = defaults.SLOW_STATEMENT_S  # statements that take longer are logged; 0 for none
     creates_file: bool = True  # whether a missing SQLite file is created
     migration_lock_wait_s: float = defaults.MIGRATION_LOCK_WAIT_S  # how long a blocked migration keeps trying
+    pool_reserve: int = defaults.POOL_RESERVE  # the number of further connections for second transactions
     _is_preview: bool = field(default=False, kw_only=True, repr=False)  # whether a SQLite file must stay as it is
 
 
@@ -280,7 +281,7 @@ class SqlDatabase:
         return {
             "url": url,
             "pool_size": self.settings.pool_size,
-            "max_overflow": 0,
+            "max_overflow": self.settings.pool_reserve,
             "pool_timeout": self.settings.pool_timeout_s,
             "pool_pre_ping": True,  # the server may have been restarted
             "pool_recycle": -1 if self._is_sqlite else CONNECTION_AGE_S_MAX,

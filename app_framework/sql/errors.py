@@ -12,7 +12,6 @@ FrameworkError
 └── ServiceUnavailableError
     ├── BusyDatabaseError          another transaction writes to an SQLite file; also an `OperationalError`
     ├── NoFreeConnectionError      all connections are in use; names the property
-    │   └── PoolDeadlockError      all work that holds a connection waits for another one
     ├── ReadOnlyDatabaseError      the server accepts no writes, as during a switchover; also an `OperationalError`
     └── UnreachableDatabaseError   a database accepts no connection, or has ended one; also an `OperationalError`
 """
@@ -111,20 +110,16 @@ class NoFreeConnectionError(ServiceUnavailableError):
 
     section: str  # the section of the database, such as ``sql`` or ``sql.databases.crm``
     size: int  # the number of connections
-    _has_reserve: bool = field(default=False, kw_only=True, repr=False)  # whether reserved connections were free
+    _blocked: int = field(default=0, kw_only=True, repr=False)  # how many of their holders waited for another one
 
     def __str__(self) -> str:
-        state = "in use, or reserved for second transactions" if self._has_reserve else "in use"
-        return f"all {self.size} connections of `{self.section}` are {state} (`{self.section}.pool-size`)"
-
-
-class PoolDeadlockError(NoFreeConnectionError):
-    """Raised without waiting for the timeout when no connection can become free."""
-
-    def __str__(self) -> str:
+        text = f"all {self.size} connections of `{self.section}` are in use (`{self.section}.pool-size`)"
+        if not self._blocked:
+            return text
         return (
-            f"{super().__str__()}, and all work that holds one is waiting for another, for a second transaction "
-            "(`new=True`, `retries` or a session of its own). Nest fewer transactions, or raise that setting"
+            f"{text}, and the work that holds {self._blocked} of them was waiting for further connections, itself or "
+            "in its tasks. Nest fewer transactions (`new=True`, `retries` or sessions of their own), or raise that "
+            f"setting or `{self.section}.pool-reserve`"
         )
 
 

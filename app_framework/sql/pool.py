@@ -4,43 +4,43 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import math
+import logging
 import time
 from contextlib import nullcontext
 from functools import partial
-from logging import getLogger
 from typing import Any
 
 from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, PoolProxiedConnection, QueuePool
 from sqlalchemy.util import await_only
 from typing_extensions import override
 
-from app_framework._internal.concurrency.deadline import find_deadline, refuse_after_deadline
+from app_framework._internal.concurrency.deadline import Deadline, find_deadline, refuse_after_deadline
 from app_framework.sql.admission import Admission, Ticket
 from app_framework.sql.borrowers import BORROWER, Borrower
 from app_framework.sql.connection_guard import GUARD
 from app_framework.sql.dialects.asyncpg_cancellation import connect_shielded
-from app_framework.sql.errors import NoFreeConnectionError, PoolDeadlockError, UnreachableDatabaseError
+from app_framework.sql.errors import NoFreeConnectionError, UnreachableDatabaseError
 from app_framework.sql.interruption import connect_within_deadline
 from app_framework.sql.waiting import spare_thread
 
-_logger = getLogger(__name__)
+_logger = logging.getLogger(__name__)
 
 CHECKS_PER_TIMEOUT = 20
-"""The interval at which a waiting borrower checks its deadline, and the rules of admission that depend on time."""
+"""How often a waiting borrower checks its deadline, and whether holders are waiting too."""
 CHECK_S_MIN = 0.01
 CHECK_S_MAX = 1.0
 _TICKET = "app_framework.ticket"
 
 
 class ReservePool(QueuePool):
-    """A pool that reserves connections for second transactions, and whose errors name the property that limits it."""
+    """A pool whose overflow is reserved for second transactions, and whose errors name the property that limits it."""
 
     __module__ = QueuePool.__module__  # the name of its logger, which is as quiet as SQLAlchemy's others
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self._admission = Admission(self.size(), self.timeout())
+        self._admission = Admission(self.size(), self._max_overflow)
+        self._has_reported_refusal = False
         self._section = self.logging_name or "sql"
 
     @override
@@ -55,54 +55,77 @@ class ReservePool(QueuePool):
 
     def _connect_in_turn(self) -> PoolProxiedConnection:
         deadline = find_deadline()
-        remaining_s = math.inf if deadline is None else deadline.remaining_s
-        ticket = self._admission.request(Borrower.of_running_code(), remaining_s)
+        timeout_s = self.timeout() if deadline is None else min(self.timeout(), deadline.remaining_s)
+        until_s = time.monotonic() + self.timeout()
+        ticket = self._admission.request(Borrower.of_running_code(), timeout_s)
+        while True:
+            if ticket.decision is not None and not ticket.decision.done():
+                self._wait_for(ticket, deadline, until_s, timeout_s / CHECKS_PER_TIMEOUT)
+            try:
+                if getattr(self._dialect, "driver", None) == "asyncpg":
+                    return connect_shielded(partial(self._check_out, ticket))
+                return self._check_out(ticket)
+            except Exception as error:
+                if ticket.is_beyond_size and time.monotonic() < until_s:
+                    self._report_refusal(error)
+                elif isinstance(error, OSError):  # asyncpg raises those of the network
+                    raise report_unreachable(self._section, error) from error
+                else:
+                    raise
+            ticket = self._admission.request_again(ticket)
+
+    def _wait_for(self, ticket: Ticket, deadline: Deadline | None, until_s: float, check_s: float) -> None:
+        assert ticket.decision is not None
         try:
-            if ticket.decision is not None:
-                self._wait_for(ticket.decision, ticket.timeout_s / CHECKS_PER_TIMEOUT)
+            with nullcontext() if self._is_asyncio else spare_thread():
+                self._poll(ticket.decision, deadline, until_s, min(max(check_s, CHECK_S_MIN), CHECK_S_MAX))
         except BaseException:
             self._admission.release(ticket)
             raise
-        if getattr(self._dialect, "driver", None) == "asyncpg":
-            return connect_shielded(partial(self._check_out, ticket))
-        return self._check_out(ticket)
+        finally:
+            if deadline is not None and not deadline.has_expired:
+                deadline.obstacle = ""
+
+    def _poll(
+        self, decision: concurrent.futures.Future[None], deadline: Deadline | None, until_s: float, check_s: float
+    ) -> None:
+        on_loop = asyncio.wrap_future(decision) if self._is_asyncio else None
+        blocked = 0  # the most so far, because the first timeout ends a deadlock for those that time out next
+        while not decision.done():
+            blocked = max(blocked, self._admission.count_blocked())
+            shortage = partial(NoFreeConnectionError, self._section, self.size(), _blocked=blocked)
+            wait_s = min(until_s - time.monotonic(), check_s)
+            if wait_s <= 0:
+                raise shortage()
+            if deadline is not None:
+                deadline.obstacle = str(shortage())
+            if on_loop is not None:
+                await_only(asyncio.wait([on_loop], timeout=wait_s))
+            else:
+                concurrent.futures.wait([decision], timeout=wait_s)
+            refuse_after_deadline()
 
     def _check_out(self, ticket: Ticket) -> PoolProxiedConnection:
         try:
             connection = super().connect()
-        except BaseException as error:
-            self._admission.release(ticket)
-            if isinstance(error, OSError):  # asyncpg raises those of the network
-                raise report_unreachable(self._section, error) from error
+        except BaseException:
+            self._admission.withdraw(ticket)
             raise
         assert connection.record_info is not None
         connection.record_info[_TICKET] = ticket
         connection.record_info[BORROWER] = ticket.borrower
         return connection
 
-    def _wait_for(self, decision: concurrent.futures.Future[bool], check_s: float) -> None:
-        if not decision.done():
-            with nullcontext() if self._is_asyncio else spare_thread():
-                self._wait_until_timeout(decision, min(max(check_s, CHECK_S_MIN), CHECK_S_MAX))
-        if not decision.result():
-            raise PoolDeadlockError(self._section, self.size())
-
-    def _wait_until_timeout(self, decision: concurrent.futures.Future[bool], check_s: float) -> None:
-        until_s = time.monotonic() + self.timeout()
-        on_loop = asyncio.wrap_future(decision) if self._is_asyncio else None
-        while not decision.done():
-            wait_s = min(until_s - time.monotonic(), check_s)
-            if wait_s <= 0:
-                raise NoFreeConnectionError(
-                    self._section, self.size(), _has_reserve=self._admission.has_free_connection
-                )
-            if on_loop is not None:
-                await_only(asyncio.wait([on_loop], timeout=wait_s))
-            else:
-                concurrent.futures.wait([decision], timeout=wait_s)
-            refuse_after_deadline()
-            if not decision.done():
-                self._admission.decide()
+    def _report_refusal(self, reason: Exception) -> None:
+        _logger.log(
+            logging.DEBUG if self._has_reported_refusal else logging.WARNING,
+            "the database of `%s` has refused a connection beyond `pool-size`, so the work waits for an ordinary one. "
+            "Allow more connections there, or lower `%s.pool-reserve`: %s",
+            self._section,
+            self._section,
+            reason,
+        )
+        self._has_reported_refusal = True
 
     @override
     def _do_return_conn(self, record: ConnectionPoolEntry) -> None:
@@ -111,10 +134,20 @@ class ReservePool(QueuePool):
         info.pop(BORROWER, None)
         ticket = info.pop(_TICKET, None)
         try:
-            super()._do_return_conn(record)
+            if self.overflow() > 0 and not self._admission.has_waiting:
+                self._close_surplus(record)
+            else:
+                super()._do_return_conn(record)
         finally:
             if ticket is not None:
                 self._admission.release(ticket)
+
+    def _close_surplus(self, record: ConnectionPoolEntry) -> None:
+        """Close a connection beyond `pool-size`. SQLAlchemy would keep it until nearly all others are idle."""
+        try:
+            record.close()
+        finally:
+            self._dec_overflow()
 
 
 class AsyncReservePool(ReservePool, AsyncAdaptedQueuePool):

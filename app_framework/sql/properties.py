@@ -36,7 +36,13 @@ class ConnectionProperties(ConfigProperties):
     pool_size: int = Field(
         default=defaults.POOL_SIZE,
         ge=1,
-        description="Maximum number of connections per node, counted separately for sync and async functions.",
+        description="Number of connections per node for all work, counted separately for sync and async functions.",
+    )
+    pool_reserve: int = Field(
+        default=defaults.POOL_RESERVE,
+        ge=0,
+        description="Number of further connections for second transactions that find the pool full, one for each "
+        "depth of nesting. With 0, `pool-size` is a strict maximum.",
     )
     pool_timeout: Duration = Field(
         default=timedelta(seconds=defaults.POOL_TIMEOUT_S),

@@ -241,9 +241,11 @@ class RequestTimeoutError(FrameworkError):
     code = "TIMEOUT"
     retryable = True
     timeout_s: float  # the time limit
+    obstacle: str = ""  # why the handler was waiting, if that is known
 
     def __str__(self) -> str:
-        return f"no response began within {self.timeout_s:g} s (server.request-timeout)"
+        text = f"no response began within {self.timeout_s:g} s (server.request-timeout)"
+        return f"{text}: {self.obstacle}" if self.obstacle else text
 
 
 class StoppingError(ServiceUnavailableError):

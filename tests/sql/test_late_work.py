@@ -2,9 +2,10 @@
 
 import asyncio
 import sqlite3
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from contextvars import copy_context
 from functools import partial
 from pathlib import Path
@@ -228,12 +229,29 @@ def test_a_database_in_memory_survives_a_timeout(shop: Shop) -> None:
     engine.dispose()
 
 
-def test_work_that_holds_all_connections_gets_the_cause_at_once(shop: Shop) -> None:
+@pytest.mark.parametrize("reserve", [0, 2])
+def test_work_that_holds_all_connections_gets_the_cause_with_its_timeout(shop: Shop, reserve: int) -> None:
+    settings = DatabaseSettings("sql", read_address(shop.address), 2, pool_timeout_s=0.05, pool_reserve=reserve)
+    engine = SqlDatabase(settings).engine
+    for _ in range(2):  # the refused borrower leaves nothing behind
+        with ExitStack() as held:
+            for _ in range(2 + reserve):
+                held.enter_context(engine.connect())
+            begun_s = time.monotonic()
+            with pytest.raises(NoFreeConnectionError, match="2 of them was waiting for further connections"):
+                engine.connect()
+            assert time.monotonic() - begun_s > 0.04
+    engine.dispose()
+
+
+def test_a_reserved_connection_is_closed_when_no_work_waits(shop: Shop) -> None:
     engine = shop.database.engine
-    with engine.connect(), engine.connect(), pytest.raises(NoFreeConnectionError, match="waiting for another"):
-        engine.connect()
-    with engine.connect(), engine.connect():  # the refused borrower has left no trace
-        pass
+    with engine.connect(), engine.connect():
+        with engine.connect() as third:
+            driver = third.connection.driver_connection
+        with pytest.raises(sqlite3.ProgrammingError, match="closed"):
+            driver.execute("SELECT 1")
+    assert engine.pool.status().endswith("in pool: 2 Current Overflow: 0 Current Checked out connections: 0")
 
 
 def test_a_wait_for_other_work_ends_with_the_timeout_of_the_pool(shop: Shop) -> None:

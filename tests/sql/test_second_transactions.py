@@ -148,8 +148,8 @@ def test_more_clients_than_connections_can_nest_three_transactions(
         event.listen(pool, "checkout", lambda *_: in_use.append(pool.checkedout()))
         statuses = set(clients.map(lambda _: client.post(f"{path}?depth=3").status_code, range(CLIENTS)))
         assert (statuses, count_entries(outside)) == ({200}, 4 * CLIENTS)
-        assert max(in_use) <= 10
-        assert client.post(f"{path}?depth=10").status_code == 200
+        assert max(in_use) <= 12
+        assert client.post(f"{path}?depth=12").status_code == 200
         assert client.post("/gather").status_code == 200
 
 
@@ -182,7 +182,7 @@ def test_a_chain_of_listeners_needs_one_connection_and_comes_before_waiting_requ
 
     def list_waiting() -> list[Any]:
         pool: Any = node[AsyncEngine].pool
-        return [ticket for queue in pool._admission._queues for ticket in queue]
+        return list(pool._admission._queue)
 
     def is_listener_waiting() -> bool:
         return any(ticket.borrower.is_after_commit for ticket in list_waiting())
@@ -203,14 +203,51 @@ def test_a_chain_of_listeners_needs_one_connection_and_comes_before_waiting_requ
 
 
 @pytest.mark.parametrize("path", ["/def", "/async", "/flush"])
-def test_a_request_that_waits_for_its_own_connection_fails_at_once(
-    postgres_address: str, outside: Engine, path: str
+@pytest.mark.parametrize(("limit", "status"), [("sql.pool-timeout", 503), ("server.request-timeout", 504)])
+def test_a_request_that_waits_for_its_own_connection_gets_the_cause_with_its_timeout(
+    postgres_address: str, outside: Engine, path: str, limit: str, status: int
 ) -> None:
-    settings = {"sql.pool-size": 1, "sql.pool-timeout": "1h", "server.request-timeout": f"{BLOCKED_S}s"}
-    with serve(postgres_address, nesting, **settings) as (_, client):
-        response = client.post(f"{path}?depth=2")
-    assert response.status_code == 503
-    assert "is waiting for another, for a second transaction" in response.json()["detail"]
+    settings = {"sql.pool-size": 1, "sql.pool-reserve": 0, "sql.pool-timeout": "1h", "server.request-timeout": "1h"}
+    with serve(postgres_address, nesting, **settings | {limit: "1s"}) as (_, client):
+        for _ in range(10):  # on a busy machine, the time may be over before the wait begins
+            response = client.post(f"{path}?depth=2")
+            if "sql.pool-size" in response.text:
+                break
+    assert response.status_code == status
+    assert "1 of them was waiting for further connections" in response.json()["detail"]
+
+
+@pytest.mark.parametrize(("path", "driver"), [("/def", "psycopg"), ("/async", "psycopg"), ("/async", "asyncpg")])
+def test_work_waits_for_an_ordinary_connection_if_the_database_refuses_the_reserve(
+    postgres_address: str, outside: Engine, path: str, driver: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    role = f"limited_{path[1:]}_{driver}"
+    with outside.begin() as connection:
+        connection.execute(text(f"CREATE ROLE {role} LOGIN CONNECTION LIMIT 2 IN ROLE pg_write_all_data"))
+        connection.execute(text(f"GRANT pg_read_all_data TO {role}"))
+    router = APIRouter()
+    has_begun = threading.Event()
+
+    def hold(session: Autowired[Session]) -> None:
+        session.execute(READ)
+        has_begun.set()
+        asyncio.run(until(lambda: "has refused a connection" in caplog.text, timeout_s=BLOCKED_S))
+
+    async def hold_async(session: Autowired[AsyncSession]) -> None:
+        await session.execute(READ)
+        has_begun.set()
+        await until(lambda: "has refused a connection" in caplog.text, timeout_s=BLOCKED_S)
+
+    router.post(f"{path}/hold")(hold if path == "/def" else hold_async)
+    router.routes += [route for route in nesting.routes if getattr(route, "path", "") == path]
+    url = outside.url.set(username=role, drivername=f"postgresql+{driver}")
+    settings = {"sql.pool-size": 2, "sql.pool-timeout": "1m", "sql.migrate": "never"}
+    with serve(url.render_as_string(), router, **settings) as (_, client), ThreadPoolExecutor(1) as clients:
+        holder = clients.submit(client.post, f"{path}/hold")
+        assert has_begun.wait(BLOCKED_S)
+        assert (client.post(f"{path}?depth=2").status_code, holder.result().status_code) == (200, 200)
+    assert count_entries(outside) == 3
+    assert caplog.text.count("has refused a connection") == 1
 
 
 @pytest.mark.parametrize("has_middleware", [False, True])

@@ -43,6 +43,7 @@ class Deadline:
         clock: returns the current time.
         has_expired: whether the response is a timeout. No commit begins any more.
         is_lifted: whether it can no longer expire, because the response or the final commit has begun.
+        obstacle: why its work is waiting now, if that is known. The response to a timeout includes it.
     """
 
     __slots__ = (
@@ -55,6 +56,7 @@ class Deadline:
         "due_s",
         "has_expired",
         "is_lifted",
+        "obstacle",
     )
 
     def __init__(self) -> None:
@@ -62,6 +64,7 @@ class Deadline:
         self.clock: Callable[[], float] = time.monotonic
         self.has_expired = False
         self.is_lifted = False
+        self.obstacle = ""
         self._lock = threading.RLock()  # the garbage collector may return a connection at any time
         self._connections: dict[object, Cleanup] = {}
         self._transactions: dict[object, Cleanup] = {}
