@@ -137,6 +137,7 @@ def two_databases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Applicat
         yield context
 
 
+@pytest.mark.promise
 def test_the_parameter_or_its_name_selects_one(two_databases: ApplicationContext) -> None:
     customers = two_databases[Customers]
     with transaction():
@@ -145,6 +146,7 @@ def test_the_parameter_or_its_name_selects_one(two_databases: ApplicationContext
     assert str(customers.async_engine.url).endswith("main.db")
 
 
+@pytest.mark.promise
 def test_one_transaction_is_for_all(two_databases: ApplicationContext) -> None:
     customers = two_databases[Customers]
     two_databases.call(customers.write())
@@ -154,6 +156,7 @@ def test_one_transaction_is_for_all(two_databases: ApplicationContext) -> None:
         assert customers.other.scalar(text("SELECT count(*) FROM customers")) == 1
 
 
+@pytest.mark.promise
 def test_a_commit_that_fails_names_what_is_committed(
     two_databases: ApplicationContext, caplog: pytest.LogCaptureFixture
 ) -> None:

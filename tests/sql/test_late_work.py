@@ -28,6 +28,8 @@ from app_framework.sql import (
 from app_framework.sql.database import read_address
 from app_framework.sql.own_engines import guard_own_engines
 
+pytestmark = pytest.mark.promise
+
 PAY = text("INSERT INTO payments VALUES (1)")
 raises_timeout = partial(pytest.raises, TransactionError, match="server.request-timeout")
 

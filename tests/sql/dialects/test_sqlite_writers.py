@@ -206,6 +206,7 @@ def test_two_applications_with_one_file_lose_none(context: ApplicationContext, f
     assert value_of(context) == 16
 
 
+@pytest.mark.promise
 def test_readers_do_not_wait_for_writers(context: ApplicationContext) -> None:
     """Not for the lock, and not for the connections and threads of waiting writers."""
 
@@ -232,6 +233,7 @@ def test_readers_do_not_wait_for_writers(context: ApplicationContext) -> None:
     assert value_of(context) == 11
 
 
+@pytest.mark.promise
 def test_related_transactions_do_not_wait_for_themselves(context: ApplicationContext) -> None:
     counter = context[Counter]
 
@@ -261,6 +263,7 @@ def test_a_call_after_an_inner_commit_does_not_wait_for_the_outer_transaction(co
     assert value_of(context) == 1
 
 
+@pytest.mark.promise
 def test_a_request_that_has_committed_something_is_not_retried(context: ApplicationContext) -> None:
     with Client(context) as client:
         answer = client.get("/shop/twice")
@@ -292,6 +295,7 @@ def test_cancelled_writers_pass_the_turn_on(context: ApplicationContext) -> None
     assert value_of(context) == len(context[Counter].mails)
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("goes_on", [False, True])
 def test_a_transaction_that_sqlite_has_rolled_back_is_not_committed(context: ApplicationContext, goes_on: bool) -> None:
     counter = context[Counter]

@@ -102,6 +102,7 @@ def _without_garbage_collector() -> Iterator[None]:
     gc.enable()
 
 
+@pytest.mark.promise
 def test_a_timeout_of_zero_sets_no_limit(node: ApplicationContext) -> None:
     threading.Timer(0.02, may_go_on.set).start()
     with Client(node) as client:
@@ -109,6 +110,7 @@ def test_a_timeout_of_zero_sets_no_limit(node: ApplicationContext) -> None:
     assert is_closed.is_set()
 
 
+@pytest.mark.promise
 def test_a_dependency_that_outlasts_its_request_ends_with_its_thread(node: ApplicationContext) -> None:
     async def let_time_run_out() -> None:
         await asyncio.to_thread(has_begun.wait, BLOCKED_S)
@@ -123,6 +125,7 @@ def test_a_dependency_that_outlasts_its_request_ends_with_its_thread(node: Appli
     assert is_cancelled.is_set()
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "path", ["/def", "/map", "/async", "/lines", "/async-lines", "/async-chunks", "/events", "/async-events"]
 )
