@@ -13,6 +13,7 @@ from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.development import compare_web_start, request_during_reloads
 from benchmarks.applications.jobs import compare_job_queues
 from benchmarks.applications.listeners import compare_durable_events, compare_typed_messages
+from benchmarks.applications.pool import measure_pool
 from benchmarks.applications.routes import compare_instructions, compare_with_frameworks
 from benchmarks.calendar_table import compare_with_sums
 from benchmarks.comparison import Case
@@ -158,6 +159,9 @@ loop, which is asyncio unless the row names another. Processor time varies by ab
 about instructions. valgrind counts them in all threads of the server, without those of the kernel. They do not show
 cache misses, so their ratio is usually better than that of the times.
 
+The loads of the connection pool are tasks that sleep in PostgreSQL, without HTTP. The plain queue is SQLAlchemy's pool
+of the same size. Four clients send the quick requests of 0.1 s. The batch has 108 items of 0.5 s, and a pool of 10.
+
 A start is timed from launching the process to the first answer of a cube, or of the same SQL in a route. With only
 the starter `web`, it ends with the first answer of a route. The fixed costs of a start have no target: tests cap its
 modules and components.""",
@@ -166,6 +170,7 @@ modules and components.""",
             "routes-uvloop": Comparison(lambda _: compare_with_frameworks("uvloop"), 30),
             "route-instructions": _without_facts(compare_instructions, 1),
             "session": Comparison(lambda _: relational_request()),
+            "pool": _without_facts(measure_pool, 1),
             "web-start": Comparison(lambda _: compare_web_start(), 18),
             "start": Comparison(lambda _: node_start(), 25),
             "help": Comparison(lambda _: help_page()),
