@@ -65,7 +65,7 @@ def slow_down_replication(databases: DocumentDatabases, seconds: float) -> None:
     delay(databases["Bank"], "apply", lambda page: 0 if page.log.startswith("TX") else seconds)
 
 
-@pytest.mark.promise
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_mixed", "knows_holds"),
     [(True, True), (False, True), (False, False)],
@@ -94,7 +94,14 @@ def test_documents_and_values_of_a_backup_agree(tmp_path: Path, is_mixed: bool, 
         async with nodes.node("a") as a, nodes.node("b") as b, following(a) as on_a, following(b) as on_b:
             await open_bank(a, b)
             slow_down_replication(b, 0.1)
-            delay(nodes.store, "entries", lambda *prefix: chance.uniform(0, 0.04))
+            list_entries = nodes.store.entries
+
+            async def list_slowly(prefix: str):
+                entries = await list_entries(prefix)
+                await asyncio.sleep(chance.uniform(0.04, 0.08))
+                return entries
+
+            nodes.store.entries = list_slowly
             writer = asyncio.create_task(write(a, on_a))
             chain = Chain(nodes.folder)
             for name, node in (("First", b), ("Second", a), ("Third", b)):

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
-from app_framework.cluster.errors import ConflictError
+from app_framework.cluster.errors import ConflictError, ValueTooLargeError
 from app_framework.cluster.store.interface import ConsensusStore
 from app_framework.cluster.store.records import write_record
 from app_framework.documents.transactions.compare_exchange import TRANSACTIONS, TransactionLog
@@ -35,7 +35,7 @@ async def hold_transactions(store: ConsensusStore, database_id: str) -> AsyncIte
 
 
 async def _write_hold(store: ConsensusStore, key: str, hold: str, *, expected: str | None = None) -> None:
-    with suppress(ServiceUnavailableError):
+    with suppress(ServiceUnavailableError, ValueTooLargeError):
         for _ in range(ATTEMPTS_MAX):
             if (entry := await store.get(key)) is None:
                 return
