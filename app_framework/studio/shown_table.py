@@ -45,6 +45,8 @@ class ShownRow(RequestBody):
 class ShownTable(RequestBody):
     """The table of a page. `heads` are the lines above the rows, `about` what else a reader has to know."""
 
+    is_read = True
+
     name: str = Field(max_length=1_000)
     columns: list[ShownColumn]
     heads: list[list[str]]

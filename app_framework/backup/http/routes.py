@@ -53,6 +53,7 @@ class BackupRequest(RequestBody):
     """The backup to make."""
 
     bytes_max = HEAD_BYTES_MAX
+    is_read = True
 
     position: dict[str, Any] | None = Field(
         None, description="The position of the backup before, for an incremental one."

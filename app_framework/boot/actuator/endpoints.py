@@ -294,7 +294,7 @@ class LoggersEndpoint(Endpoint):
         if not request.selector:
             raise InvalidBodyError("name a logger: POST …/loggers/{name}")
         body = request.body
-        if not isinstance(body, dict) or not body.keys() <= {"configuredLevel"}:
+        if not isinstance(body, dict) or not body.keys() <= {"configuredLevel"} or "configuredLevel" in request.query:
             raise InvalidBodyError('the body is {"configuredLevel": "DEBUG"}, or null for the level')
         level = body.get("configuredLevel")
         if level is not None and not isinstance(level, str):

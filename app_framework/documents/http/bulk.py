@@ -10,7 +10,7 @@ import time
 from collections.abc import AsyncIterator
 from typing import Annotated
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Depends, Query
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
@@ -21,7 +21,7 @@ from app_framework.documents.http.replica_routes import ReplicaRoute
 from app_framework.documents.http.requests import NDJSON, Databases, DocumentEntry, Name
 from app_framework.documents.storage.batch import changes_of
 from app_framework.errors import FrameworkError, UserError
-from app_framework.web.api_docs.openapi import BINARY, Problem, about, answers
+from app_framework.web.api_docs.openapi import BINARY, Problem, about, answers, check_query_string
 from app_framework.web.content.encoding import dumps
 from app_framework.web.problems import problem_of
 from app_framework.web.scope_keys import REQUEST_CONTEXT
@@ -34,7 +34,7 @@ PROGRESS_S = 0.5
 SILENCE_S = 60.0
 """The longest pause within the body."""
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=ReplicaRoute, dependencies=[Depends(check_query_string)])
 
 
 LOADED = {

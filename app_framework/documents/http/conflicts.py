@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Any, Literal, NotRequired
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
@@ -42,7 +42,7 @@ from app_framework.documents.model.versions import Version, Versions
 from app_framework.documents.storage.conflicts import author, common_ancestor, suggested_merge
 from app_framework.documents.storage.database_file import Revision, StoredDocument
 from app_framework.documents.storage.document import METADATA, change_of, check_id, collection_for, time_text
-from app_framework.web.api_docs.openapi import about, answers
+from app_framework.web.api_docs.openapi import about, answers, check_query_string
 from app_framework.web.content.bodies import json_response
 from app_framework.web.content.encoding import json_text
 from app_framework.web.content.request_body import JsonBody, RequestBody, parsed
@@ -57,11 +57,13 @@ ANCESTORS_MAX = 100
 RESPONSE_BYTES_MAX = 16 << 20
 """The size after which a page of conflicts ends early."""
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=ReplicaRoute, dependencies=[Depends(check_query_string)])
 
 
 class Strategy(RequestBody):
     """A strategy to try."""
+
+    is_read = True
 
     strategy: str | dict[str, Any] = Field(
         description="As in the settings: `latest`, `{node: A}`, `{union: Items}` …", examples=[{"union": "Items"}]

@@ -12,7 +12,7 @@ import functools
 from dataclasses import replace
 from typing import Annotated
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Depends
 from starlette.requests import Request
 from starlette.responses import Response
 
@@ -45,7 +45,7 @@ from app_framework.documents.storage.batch import FIELDS, changes_of
 from app_framework.documents.storage.database_file import Change, new_key
 from app_framework.documents.storage.document import METADATA, change_of, check_id, document_text
 from app_framework.web.access import access_of
-from app_framework.web.api_docs.openapi import about, answers
+from app_framework.web.api_docs.openapi import about, answers, check_query_string
 from app_framework.web.autowired import Autowired, Resolver
 from app_framework.web.content.bodies import json_response
 from app_framework.web.content.http_headers import client_has, not_modified
@@ -57,7 +57,7 @@ from app_framework.web.serving.disconnect import refuse_without_client
 ENTRY_BYTES_MAX = 64 * 1024
 """A single object up to this size is checked for being the entry of a batch."""
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=ReplicaRoute, dependencies=[Depends(check_query_string)])
 
 MergePatch = Annotated[Object, about("The fields to replace.", examples=[{"Age": 37, "City": None}])]
 

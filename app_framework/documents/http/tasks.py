@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Annotated, Literal, NotRequired
 
-from fastapi import APIRouter, Path, Query
+from fastapi import APIRouter, Depends, Path, Query
 from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
@@ -31,7 +31,7 @@ from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import check_replica, take_page
 from app_framework.documents.tasks.runner import DatabaseTasks
 from app_framework.web.access import access_of
-from app_framework.web.api_docs.openapi import BINARY as FILE, about, answers
+from app_framework.web.api_docs.openapi import BINARY as FILE, about, answers, check_query_string
 from app_framework.web.autowired import Autowired
 from app_framework.web.content.bodies import json_response, parts_of
 from app_framework.web.content.encoding import read_json
@@ -43,7 +43,7 @@ PAGE_BYTES_MAX = 512 << 20
 MEMORY_BYTES = 8 << 20
 
 router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
-records = APIRouter(tags=["databases"], route_class=DatabaseRoute)
+records = APIRouter(tags=["databases"], route_class=DatabaseRoute, dependencies=[Depends(check_query_string)])
 
 TaskName = Annotated[str, Path(description="The name of a task.")]
 Tasks = Autowired[DatabaseTasks]

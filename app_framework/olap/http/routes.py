@@ -268,6 +268,8 @@ async def explain_query(cube: CubeName, request: Request, manager: Autowired[Man
 class ChangeBody(RequestBody):
     """A measure and two periods."""
 
+    is_read = True
+
     measure: str = Field(description="The measure that changed.")
     before: dict[str, Any] = Field(
         description="The filters of the first period.", examples=[{"month": 1}], alias="from"

@@ -53,6 +53,8 @@ class UsedLevel(RequestBody):
 class PeriodRequest(RequestBody):
     """The period of a page, and the levels that divide it."""
 
+    is_read = True
+
     date: str | None = Field(None, description="A date of the cube; by default the first.")
     range: str | None = Field(None, description="The words of a relative filter; by default all time.")
     compare: Literal["previous", "year"] | None = None

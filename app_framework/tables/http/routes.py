@@ -48,7 +48,7 @@ from app_framework.tables.operations import KEY_BYTES_MAX, EntryRow
 from app_framework.tables.streams import Stream
 from app_framework.tables.summary import summary_of
 from app_framework.web.access import access_of
-from app_framework.web.api_docs.openapi import BINARY, answers
+from app_framework.web.api_docs.openapi import BINARY, answers, refuse_described_fields
 from app_framework.web.autowired import Autowired
 from app_framework.web.content.bodies import json_response
 from app_framework.web.content.encoding import dumps, json_text, read_body, read_json
@@ -86,6 +86,7 @@ def _check_options(request: Request) -> None:
             near = near_matches(name, known)
             raise InvalidBodyError(f"{name!r} is not a query parameter here; {advice}", field=name, near=near)
     if request.method != "GET":
+        refuse_described_fields(request, known)
         for name in CONDITIONS:
             if name in request.headers:
                 raise InvalidBodyError(f"{name} has no effect here, so it is refused; leave it out", field=name)

@@ -54,6 +54,8 @@ _running = threading.Lock()
 class Verification(RequestBody):
     """The queries of a verification."""
 
+    is_read = True
+
     seed: int = Field(1, ge=0, le=2**53, description="Decides the questions. The same seed asks the same ones.")
     seconds: Seconds = Field(60.0, gt=0, le=SECONDS_MAX, description="The time for it.")
 

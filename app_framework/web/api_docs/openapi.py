@@ -15,19 +15,21 @@ from __future__ import annotations
 
 import pkgutil
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Annotated, Any, TypeVar
 
 from fastapi.routing import APIRoute, iter_route_contexts
 from pydantic import Field, TypeAdapter
+from starlette.requests import Request
 from starlette.routing import BaseRoute
 from typing_extensions import TypedDict
 
 from app_framework.boot.decorators import mark, marker_of
 from app_framework.security import ANYONE
 from app_framework.security.access_rules import Needs
+from app_framework.web.content.misplaced_fields import refuse_misplaced_fields
 from app_framework.web.content.request_body import BodyReader, RequestBody
 from app_framework.web.problems import CODES, PROBLEM_JSON, Facts
 from app_framework.web.serving.guard import SAFE_METHODS
@@ -131,6 +133,19 @@ def answers(
         type_, codes, takes, status, formats or {}, body_formats or {}, headers or {}, parameters, others or {}
     )
     return lambda function: mark(function, marked)
+
+
+def refuse_described_fields(request: Request, honoured: Collection[str] = ()) -> None:
+    """Call `refuse_misplaced_fields` for a write whose handler reads the body that `answers` describes by itself."""
+    if request.scope["query_string"] and (marked := marker_of(request.scope["route"].endpoint, Answers)):
+        for body in (marked.takes, *marked.body_formats.values()):
+            if body is not None and not isinstance(body, Mapping):  # a JSON schema describes bytes or rows
+                refuse_misplaced_fields(request, body, honoured)
+
+
+async def check_query_string(request: Request) -> None:
+    """A dependency that calls `refuse_described_fields`."""
+    refuse_described_fields(request)
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,7 @@ from starlette.requests import Request
 from app_framework.boot.config.properties import parse_duration
 from app_framework.errors import near_matches
 from app_framework.web.content.encoding import dumps, loads, read_body, read_json
+from app_framework.web.content.misplaced_fields import refuse_misplaced_fields
 from app_framework.web.errors import InvalidBodyError
 
 T = TypeVar("T")
@@ -72,12 +73,14 @@ class RequestBody(BaseModel):
     Attributes:
         bytes_max: the largest body; 0 for the limit of the server.
         place_format: how the field of an error shows a place in a list.
+        is_read: whether its routes change nothing. The others refuse its fields as query parameters.
     """
 
     model_config = ConfigDict(alias_generator=to_camel, extra="forbid", strict=True, frozen=True, defer_build=True)
 
     bytes_max: ClassVar[int] = 0
     place_format: ClassVar[str] = "[{}]"
+    is_read: ClassVar[bool] = False
 
     @staticmethod
     def parse(body: bytes, /) -> object:
@@ -136,6 +139,8 @@ class BodyReader(Generic[B]):
 
     async def __call__(self, request: Request) -> B:
         """Return the checked body."""
+        if not self.model.is_read:
+            refuse_misplaced_fields(request, self.model)
         bytes_max = self.model.bytes_max
         body = await read_body(request, bytes_max) if bytes_max else await request.body()
         return await parsed(body, self.model.read)
