@@ -16,7 +16,8 @@ class Feature(StrEnum):
     """A feature of a node. Nodes send the values to each other, so they never change."""
 
     DOCUMENTS = "documents"  # it can have document databases and keyed tables
-    BRANCH_RECORDS = "branch-records"  # its snapshots of the log keep the records for approving a following branch
+    # Nothing asks for this one any more. Release 0.9 still does, and would take a node without it for one of 0.8.
+    BRANCH_RECORDS = "branch-records"
     PART_RULES = "part-rules"  # it applies the rules of a whole's parts to a query that is forwarded to it
     EXACT_APPROVALS = "exact-approvals"  # an approval removes only the rows that it applied, and finds them by identity
 

@@ -51,6 +51,7 @@ from app_framework.database.model.source import Source
 from app_framework.database.versions.branches import MASTER, Overlay
 from app_framework.database.versions.history import UNCHANGED, DataView
 from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.database.versions.reviews import LastWrites, Review
 from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
@@ -112,6 +113,7 @@ class DatabaseCore:
             rejects=Rejects(rejects, limits.rejects_bytes_max, limits.rejected_rows_max) if rejects else None,
         )
         self.log: CommitLog | None = None  # None without logged tables, and early in the start
+        self._has_other_nodes: Callable[[], bool] = lambda: False
         self.discarded: Sequence[str] = ()  # the names in `database.discard`
         self.streams: set[RowStream] = set()
         self.commits = (
@@ -156,6 +158,8 @@ class DatabaseCore:
         self.writer.is_provisional = start.is_provisional
         for table, rows in start.loaded_rows.items():
             self.compression.count_rows(table, rows)
+        if start.branches:
+            self.snapshots.branches = self.look_up(LastWrites.read).add_tokens(self.snapshots.branches)
         if start.branches and any(map(is_logged, self.tables.values())):
             self.writer.logged_branches = self.look_up(lambda cursor: Receipts(cursor).read_logged_branches())
 
@@ -193,6 +197,10 @@ class DatabaseCore:
     def add_cube_write_listener(self, listener: Callable[[str], None]) -> None:
         """Call `listener` in the event loop with each table of master that was written through a cube."""
         self._cube_write_listeners.append(listener)
+
+    def ask_for_other_nodes(self, has_other_nodes: Callable[[], bool]) -> None:
+        """Call `has_other_nodes`, in any thread, to find out whether a version may be one of another node."""
+        self._has_other_nodes = has_other_nodes
 
     def time_commits(self, record: Callable[[float], None]) -> None:
         """Call `record` with the duration of each transaction in seconds."""
@@ -269,7 +277,9 @@ class DatabaseCore:
             self.snapshots.prepare_ledger()
             stream = RowStream(cursor, self.pool.limit_s(seconds))
             try:
-                result = opened(stream, self.snapshots.view(cursor, version, branch))
+                view = self.snapshots.view(cursor, version, branch)
+                self.snapshots.note_report(branch, view.version)
+                result = opened(stream, view)
                 self._keep(stream)
             except BaseException:
                 stream.close()
@@ -353,7 +363,8 @@ class DatabaseCore:
 
     def create_node_branch(self, name: str, base: int | None, *, follow: bool = False) -> PendingResult[Branch]:
         """Create a branch that only this node has."""
-        return self.submit_commit_job(lambda cursor: self.writer.create_branch(cursor, name, base, follow=follow))
+        create = partial(self.writer.create_branch, name=name, base=base, follow=follow)
+        return self.submit_commit_job(lambda cursor: self.report(create(cursor)))
 
     def delete_branch(self, name: str, sender: Sender | None = None) -> PendingResult[Branch]:
         """Remove a branch from the log, or from this node."""
@@ -368,17 +379,32 @@ class DatabaseCore:
         here = partial(self.submit_commit_job, delete)
         return self.log.delete_branch(name, sender, here) if self.log else here()
 
-    def fast_forward(self, name: str, expected: int | None, sender: Sender | None = None) -> PendingResult[Branch]:
+    def fast_forward(self, name: str, review: Review, sender: Sender | None = None) -> PendingResult[Branch]:
         """Apply a branch to master, in the log or on this node."""
 
         def forward(cursor: Cursor) -> Branch:
             if sender is not None and (branch := self.snapshots.branches.get(name)):
                 sender.check_tables(Overlay(cursor, branch, self.tables).written_tables)
             closed_tables = sender.closed_tables if sender else ()
-            return self.writer.fast_forward(cursor, name, expected, self.sources.is_shared, closed_tables)
+            check_review = partial(review.check, is_own_version=self.is_own_version)
+            return self.report(
+                self.writer.fast_forward(cursor, name, check_review, self.sources.is_shared, closed_tables)
+            )
 
         here = partial(self.submit_commit_job, forward)
-        return self.log.fast_forward(name, expected, sender, here) if self.log else here()
+        return self.log.fast_forward(name, review, sender, here) if self.log else here()
+
+    def report(self, branch: Branch) -> Branch:
+        """Return a branch for a caller, who may send its version with a fast-forward."""
+        self.snapshots.note_report(branch.name, branch.version)
+        return branch
+
+    def is_own_version(self, branch: Branch, version: int) -> bool:
+        """Return whether a number can be taken for a version of a branch on this node.
+
+        A following branch has all numbers of master since its last write, which other nodes use for other states.
+        """
+        return not (branch.follows and self._has_other_nodes()) or self.snapshots.has_reported(branch.name, version)
 
     def read_receipts(self, source: str) -> PendingResult[list[Receipt]]:
         """Return the receipts of a source on this node, without those in the log."""

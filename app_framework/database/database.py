@@ -44,6 +44,7 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.database_copy import DatabaseCopy, write_copy
 from app_framework.database.versions.history import UNCHANGED, DataView, LastChanges
 from app_framework.database.versions.receipt import Receipt
+from app_framework.database.versions.reviews import Review
 from app_framework.database.versions.version import Branch, milliseconds
 from app_framework.errors import near_matches
 
@@ -327,19 +328,22 @@ class Database:
         refuse_after_deadline()
         return self._core.delete_branch(name)
 
-    def fast_forward(self, name: str, expected: int | None = None) -> PendingResult[Branch]:
+    def fast_forward(self, name: str, expected: int | str | None = None) -> PendingResult[Branch]:
         """Apply the changes of a branch to master in one commit. Wait for the result.
 
         Args:
             name: the branch.
-            expected: a version of the branch, which must have no change of its own since; None for any version.
+            expected: the `Branch.token` that was reviewed, or a version of the branch. The branch must have no change
+                of its own since. In a cluster, a following branch accepts only the versions that this node has
+                returned for it from commits and queries. None for any state.
 
         Raises:
             BranchConflictError: raised by the result if the branch has changed since `expected`, or if master has
                 changed since the branch was created. For a branch that follows master, only its own rows count.
         """
         refuse_after_deadline()
-        return self._core.fast_forward(name, expected)
+        review = Review(token=expected) if isinstance(expected, str) else Review(version=expected)
+        return self._core.fast_forward(name, review)
 
     def read(self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER) -> T:
         """Run statements that all read one version, while commits go on. Call this inside a job.
@@ -353,7 +357,13 @@ class Database:
         Raises:
             VersionGoneError, NoSuchBranchError: the version or branch cannot be read.
         """
-        return self._core.snapshots.read(cursor, job, version, branch)
+        snapshots = self._core.snapshots
+
+        def run(view: DataView) -> T:
+            snapshots.note_report(branch, view.version)
+            return job(view)
+
+        return snapshots.read(cursor, job if branch == MASTER else run, version, branch)
 
     def read_changes(self, cursor: Cursor, job: Callable[[DataView], T], since: int) -> T:
         """Run statements over the rows of master added or removed since a version. Call this inside a job.

@@ -354,6 +354,10 @@ class DistributionAutoConfiguration:
     ) -> DistributedCubes:
         """Opens and closes the data cubes and query cubes with the node."""
         connect_distribution(distribution, manager, database, environment)
+        if database is not None and node is not None:
+            from app_framework.database.database import core_of
+
+            core_of(database).ask_for_other_nodes(lambda: len(node.data_nodes()) > 1)
         if unplaced is not None:
             unplaced.tables.use = distribution._describe_use()
         return DistributedCubes(

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from app_framework.database.files.formats import FileFormat
     from app_framework.database.model.changes import Change, Commit
     from app_framework.database.versions.receipt import Receipt
+    from app_framework.database.versions.reviews import Review
     from app_framework.database.versions.version import Branch
 
 LOGGED_TABLE = (
@@ -94,9 +95,13 @@ class CommitLog(ABC):
 
     @abstractmethod
     def fast_forward(
-        self, name: str, expected: int | None, sender: Sender | None, here: Callable[[], PendingResult[Branch]]
+        self, name: str, review: Review, sender: Sender | None, here: Callable[[], PendingResult[Branch]]
     ) -> PendingResult[Branch]:
         """Apply a branch to master in the log, or with `here` on this node if it has changed no logged table."""
+
+    @abstractmethod
+    async def refresh_branches(self) -> None:
+        """Try briefly to learn of the newest writes to branches, if writes do not wait for this node."""
 
     @abstractmethod
     def read_receipts(

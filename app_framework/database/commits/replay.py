@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -25,6 +25,8 @@ from app_framework.database.versions.branch_differences import (
 )
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk
 from app_framework.database.versions.history import Effect, number_rows, present_rows
+from app_framework.database.versions.reviews import forget_own_writes
+from app_framework.database.versions.settlement import Settlement
 from app_framework.database.versions.version import Branch, Ledger
 
 if TYPE_CHECKING:
@@ -85,32 +87,64 @@ class Replay:
             return quote(table.name)
         return self.open_overlay(branch).source(table)
 
-    def apply(self, branch: str, change: Change | CheckedRows) -> int:
+    def apply(self, branch: str, change: Change | CheckedRows, *, settles_at_once: bool = False) -> int:
         """Apply a change to master or a branch, and return the number of rows that it added or removed."""
         if branch != MASTER:
             overlay = self.open_overlay(branch)
             self._advance_branch(overlay.branch)
+            self.of_branches.settles_at_once = settles_at_once
             return self.of_branches.apply(change, overlay, None)
         count = self.master.apply(change, self._open_trunk(), None)
         self.master.flush()
         return count
 
-    def create_branch(self, name: str, id_: str, *, follows: bool) -> None:
-        """Create a logged branch of master as it is now."""
+    def end_commit(self, branch: str, table: TableSchema) -> None:
+        """Settle the conflicts of a following branch, after the last change of a commit to a table."""
+        self.of_branches.end_commit([table.name], self.open_overlay(branch))
+
+    def create_branch(self, name: str, id_: str, *, follows: bool, logged: Collection[TableSchema] = ()) -> None:
+        """Create a logged branch of master as it is now. After `clear_branch`, that holds for the `logged` tables."""
         self._trunk = None
+        self.renewed.add(name)
+        self.created[name] = id_
+        if name in self.ledger.branches():
+            self._continue_branch(name, logged)
+            return
         base = self.ledger.version()
         changed = self.ledger.advance_branch() if follows else 0
         self.ledger.set_branch(Branch(name, base, changed or base, changed))
         self.touched[name] = changed or base
-        self.renewed.add(name)
-        self.created[name] = id_
 
     def drop_branch(self, name: str) -> None:
         """Remove a branch and its tables."""
         overlay = self.open_overlay(name)
         overlay.remove()
+        forget_own_writes(self.cursor, name)
         self.ledger.remove_branch(name)
         self.touched[name] = overlay.branch.version
+
+    def clear_branch(self, name: str, logged: Collection[TableSchema], applied: Collection[str]) -> None:
+        """Remove the rows that an approval has applied, before the branch is created again. It keeps all others.
+
+        Args:
+            name: the branch.
+            logged: the tables that follow the log on this node.
+            applied: those to which the branch has written through the log, in lower case. They may be undeclared here.
+        """
+        overlay = self.open_overlay(name)
+        written = overlay.written_tables
+        undeclared = {table for table in written - self._tables.keys() if table.casefold() in applied}
+        overlay.remove(undeclared | (written & {table.name for table in logged}))
+        if not any(map(overlay.has_changes, overlay.written_tables)):
+            self.drop_branch(name)
+
+    def _continue_branch(self, name: str, logged: Collection[TableSchema]) -> None:
+        """Give a branch the rows of master in some tables. A frozen one keeps its base for the others."""
+        overlay = self.open_overlay(name)
+        self._advance_branch(overlay.branch)
+        for table in logged:
+            no_rows = f"(FROM {quote(table.name)} LIMIT 0)"
+            assign_difference(self.cursor, overlay, table, Difference(no_rows, no_rows))
 
     def replace_rows(self, wanted: Insert) -> None:
         """Give a table of master exactly some rows. Equal rows keep their ids, by which branches hide them."""
@@ -121,15 +155,15 @@ class Replay:
         with stage_rows(self.cursor, table, wanted, "##wanted") as rows:
             difference = compare_rows(table, [rows], [quote(table.name)])
             with store_rows(self.cursor, "##surplus", difference.removed) as surplus:
-                self._remove_copies(table, surplus)
+                self._remove_copies(table, surplus, is_newest=True)
             if (added := self.cursor.arrow(f"FROM {difference.added}")).num_rows:
                 self.apply(MASTER, Insert(table.name, added))
 
-    def subtract_rows(self, rows: Insert) -> None:
-        """Remove one equal row of master for each of some rows. Following branches go on hiding the other copies."""
+    def subtract_rows(self, rows: Insert, *, is_newest: bool) -> None:
+        """Remove one equal row of master for each of some rows: the newest, or the oldest, which branches hide."""
         table = self._tables[rows.table]
         with stage_rows(self.cursor, table, rows, "##surplus") as surplus:
-            self._remove_copies(table, surplus)
+            self._remove_copies(table, surplus, is_newest=is_newest)
 
     def assign_records(self, branch: str, foreign: Insert, unknown: Insert) -> None:
         """Give one table of a following branch the records for its approval, after `assign_rows`."""
@@ -141,6 +175,12 @@ class Replay:
         ):
             assign_records(self.cursor, overlay, table, foreign_rows, unknown_rows)
         self._renew_branch(overlay.branch, table)
+
+    def assign_markers(self, branch: str, markers: Insert) -> None:
+        """Give one table of a following branch the markers of its `Settlement`, after `assign_records`."""
+        table = self._tables[markers.table]
+        with stage_rows(self.cursor, table, markers, "##markers") as rows:
+            Settlement(self.cursor, self.open_overlay(branch), table).assign_markers(rows)
 
     def assign_rows(self, branch: str, added: Insert, removed: Insert) -> None:
         """Give one table of a branch its difference from master. See `find_difference`."""
@@ -158,12 +198,12 @@ class Replay:
         self.renewed.add(branch.name)
         self.of_branches.effects.setdefault(table.name, Effect())
 
-    def _remove_copies(self, table: TableSchema, surplus: str) -> None:
+    def _remove_copies(self, table: TableSchema, surplus: str, *, is_newest: bool) -> None:
         if not has_any(self.cursor, surplus):
             return
         self.master.widened += self._open_trunk().prepare(table)
         number_rows(self.cursor, table, present_rows(table), Condition("true"))
-        picked = f"(SELECT {quote(ID)} FROM {pick_rows(table, present_rows(table), surplus, is_newest=True)})"
+        picked = f"(SELECT {quote(ID)} FROM {pick_rows(table, present_rows(table), surplus, is_newest=is_newest)})"
         with store_rows(self.cursor, "##picked", picked) as ids:
             self.apply(MASTER, Delete(table.name, Condition(f"{quote(ID)} IN (FROM {ids})")))
 

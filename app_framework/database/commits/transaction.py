@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from app_framework.database.commits.key_index import KeyIndexes, KeyQuery, has_rowids
 from app_framework.database.commits.merging import FEW_CHANGES, ChangeMerger
@@ -23,6 +23,7 @@ from app_framework.database.model.values import Bound
 from app_framework.database.model.version_columns import FROM
 from app_framework.database.versions.branches import Overlay, Trunk
 from app_framework.database.versions.history import Effect, filter_rowids, present_rows, remove_rowids
+from app_framework.database.versions.settlement import Settlement
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -38,6 +39,7 @@ class Transaction:
         effects: the changes of each table.
         rejected: the rows that were left out.
         widened: the number of stored rows that have got the hidden columns.
+        settles_at_once: whether the next changes of a following branch settle its conflicts as in release 0.9.
     """
 
     def __init__(
@@ -46,6 +48,7 @@ class Transaction:
         self.effects: dict[str, Effect] = {}
         self.rejected: list[RejectedRow] = []
         self.widened = 0
+        self.settles_at_once = False
         self._cursor = cursor
         self._tables = tables
         self._references = references
@@ -83,6 +86,12 @@ class Transaction:
             return self._delete_where(table, change.condition, target)
         return self._insert(table, change, target, rejected_max)
 
+    def end_commit(self, tables: Iterable[str], target: Trunk | Overlay) -> None:
+        """Settle the conflicts of a following branch, after the last change of a commit to some tables."""
+        if isinstance(target, Overlay) and target.branch.follows:
+            for name in sorted(target.written_tables & {*tables}):
+                Settlement(self._cursor, target, self._tables[name]).end_commit()
+
     def flush(self) -> None:
         """Write the collected rows."""
         collected, self._collected = self._collected, {}
@@ -118,12 +127,17 @@ class Transaction:
     def _insert(self, table: TableSchema, insert: Insert, target: Trunk | Overlay, rejected_max: int | None) -> int:
         source = target.source(table)
         staging = Staging(self._cursor, table, self._references, source, target, rejected_max=rejected_max)
+        settlement = None if self.settles_at_once else self._open_settlement(table, target)
+        if settlement and staging.direct and settlement.hides_rows():
+            staging.direct = False  # the markers need the batch
         try:
             count = staging.fill(insert)
             self.rejected += sorted(staging.rejected, key=lambda rejected: rejected.row)
             if count:
                 if table.key:
                     self._remove_replaced(table, count, target)
+                elif settlement and not staging.direct:
+                    settlement.mark_rows(BATCH)
                 self._count(table, added=count if staging.direct else target.insert_rows(table, BATCH))
         finally:
             with suppress(DatabaseError):
@@ -137,13 +151,19 @@ class Transaction:
             rowids = [*self._indexes.find_rows(self._cursor, table, KeyQuery.of_batch(table, BATCH))]
         same = " AND ".join(f"{BATCH}.{quote(c)} = {quote(table.name)}.{quote(c)}" for c in table.key)
         self._delete(table, Condition(f"EXISTS (SELECT 1 FROM {BATCH} WHERE {same})"), rowids, target)  # noqa: S608
-        if isinstance(target, Overlay) and target.branch.follows:
-            target.settle_inserts(table, BATCH, rowids)
+        if settlement := self._open_settlement(table, target):
+            settlement.accept_equal_rows(BATCH, rowids)
+            if not self.settles_at_once:
+                settlement.mark_rows(BATCH, rowids)
+
+    def _open_settlement(self, table: TableSchema, target: Trunk | Overlay) -> Settlement | None:
+        is_following = isinstance(target, Overlay) and target.branch.follows
+        return Settlement(self._cursor, cast("Overlay", target), table) if is_following else None
 
     def _delete_where(self, table: TableSchema, condition: Condition, target: Trunk | Overlay) -> int:
         """Remove the rows that satisfy a condition. If it names a few keys, the index finds them."""
-        if isinstance(target, Overlay) and target.branch.follows:
-            target.settle_deletes(table, condition)
+        if self.settles_at_once and (settlement := self._open_settlement(table, target)):
+            settlement.settle_at_once(condition)
         if not isinstance(condition, KeyCondition) or len(condition.keys) > FEW_KEYS or not has_rowids(table):
             return self._delete(table, condition, None, target)
         columns = condition.columns

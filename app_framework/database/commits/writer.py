@@ -37,10 +37,11 @@ from app_framework.database.model.changes import Change, Commit, Delete, OnError
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
 from app_framework.database.model.rejected_rows import Rejects
 from app_framework.database.model.schema import Reference, TableSchema, is_elsewhere, is_logged, placement_of
-from app_framework.database.versions.approval import check_conflicts, select_replaced_ids
+from app_framework.database.versions.approval import check_conflicts, check_declared, select_replaced_ids
 from app_framework.database.versions.branches import MASTER, Overlay, Trunk, is_branch_name
 from app_framework.database.versions.history import Effect, compact, tables_with_history
 from app_framework.database.versions.receipt import LOG_POSITION, Receipts
+from app_framework.database.versions.reviews import LastWrites, forget_own_writes, record_own_write
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.snapshot import Snapshots
 from app_framework.database.versions.version import Branch, Ledger, LedgerEntries
@@ -81,6 +82,7 @@ class WriterState:
     tables_with_history: frozenset[str]  # the names of the tables with a history
     # For each table, the versions that may have removed rows which older versions still need.
     leaving: Mapping[str, frozenset[int]]
+    last_writes: LastWrites | None = None  # None until a transaction with branches needs them
 
 
 class Writer:
@@ -267,6 +269,8 @@ class Writer:
             if branch == MASTER:
                 is_copy = all(queued.is_copy for queued in requests)
                 return commits, TransactionResult(tuple(news), transaction.effects, is_copy=is_copy)
+            if news:
+                record_own_write(cursor, branch)
             on_commit = partial(self._note_own_write, branch, commits[0].version)
             return commits, TransactionResult(tuple(news), of_branch=transaction.effects, on_commit=on_commit)
 
@@ -274,6 +278,7 @@ class Writer:
             commits = self._transact(cursor, make)
             request = requests[0]
             commit = commits[0]
+            self._snapshots.note_report(branch, commit.version)
             if receipt and receipt.replaces and not (any(commit.rows) or request.new_version or commit.repeated):
                 # The position of a stream moves on, also if its last messages have changed nothing.
                 with cursor.transaction():
@@ -363,7 +368,8 @@ class Writer:
             ledger.set_branch(branch)
             return branch, TransactionResult((CommitNews(name, branch.version, None),))
 
-        return self._transact(cursor, create)
+        self._transact(cursor, create)
+        return self._snapshots.branches[name]
 
     def check_new_branch(self, name: str, branches: Mapping[str, Branch]) -> None:
         """Refuse a branch that cannot be added to the present ones."""
@@ -385,8 +391,9 @@ class Writer:
         def delete(ledger: Ledger, _: set[str]) -> tuple[Branch, TransactionResult]:
             branch = ledger.branch(name)
             Overlay(cursor, branch, self._tables).remove()
+            forget_own_writes(cursor, name)
             ledger.remove_branch(name)
-            return branch, TransactionResult((CommitNews(name, branch.version, None),))
+            return self._snapshots.branches[name], TransactionResult((CommitNews(name, branch.version, None),))
 
         return self._transact(cursor, delete)
 
@@ -394,7 +401,7 @@ class Writer:
         self,
         cursor: Cursor,
         name: str,
-        expected: int | None,
+        check_review: Callable[[Branch], None],
         is_shared: Callable[[str], bool],
         closed_tables: Collection[str],
     ) -> Branch:
@@ -403,13 +410,13 @@ class Writer:
         Args:
             cursor: the writer's cursor.
             name: the branch.
-            expected: a version since which the branch must have no change of its own.
+            check_review: refuses the branch unless it is in the state that was reviewed.
             is_shared: returns whether other nodes have a copy of a table.
             closed_tables: those whose rows a refusal must not name.
 
         Raises:
             BranchConflictError: master has changed since a frozen branch was created, or has changed the rows of a
-                following one, or the branch has changed since `expected`.
+                following one, or the branch has changed since its review.
             InvalidRowsError: master would violate a constraint of the model.
         """
 
@@ -421,9 +428,9 @@ class Writer:
                     f"master was changed since: it is at version {newest}, and the branch is based on {branch.base}"
                 )
                 raise BranchConflictError(name, reason)
-            if expected is not None and not branch._is_unchanged_since(expected):
-                raise BranchConflictError(name, f"it is at version {branch.version}, not at {expected}")
+            check_review(LastWrites.read(cursor).add_token(branch))
             overlay = Overlay(cursor, branch, self._tables)
+            check_declared(overlay, self._tables)
             written = sorted(overlay.written_tables & self._tables.keys())
             if not written if branch.follows else branch.version == branch.base:
                 return branch, TransactionResult()
@@ -437,11 +444,13 @@ class Writer:
             changed = ledger.advance_branch() if branch.follows else 0
             moved = Branch(name, version, changed or version, changed)
             ledger.set_branch(moved)
+            forget_own_writes(cursor, name)
             news = CommitNews(MASTER, version, frozenset(effects)), CommitNews(name, moved.version)
             on_commit = partial(self._note_own_write, name, moved.version)
             return moved, TransactionResult(news, effects, renewed=[name], on_commit=on_commit)
 
-        return self._transact(cursor, forward)
+        self._transact(cursor, forward)
+        return self._snapshots.branches[name]
 
     def _check_applicable(self, branch: Branch, written: Sequence[str], is_shared: Callable[[str], bool]) -> None:
         """Refuse a branch whose changes to some tables this node cannot apply to master by itself."""
@@ -535,6 +544,7 @@ class Writer:
             )
         rejected_max = self._rejects.rows_max if self._rejects and request.on_error == "reject" else None
         rows = transaction.apply_all(changes, target, rejected_max)
+        transaction.end_commit({change.table for change in changes}, target)
         receipts = [*request.record_rejects(transaction.rejected, version)] if request.record_rejects else []
         is_forced = request.new_version or bool(receipts)
         changed = frozenset(change.table for change, count in zip(changes, rows, strict=True) if count or is_forced)
@@ -580,7 +590,8 @@ class Writer:
                 return result
             self._note_outcome(cursor, outcome)
             retained = ledger.retained()
-            branches = ledger.branches()
+            last_writes = _find_last_writes(cursor, state, outcome) if ledger.branches() else None
+            branches = last_writes.add_tokens(ledger.branches()) if last_writes else {}
             bases = frozenset(branch.base for branch in branches.values()) - {*retained}
             leaving = _versions_with_removals(state, outcome, retained[-1])
             leaving, compacted = self._compact(cursor, leaving, retained[0], bases)
@@ -605,7 +616,7 @@ class Writer:
         self._indexes.count_changes({**dict.fromkeys(outcome.of_branch, Effect()), **outcome.effects})
         self._checkpoints.count_transaction(outcome.effects or outcome.of_branch)
         assert ledger.entries is not None
-        self._state = WriterState(ledger.entries, frozenset(written_to), leaving)
+        self._state = WriterState(ledger.entries, frozenset(written_to), leaving, last_writes)
         following = [name for name, branch in branches.items() if branch.follows]
         passed_on = [replace(news, branch=name) for news in outcome.news if news.branch == MASTER for name in following]
         self.feed.tell((*outcome.news, *passed_on))
@@ -653,6 +664,12 @@ class Writer:
                     later |= {horizon + 1, max(held)}  # they stand for all versions between them
                 left[name] = later
         return left, compacted
+
+
+def _find_last_writes(cursor: Cursor, state: WriterState, outcome: TransactionResult) -> LastWrites:
+    """Return the last writes to branches after a transaction. Those of the log may concern tables of other nodes."""
+    is_same = not outcome.is_copy and all(news.branch == MASTER for news in outcome.news)
+    return state.last_writes if state.last_writes and is_same else LastWrites.read(cursor)
 
 
 def _versions_with_removals(

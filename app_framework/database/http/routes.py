@@ -33,6 +33,7 @@ from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.http.body_formats import charset, read_format
 from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.reviews import Review
 from app_framework.errors import near_matches
 from app_framework.olap import Manager, delete_where
 from app_framework.olap.access.deletion_rights import check_deletion
@@ -114,7 +115,10 @@ class NewBranch(RequestBody):
 class FastForward(RequestBody):
     """The expected state of a branch."""
 
-    version: int | None = Field(None, description="The expected version of the branch.")
+    token: str | None = Field(
+        None, max_length=TEXT_CHARS_MAX, description="The token that was reviewed, from the list of branches."
+    )
+    version: int | None = Field(None, description="The version that was reviewed, as this node has reported it.")
 
 
 class Commit(TypedDict):
@@ -139,6 +143,7 @@ class DataBranch(TypedDict):
     name: str
     version: Annotated[int, about("Its newest data version.")]
     base: Annotated[int | None, about("The version of master on which it is based.")]
+    token: NotRequired[Annotated[str, about("Changes with each write to it, for a fast-forward. Master has none.")]]
     follow: NotRequired[Annotated[bool, about("True for a branch that follows master.")]]
     logged: NotRequired[Annotated[bool, about("With replicated tables: whether it survives the loss of a node.")]]
     versions: NotRequired[Annotated[dict[str, int], about("After a fast-forward: for `min-version` of a query.")]]
@@ -240,10 +245,13 @@ async def delete_rows(
 @router.get("/database/branches")
 @answers({"branches": list[DataBranch]})
 async def list_branches(request: Request, database: Autowired[Database]) -> Response:
-    """List master and the branches, each with its newest version and the version of master that it is based on."""
+    """List master and the branches, each with its newest version, its token and the version that it is based on."""
+    core = core_of(database)
+    if core.log is not None:
+        await core.log.refresh_branches()
     master = {"name": MASTER, "version": database.version, "base": None}
     shown = filter(access_of(request).sees_branch, branches := database.branches)
-    described = (_describe_branch(branches[name]) | describe_logging(database, name) for name in shown)
+    described = (_describe_branch(core.report(branches[name])) | describe_logging(database, name) for name in shown)
     return _json({"branches": [master, *described]})
 
 
@@ -279,9 +287,9 @@ async def fast_forward_branch(
 ) -> Response:
     """Apply a branch to master in one commit.
 
-    This is refused if the branch has changed since the given version, or if master has changed since the branch was
-    created. A branch that follows master is refused only if master has changed the same rows after it. It needs the
-    rights to change master, and each table that the branch has changed.
+    This is refused if the branch was written to since the given token or version, or if master has changed since the
+    branch was created. A branch that follows master is refused only if master has changed the same rows after it. It
+    needs the rights to change master, and each table that the branch has changed.
     """
     access = access_of(request)
 
@@ -291,7 +299,7 @@ async def fast_forward_branch(
     check_tables(())
     closed = [table for table in database.tables if not access.may("GET", f"/database/tables/{table}/rows")]
     sender = Sender(principal_of(request), check_tables=check_tables, closed_tables=closed)
-    branch = await core_of(database).fast_forward(name, body.version, sender).wait()
+    branch = await core_of(database).fast_forward(name, Review(body.version, body.token), sender).wait()
     versions = {context.node_name: database.version}
     return _json({**_describe_branch(branch), **describe_logging(database, name), "versions": versions})
 
@@ -371,7 +379,8 @@ def _json(result: object) -> Response:
 
 def _describe_branch(branch: Branch) -> dict[str, object]:
     follow = {"follow": True} if branch.follows else {}
-    return {"name": branch.name, "version": branch.version, "base": branch.base, **follow}
+    token = {"token": branch.token} if branch.token else {}  # this node may not have applied its creation yet
+    return {"name": branch.name, "version": branch.version, "base": branch.base, **token, **follow}
 
 
 def _get_schema(database: Database, table: str) -> TableSchema:

@@ -18,7 +18,7 @@ from app_framework.database.model.changes import Condition
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.version_columns import ID
 from app_framework.database.versions.branch_differences import Difference, compare_rows, has_any, pick_rows
-from app_framework.database.versions.branches import NO_ROW, match_rows
+from app_framework.database.versions.branches import NO_ROW, match_rows, write_equality
 from app_framework.database.versions.history import number_rows, present_rows
 from app_framework.database.versions.version import META
 
@@ -34,12 +34,12 @@ _ID = quote(ID)
 _FOUND = quote("##found")
 _NEW_ID = f"nextval('{META}.rows')"
 _KEYED_HINT = (
-    "To settle a row, write it to the branch as master has it, or write it and delete it if master has none. Then"
-    " change it again"
+    "To settle a row, write it to the branch as master has it, or if master has none, write it and delete it in a"
+    " later commit. Then change it again"
 )
 _KEYLESS_HINT = (
-    "To settle a row without a key, write it to the branch and delete it there. That also deletes the equal rows that"
-    " master has now, so write those again that should stay"
+    "To settle a row without a key, write it to the branch and delete it there in a later commit. That also deletes"
+    " the equal rows that master has now, so write those again that should stay"
 )
 
 
@@ -88,16 +88,44 @@ def find_changes(overlay: Overlay, table: TableSchema) -> Difference:
 
 
 def select_replaced_ids(cursor: Cursor, overlay: Overlay, table: TableSchema) -> str:
-    """Return the ids of the rows that master gives up for a following branch without conflicts, as SQL.
-
-    Of equal rows, those are the newest ones, as in a log, which knows only values.
-    """
-    removed = find_changes(overlay, table).removed
+    """Return the ids of the rows that master gives up for a following branch without conflicts, as SQL."""
     if table.key:
         keys = f"({names(table.key)}) IN (SELECT {names(table.key)} FROM {overlay._left_out(table)})"
         number_rows(cursor, table, present_rows(table), Condition(keys))
-        return f"(SELECT {_ID} FROM {removed})"
-    return f"(SELECT {_ID} FROM {pick_rows(table, present_rows(table), removed, is_newest=True)})"
+    return f"(SELECT {_ID} FROM {find_changes(overlay, table).removed})"
+
+
+def depends_on_age(cursor: Cursor, table: TableSchema, removed: str, others: Iterable[Overlay]) -> bool:
+    """Return whether it matters to some branches which of its equal rows without a key master gives up.
+
+    It does if master keeps a copy of a removed row, and a following branch hides some of the copies, but not all.
+    """
+    columns = names(table.columns)
+    same = write_equality(table.columns, "own", "gone")
+    equal = f"(FROM {present_rows(table)} AS own SEMI JOIN {removed} AS gone ON {same})"
+    remaining = compare_rows(table, [equal], [removed]).added
+    for overlay in others:
+        if overlay.branch.follows and table.name in overlay.written_tables:
+            own = overlay._describe_own_rows(table)
+            groups = (remaining, own.intersect(equal), own.subtract(equal))
+            if has_any(cursor, f"({' INTERSECT '.join(f'SELECT {columns} FROM {rows}' for rows in groups)})"):
+                return True
+    return False
+
+
+def check_declared(overlay: Overlay, declared: Collection[str]) -> None:
+    """Refuse a branch with changes in a table that is not declared now, because nothing could apply them.
+
+    Raises:
+        BranchConflictError: there is such a table.
+    """
+    for table in sorted(overlay.written_tables - {*declared}):
+        if overlay.has_changes(table):
+            raise BranchConflictError(
+                overlay.branch.name,
+                f"it has also changed table {table!r}, which is not declared now. Declare it again, or delete its"
+                " rows with `database.discard`",
+            )
 
 
 def select_records(overlay: Overlay, table: TableSchema) -> tuple[str, str]:

@@ -66,7 +66,9 @@ def find_difference(overlay: Overlay, table: TableSchema) -> Difference | None:
     left_out = overlay._left_out(table)
     hidden = f"(FROM {present_rows(table)} SEMI JOIN {left_out} USING ({quote(ID)}))"
     if overlay.branch.follows:
-        return Difference(_unite(table, [added]), _unite(table, [left_out if table.key else hidden]))
+        return Difference(
+            _unite(table, [added]), _unite(table, [overlay.select_hidden(table) if table.key else hidden])
+        )
     return compare_rows(table, [added, f"(FROM {lost} ANTI JOIN {left_out} USING ({quote(ID)}))"], [newer, hidden])
 
 

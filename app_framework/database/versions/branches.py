@@ -41,7 +41,10 @@ GAPS_MAX = 16
 """The most ranges of ids that a scan tests. Unlike a join, they cost nothing in blocks without a hidden row."""
 
 NO_ROW = 0
-"""The id of a row that a following branch has hidden, and that stands for no row of master."""
+"""The id of a row that a following branch has hidden, and that stands for no row of master.
+
+Smaller ids are the markers of `Settlement`, which hide nothing.
+"""
 
 _ADDED = "+"
 _LEFT_OUT = "~"
@@ -159,6 +162,16 @@ class Overlay:
         """Return whether the branch has added rows to a table."""
         return table.name in self._written and bool(self._cursor.rows(f"SELECT 1 FROM {self._added(table)} LIMIT 1"))
 
+    def has_changes(self, table: str) -> bool:
+        """Return whether the branch adds or hides rows in a table to which it has written. It need not be declared."""
+        stored = TableSchema(table, {})
+        sides = self._added(stored), self._left_out(stored)
+        return any(self._cursor.rows(f"SELECT 1 FROM {rows} LIMIT 1") for rows in sides)
+
+    def select_hidden(self, table: TableSchema) -> str:
+        """Return the rows that the branch has hidden in a table to which it has written, as SQL."""
+        return f"(FROM {self._left_out(table)} WHERE {quote(ID)} IS NULL OR {quote(ID)} >= {NO_ROW})"
+
     def list_stored_rows(self, table: TableSchema) -> StoredRows:
         """Return the rows of a table that the branch keeps, whatever a source gives to master."""
         left_out = [self._left_out(table)] if table.name in self._written else []
@@ -191,46 +204,16 @@ class Overlay:
         number_rows(self._cursor, table, present_rows(table), sought)
         lost = Condition(f"{quote(TO)} > {base} AND ({condition.sql})", condition.parameters)
         number_rows(self._cursor, table, removed_rows(table), lost)
-        remaining = self._select_remaining_rows(table, _select_present(table, rowids))
+        remaining = self._select_remaining_rows(table, select_present(table, rowids))
         bound = tuple(condition.parameters)
         where = f"AS {quote(table.name)} WHERE {condition.sql}"
         hide = f"INSERT INTO {self._left_out(table)} BY NAME"
         columns = self._list_left_out_columns(table)
         left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {remaining} {where}", bound)
         if self.branch.follows and table.key:  # master may have these keys by now, or get them later
-            own = match_rows(self._added(table), "ANTI", self._left_out(table), table.key)
+            own = match_rows(self._added(table), "ANTI", self.select_hidden(table), table.key)
             self._cursor.execute(f"{hide} SELECT *, {NO_ROW} AS {quote(ID)} FROM {own} {where}", bound)
         return left_out + self._cursor.count(f"DELETE FROM {self._added(table)} {where}", bound)
-
-    def settle_deletes(self, table: TableSchema, condition: Condition) -> None:
-        """Before a following branch deletes rows of its own, end their conflicts if master has deleted them too."""
-        left_out = self._left_out(table)
-        own = f"(FROM {self._added(table)} AS {quote(table.name)} WHERE {condition.sql})"
-        bound = tuple(condition.parameters)
-        if not self._cursor.rows(f"SELECT 1 FROM {own} LIMIT 1", bound):
-            return
-        same = write_equality(table.key or table.columns, "own", "hidden")
-        remaining = write_equality(table.key or [ID], "present", "hidden")
-        self._cursor.execute(
-            f"UPDATE {left_out} AS hidden SET {quote(ID)} = {NO_ROW} WHERE EXISTS (FROM {own} AS own WHERE {same})"
-            f" AND NOT EXISTS (FROM {present_rows(table)} AS present WHERE {remaining})",
-            bound,
-        )
-
-    def settle_inserts(self, table: TableSchema, batch: str, rowids: Sequence[int] | None) -> None:
-        """After a following branch has hidden the keys of a batch, end the conflicts of the rows that equal master's.
-
-        `rowids` are those of master's rows with these keys, if an index has found them.
-        """
-        same = write_equality(table.columns, "present", "new")
-        equal = f"(FROM {_select_present(table, rowids)} AS present SEMI JOIN {batch} AS new ON {same})"
-        if rowids == [] or not self._cursor.rows(f"SELECT 1 FROM {equal} LIMIT 1"):
-            return
-        left_out = self._left_out(table)
-        key = names(table.key)
-        self._cursor.execute(f"DELETE FROM {left_out} WHERE ({key}) IN (SELECT {key} FROM {equal})")
-        columns = self._list_left_out_columns(table)
-        self._cursor.execute(f"INSERT INTO {left_out} BY NAME SELECT {columns} FROM {equal}")
 
     def insert_rows(self, table: TableSchema, batch: str) -> int:
         """Add the rows of a batch in their order, and return their number."""
@@ -244,6 +227,8 @@ class Overlay:
 
     def apply(self, version: int, select_ids: Callable[[TableSchema], str] | None = None) -> dict[str, Effect]:
         """Apply the changes of the branch to master, as part of its new version. The branch is empty afterwards.
+
+        The caller has checked that it `has_changes` only in declared tables.
 
         Args:
             version: the new version.
@@ -268,12 +253,12 @@ class Overlay:
         self.remove()
         return effects
 
-    def remove(self) -> None:
-        """Remove the branch's own tables."""
-        for name in self._written:
+    def remove(self, tables: Iterable[str] | None = None) -> None:
+        """Remove the branch's own tables: those for some tables to which it has written, or all."""
+        for name in [*(self._written if tables is None else tables)]:
             for sign in (_ADDED, _LEFT_OUT):
                 self._cursor.execute(f"DROP TABLE {META}.{quote(f'{sign}{self._label}{sign}{name}')}")
-        self._written = set()
+            self._written.remove(name)
 
     def _select_remaining_rows(self, table: TableSchema, present: str = "") -> str:
         """Return the rows of the base version that the branch has not removed, with their ids, as SQL."""
@@ -399,7 +384,7 @@ def _match_rowids(rowids: Sequence[int]) -> Condition:
     return Condition(f"rowid IN (SELECT unnest(CAST('{[*rowids]}' AS BIGINT[])))")
 
 
-def _select_present(table: TableSchema, rowids: Sequence[int] | None) -> str:
+def select_present(table: TableSchema, rowids: Sequence[int] | None) -> str:
     """Return the present rows of master with some rowids, or all of them, as SQL."""
     if rowids is None:
         return present_rows(table)

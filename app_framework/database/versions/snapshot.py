@@ -23,6 +23,7 @@ from app_framework.database.versions.history import (
     view_at,
 )
 from app_framework.database.versions.holds import Holds
+from app_framework.database.versions.reviews import LastWrites
 from app_framework.database.versions.version import Branch, Ledger
 
 if TYPE_CHECKING:
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 WANTED_MAX = 10_000
 BRANCH_VIEWS_MAX = 64
+REPORTED_MAX = 16_384
+"""The number of reported versions of following branches that a node remembers."""
 QUIET_S = 1.0
 """The time after a commit in which another one is likely. Reads then use a transaction, to avoid running twice."""
 
@@ -77,6 +80,7 @@ class Snapshots:
         self._wanted: list[int] = []  # the first version of each block of `keeping`
         self._opened = retained[-1]
         self._hidden_keys = {name: HiddenKeys(branch, is_new=False) for name, branch in branches.items()}
+        self._reported = RecentValues[tuple[str, int], bool](REPORTED_MAX)
         self._branch_views = RecentValues[tuple[Branch, int], DataView](BRANCH_VIEWS_MAX)
 
     @property
@@ -112,6 +116,16 @@ class Snapshots:
         self.prepare_ledger()
         with cursor.snapshot():
             return job(self.view(cursor, version, branch))
+
+    def note_report(self, branch: str, version: int) -> int:
+        """Remember that a caller gets a version of a branch, with which it may ask for a fast-forward. Return it."""
+        if branch != MASTER:
+            self._reported.keep((branch, version), value=True)
+        return version
+
+    def has_reported(self, branch: str, version: int) -> bool:
+        """Return whether `note_report` has got a version of a branch since the start, and not too long ago."""
+        return bool(self._reported.get((branch, version)))
 
     def read_changes(self, cursor: Cursor, job: Callable[[DataView], T], since: int) -> T:
         """Run a job over the rows of master that were added or removed since a version.
@@ -194,7 +208,7 @@ class Snapshots:
         retained = ledger.retained()
         # A commit that failed may have reached the disk all the same, and may have changed any table.
         unknown = dict.fromkeys(tables_with_history(cursor), Effect(1, 1)) if retained[-1] != self.newest else {}
-        branches = ledger.branches()
+        branches = LastWrites.read(cursor).add_tokens(ledger.branches())
         with self.publishing(retained, branches, unknown, renewed=branches):
             pass
 

@@ -29,13 +29,16 @@ class Branch:
     Args:
         name: the name of the branch.
         base: the version of master on which it is based. That is the newest one if it follows master.
-        version: its newest version.
+        version: its newest version. Each node has its own numbers.
+        token: a text that changes with each write to the branch, for `Database.fast_forward`. A logged branch has the
+            same one on all nodes.
     """
 
     name: str
     base: int
     version: int
     _changed: int = field(default=0, repr=False)  # if it follows master, the version of its own last change
+    token: str = field(default="", repr=False, compare=False, kw_only=True)
 
     @property
     def follows(self) -> bool:

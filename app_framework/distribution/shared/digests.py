@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from app_framework.database.database import core_of
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import literal, names, quote
@@ -83,7 +84,7 @@ class TableDigests:
             written = tuple(sorted(name for name in view._branch.own if not is_logged(self._database.tables[name])))
             return BranchRecord(find_own_version(branch), _write_digests(found), written=written), bases
 
-        record, self._bases = self._database.read(cursor, read, branch=name)
+        record, self._bases = core_of(self._database).snapshots.read(cursor, read, branch=name)  # it reports no version
         return record
 
     def describe_base(self, name: str) -> dict[str, tuple[str, str]]:
@@ -104,7 +105,7 @@ class TableDigests:
         """Return the sums of the rows that a following branch adds, less those of the keys that it hides."""
         overlay = Overlay(cursor, branch, self._database.tables)
         added = overlay._added(table)
-        hidden = overlay._left_out(table)
+        hidden = overlay.select_hidden(table)
         if table.key:  # a node may have had a key in master earlier than another one
             key = names([*table.key, PART] if table.parts else table.key)
             hidden = f"(SELECT {key} FROM {hidden} EXCEPT SELECT {key} FROM {added})"

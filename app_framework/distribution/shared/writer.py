@@ -78,6 +78,8 @@ class SharedTables:
         self._client: DataCubeClient | None = None
         self._running = AsyncExitStack()
         self._incarnation = uuid4().int >> 66  # the reply to all steps but `publish`
+        if access is not None:
+            access.refresh_records_with(self._refresh_records)
 
     async def open(self, cluster: str) -> None:
         """Begin to accept writes and to compare rows."""
@@ -153,6 +155,13 @@ class SharedTables:
                 pass
             for node in self.comparison.list_unaware(branch):
                 raise WriteUnavailableError(node, f"it does not have branch {branch!r} yet")
+
+    async def _refresh_records(self) -> None:
+        """Let the nodes write their records and read those of the others, as far as they respond in time."""
+        own = self.comparison
+        nodes = {own.node, *own.records}
+        revisions = await _call(self.client, nodes, _Step("publish", "", ""), own.limits.suspect_s)
+        await _call(self.client, revisions, _Step("release", "", "", revisions), own.limits.suspect_s)
 
     async def _watch(self, client: DataCubeClient, node: str, incarnation: int) -> None:
         """Let the requests to a node fail as soon as it is silent, or has started again and so forgotten them."""

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
+from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError
 from app_framework.database.feeding.log_store import ALL_TABLES
 from app_framework.database.feeding.table_feed import TableFeed
@@ -138,7 +139,9 @@ class ClusterLog:
         )
         appender = Appender(follower, resolver, compactor, self.catch_up, self._update_copies)
         feeds = {name: LoggedTableFeed(name, follower) for name in self.tables}
-        sender = RequestSender(peers, self._append, self.copy.database.limits.commit_timeout_s)
+        sender = RequestSender(
+            peers, self._append, self.copy.database.limits.commit_timeout_s, resolver.list_former_nodes
+        )
         requests = BackgroundTasks("requests to the log", expected=(Exception,))
         running = self._running
         running.push_async_callback(follower.stop)
@@ -270,7 +273,8 @@ class ClusterLog:
         if not follower.is_near_head or not followed.issuperset(map(str.casefold, tables)):
             raise ServiceUnavailableError("it has no current copy of these tables")
         database = self.copy.database
-        return found.version if (found := database.branches.get(branch)) else database.version
+        found = database.branches.get(branch)
+        return core_of(database).report(found).version if found else database.version
 
     async def _append(self, request: LogRequest) -> LogReply:
         if not self.copy.tables:

@@ -25,6 +25,7 @@ from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.errors import BranchConflictError, InvalidRowsError, NoSuchBranchError, TooManyCommitsError
 from app_framework.database.model.changes import Change, Commit, Delete
 from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.reviews import Review, refuse_version
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.writing.table_service import read_change
@@ -32,6 +33,7 @@ from app_framework.distribution.writing.table_write import Caller, TableWrite
 from app_framework.distribution.written.payloads import fit_rows, pack_insert
 from app_framework.distribution.written.records import create_id
 from app_framework.distribution.written.requests import LogReply, LogRequest
+from app_framework.distribution.written.resolver import describe_unlogged, list_unlogged
 from app_framework.distribution.written.row_log import may_have_receipts
 from app_framework.distribution.written.sender import OUTCOME_TIMEOUT_S, RETRY_S
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
@@ -128,6 +130,11 @@ class DatabaseAccess(CommitLog):
         self._turn = asyncio.Lock()  # the commits of components keep their order, as in the writer's queue
         self._waiting: set[Future[Any]] = set()
         self._context = copy_context()  # one without the deadline of a call
+        self._refresh_records: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
+
+    def refresh_records_with(self, refresh: Callable[[], Awaitable[None]]) -> None:
+        """Call a function before each approval that brings the records of the running nodes up to date."""
+        self._refresh_records = refresh
 
     @property
     @override
@@ -250,12 +257,14 @@ class DatabaseAccess(CommitLog):
 
     @override
     def fast_forward(
-        self, name: str, expected: int | None, sender: Sender | None, here: Callable[[], PendingResult[Branch]]
+        self, name: str, review: Review, sender: Sender | None, here: Callable[[], PendingResult[Branch]]
     ) -> PendingResult[Branch]:
         if self.log.membership is None or not self.may_be_logged(name):
             return here()
 
         async def forward(turn: _Turn) -> Branch:
+            if self.log.tables.keys() != self._database.tables.keys():
+                await self._refresh_records()  # they show recent writes to tables without a log
             await self._catch_up()
             branch, changed, written = await self.log.copy.read_branch(name)
             head = self.log.joined.follower.head
@@ -265,16 +274,24 @@ class DatabaseAccess(CommitLog):
                 sender.check_tables({*written, *(table for table in self.log.tables if table.casefold() in logged)})
             if state and not state.tables and self.log.tables.keys().isdisjoint(written) and written:
                 return await here().wait()
-            if expected is not None and (not self.log.copy.tables or self.log.joined.follower.obstacles):
-                raise BranchConflictError(name, "this node lacks its rows; send `version` to the node that issued it")
-            if expected is not None and not branch._is_unchanged_since(expected):
-                raise BranchConflictError(name, f"it is at version {branch.version} on this node, not at {expected}")
+            if review.version is not None and (not self.log.copy.tables or self.log.joined.follower.obstacles):
+                raise refuse_version(branch, "this node lacks its rows, so it has reported no `version`")
+            review.check(branch, self._core.is_own_version)
+            if head and (unlogged := list_unlogged(self.log.copy, head, written)):  # the appender may not know yet
+                raise BranchConflictError(name, describe_unlogged(min(unlogged)))
             closed = tuple(sender.closed_tables) if sender else ()
             request = LogRequest("fast-forward", create_id(), name, caller=_find_caller(sender), closed_tables=closed)
-            reply = await self._send_in_turn(replace(request, expected=changed if expected else ""), turn)
+            reply = await self._send_in_turn(replace(request, expected=changed if review.is_required else ""), turn)
             return self._describe_branch(name, reply, follow=branch.follows)
 
         return self._submit(forward)
+
+    @override
+    async def refresh_branches(self) -> None:
+        if self.is_current and not self.log.copy.tables:
+            with suppress(ServiceUnavailableError, TimeoutError):
+                async with asyncio.timeout(WAIT_S):
+                    await self.log.catch_up()
 
     @override
     def read_receipts(
@@ -405,7 +422,8 @@ class DatabaseAccess(CommitLog):
 
     def _describe_branch(self, name: str, reply: LogReply, *, follow: bool = False) -> Branch:
         version = self._choose_version(reply)
-        return self._database.branches.get(name) or Branch(name, version, version, version if follow else 0)
+        known = self._database.branches.get(name)
+        return self._core.report(known) if known else Branch(name, version, version, version if follow else 0)
 
 
 def _find_timeout_s(deadline: Deadline | None) -> float:

@@ -22,6 +22,7 @@ from app_framework.distribution.written.records import (
     Step,
     TablePosition,
     TableState,
+    is_successor,
     list_inexact,
 )
 from app_framework.distribution.written.row_log import EntryGoneError, NewerLogError, RowLog
@@ -261,12 +262,12 @@ class LogFollower:
         return Position(head.origin, head.number, head.id, head.branches, tables, left, head.sources)
 
     def _is_as_good(self, position: Position | None, reached: Position) -> bool:
-        """Return whether a position need not be replaced. A node without rows follows only the list of branches."""
+        """Return whether a position need not be replaced. A node without rows follows only the branches."""
         if position is None or position.tables != reached.tables:
             return False
         if self.copy.tables:
             return position.id == reached.id
-        own, wanted = ({branch.id for branch in point.branches.values()} for point in (position, reached))
+        own, wanted = ({branch.changed for branch in point.branches.values()} for point in (position, reached))
         return own == wanted and position.sources == reached.sources
 
     async def _read_later_entries(self, position: Position, head: Head) -> list[Entry] | None:
@@ -284,13 +285,18 @@ class LogFollower:
         if self._has_clash(position, head.branches):
             raise BranchClashError
         present = self.copy.database.branches
-        own = {name: state.id for name, state in position.branches.items() if name in present} if position else {}
-        wanted = {name: state.id for name, state in head.branches.items()}
-        dropped = [Step("drop", branch=name) for name, id_ in own.items() if wanted.get(name) != id_]
+        own = {name: state for name, state in position.branches.items() if name in present} if position else {}
+        dropped = []
+        for name, state in own.items():
+            wanted = head.branches.get(name)
+            if wanted is None or not is_successor(wanted.id, state.id):
+                dropped.append(Step("drop", branch=name))
+            elif wanted.id != state.id:
+                dropped.append(Step("drop", branch=name, id=wanted.id, applied=state.tables))
         return dropped + [
             Step("create", branch=name, id=state.id, follows=state.follows)
             for name, state in head.branches.items()
-            if own.get(name) != state.id
+            if name not in own or own[name].id != state.id
         ]
 
     def _has_clash(self, position: Position | None, names: Collection[str]) -> bool:

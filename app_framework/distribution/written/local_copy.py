@@ -14,6 +14,7 @@ from app_framework.database.model.schema import is_elsewhere, is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import has_hidden_columns, rows_since
 from app_framework.database.versions.receipt import DISCARDED_COPY, LOG_POSITION, WRITTEN_LOG, Receipt, Receipts
+from app_framework.database.versions.reviews import LastWrites
 from app_framework.database.versions.version import Branch, Ledger
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.shared.digests import digest_rows
@@ -126,14 +127,13 @@ class LocalCopy:
         return await self._read(export)
 
     async def read_branch(self, name: str) -> tuple[Branch, str, Collection[str]]:
-        """Return a logged branch, the id of its last entry, and the tables to which it has written."""
+        """Return a logged branch with its token, the id of its last entry, and the tables to which it has written."""
 
         def read(cursor: Cursor) -> tuple[Branch, str, Collection[str]]:
             branch = Ledger(cursor, self._core.clock).branch(name)
-            position = _read_position(cursor, Position, LOG_POSITION)
-            state = position.branches.get(name) if position else None
+            last_writes = LastWrites.read(cursor)
             written = Overlay(cursor, branch, self.database.tables).written_tables
-            return branch, state.changed if state else "", written
+            return last_writes.add_token(branch), last_writes.logged.get(name, ""), written
 
         return await self._read(read)
 

@@ -14,8 +14,12 @@ from app_framework.database.loading.conversions import is_widening
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 
-FORMAT = 1
-"""The format of the log. Increase it for a new kind of step, and use that only when all running nodes announce it."""
+FORMAT = 2
+"""The newest format of the log. Increase it for a new kind of step, and use that only when all members know it.
+
+A head gets format 2 with the first step that `removes_oldest`. A node of release 0.9 that nobody knew of then stays
+behind, instead of removing other rows.
+"""
 Columns = Mapping[str, str]
 """Types in SQL, by the name of their column. The names of types in results would lose nanoseconds."""
 
@@ -46,7 +50,7 @@ class Step:
 
     `change` inserts or deletes rows in a branch, and `subtract` removes one equal row of master for each of its rows.
     `create` and `drop` concern a branch. `load` gives a table all its rows, in master and in the branches, and `remove`
-    takes it out of the log.
+    takes it out of the log. An approval ends with a `drop` and a `create`, which both have the next id of the branch.
     """
 
     action: Literal["change", "subtract", "create", "drop", "load", "remove"]
@@ -58,6 +62,11 @@ class Step:
     blob: Blob | None = None  # its payload, unless that is in the blob of the entry
     start: int = 0
     end: int = 0
+    # Release 0.9 neither writes nor reads the other fields. Their defaults are its behaviour.
+    removes_oldest: bool = False  # whether a `subtract` removes the oldest of equal rows, and not the newest
+    settles_at_once: bool = True  # for a `change` of a following branch; see `Settlement`
+    ends_commit: bool = False  # whether no further `change` of such a commit concerns this table
+    applied: tuple[str, ...] = ()  # for the `drop` of an approval, the tables to which the branch has written
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +132,6 @@ class Draft:
     step: Step
     payload: Payload | None = None
     state: TableState | None = None  # that of a loaded table
-    is_recorded: bool = False  # for a new branch; see `BranchState`
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +141,7 @@ class Head:
     origin: str  # distinguishes the log from an earlier one that was lost
     id: str  # this and the number are those of the last entry
     number: int = 0
-    format: int = FORMAT
+    format: int = 1
     tables: Mapping[str, TableState] = field(default_factory=dict)
     branches: Mapping[str, BranchState] = field(default_factory=dict)
     snapshot: Snapshot = Snapshot()
@@ -156,6 +164,8 @@ class Head:
         head = replace(self, number=self.number + 1, id=id_)
         for draft in drafts:
             head = head._add_step(draft)
+            if draft.step.removes_oldest:
+                head = replace(head, format=max(head.format, 2))
         sizes = {name: replace(head.tables[name], size=size) for name, size in measured.items()}
         return replace(head, tables={**head.tables, **sizes})
 
@@ -169,7 +179,7 @@ class Head:
     def _add_step(self, draft: Draft) -> Head:
         step = draft.step
         if step.action == "create":
-            created = BranchState(step.id, step.follows, self.master, self.id, is_recorded=draft.is_recorded)
+            created = BranchState(step.id, step.follows, self.master, self.id, is_recorded=True)
             return replace(self, branches={**self.branches, step.branch: created})
         if step.action == "drop":
             return replace(self, branches={name: state for name, state in self.branches.items() if name != step.branch})
@@ -243,6 +253,20 @@ class Position:
 def create_id() -> str:
     """Return a new id for a log, an entry, a branch or a blob."""
     return secrets.token_hex(8)
+
+
+def create_successor_id(id_: str) -> str:
+    """Return the id of a branch after its approval. It shows a node that has missed the entry what has happened.
+
+    >>> is_successor(create_successor_id(create_successor_id("a1")), "a1"), is_successor(create_id(), "a1")
+    (True, False)
+    """
+    return f"{id_.partition('-')[0]}-{create_id()}"
+
+
+def is_successor(id_: str, other: str) -> bool:
+    """Return whether only approvals lie between the branches with two ids."""
+    return id_.partition("-")[0] == other.partition("-")[0]
 
 
 def holds(kind: str, other: str) -> bool:

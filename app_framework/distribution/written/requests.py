@@ -33,7 +33,10 @@ _BRANCH_ACTIONS: Mapping[str, Literal["create-branch", "delete-branch", "fast-fo
 
 @dataclass(eq=False)
 class LackingColumnError(UserError):
-    """Raised when the appending node lacks values that a request compares or rewrites. Another node may have them."""
+    """Raised when the appending node lacks values that a request compares or rewrites. Another node may have them.
+
+    Without a column, it does not declare the table as a logged one.
+    """
 
     code = "CONFLICT"
     table: str
@@ -41,6 +44,11 @@ class LackingColumnError(UserError):
     kind: str
 
     def __str__(self) -> str:
+        if not self.column:
+            return (
+                f"The branch has changed table {self.table!r}, which no running node declares with `copies: all`."
+                " Declare it so, or delete its rows with `database.discard`."
+            )
         return (
             f"No running node has column {self.column!r} of table {self.table!r} as {self.kind.lower()}, so this would"
             " change other rows or lose values. Declare it so, or delete the values that do not fit with"

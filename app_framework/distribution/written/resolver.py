@@ -20,7 +20,7 @@ from app_framework.database.database import core_of
 from app_framework.database.errors import BranchConflictError, BranchExistsError, NoSuchBranchError
 from app_framework.database.model.changes import Condition, Delete, IncomingRow, Insert
 from app_framework.database.model.quoting import quote
-from app_framework.database.versions.approval import check_conflicts, find_changes
+from app_framework.database.versions.approval import check_conflicts, depends_on_age, find_changes
 from app_framework.database.versions.branch_differences import Difference, compare_rows, find_difference
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
@@ -34,6 +34,7 @@ from app_framework.distribution.written.records import (
     Payload,
     Step,
     create_id,
+    create_successor_id,
     list_inexact,
 )
 from app_framework.distribution.written.requests import LackingColumnError
@@ -88,6 +89,10 @@ class Resolver:
         is_constrained = branch == MASTER and core_of(database).writer.constraints.covers(table)
         return is_constrained or bool(find_unique_references(database.tables[table], database.references))
 
+    def list_former_nodes(self) -> Collection[str]:
+        """Return the members that run release 0.9, which applies some steps differently."""
+        return self.features.lacking(Feature.EXACT_APPROVALS) if self.features else ()
+
     def resolve(self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]) -> Resolution:
         """Return the steps of a request whose writes were read as some changes.
 
@@ -111,7 +116,7 @@ class Resolver:
             return self._replace(replay, head, cast("Sequence[PackedRows]", changes))
         if request.action == "create":
             self._check_new_branch(replay, name)
-            return Resolution([self._create_branch(name, follows=request.follow)])
+            return Resolution([Draft(Step("create", branch=name, id=create_id(), follows=request.follow))])
         if name not in head.branches:
             raise NoSuchBranchError(name)
         if request.action == "delete":
@@ -124,14 +129,16 @@ class Resolver:
         if branch != MASTER and branch not in head.branches:
             raise NoSuchBranchError(branch)
         inserted = {change.table for change in changes if not isinstance(change, Delete)}
-        if branch != MASTER and head.branches[branch].follows:
+        follows = branch != MASTER and head.branches[branch].follows
+        if follows:
             core_of(self.copy.database).writer.check_followable(branch, inserted)
         resolution = Resolution()
+        settles_at_once = not follows or bool(self.list_former_nodes())
 
         def apply(change: ReadChange | Insert) -> int:
             step, payload = self._pack(replay, head, branch, change)
             if payload.count:
-                resolution.drafts.append(Draft(step, payload))
+                resolution.drafts.append(Draft(replace(step, settles_at_once=settles_at_once), payload))
                 self._apply(replay, resolution.drafts[-1])
             return payload.count
 
@@ -139,6 +146,8 @@ class Resolver:
         select_rows = partial(replay.select_rows, branch)
         merger = ChangeMerger[PackedRows](replay.cursor, database.tables, database.references, select_rows, apply)
         resolution.counts = merger.apply(changes)
+        if not settles_at_once:
+            self._end_commit(replay, resolution.drafts)
         if (request.new_version or any(resolution.counts)) and not resolution.drafts:
             resolution.drafts = [
                 Draft(Step("change", table.casefold(), branch), Payload(b"", {}, 0, 0)) for table in request.tables
@@ -148,6 +157,14 @@ class Resolver:
         large = [name for name in map(str.casefold, inserted) if estimated[name].size > self.bytes_max]
         resolution.measured = {name: self._check_size(replay, head, request, self.copy.tables[name]) for name in large}
         return resolution
+
+    def _end_commit(self, replay: Replay, drafts: list[Draft]) -> None:
+        """Let the last step of each table settle the conflicts of a following branch."""
+        last_places = {draft.step.table: place for place, draft in enumerate(drafts)}
+        for table, place in last_places.items():
+            step = drafts[place].step
+            drafts[place] = replace(drafts[place], step=replace(step, ends_commit=True))
+            replay.end_commit(step.branch, self.copy.tables[table])
 
     def _pack(self, replay: Replay, head: Head, branch: str, change: ReadChange | Insert) -> tuple[Step, Payload]:
         name = change.table.casefold()
@@ -201,6 +218,8 @@ class Resolver:
             raise BranchConflictError(name, reason)
         if not state.tables:
             return Resolution()
+        if undeclared := sorted(head.tables.keys() & {*state.tables} - self.copy.declared.keys()):
+            raise LackingColumnError(undeclared[0], "", "")
         tables = [self._find_complete(head, written) for written in state.tables if written in head.tables]
         if state.follows:
             differences = _approve_changes(replay, head, request, tables)
@@ -209,26 +228,38 @@ class Resolver:
         drafts = []
         for table, difference in differences:
             if difference:
-                drafts += self._write_difference(replay, table, difference)
-        return Resolution([*drafts, Draft(Step("drop", branch=name)), self._create_branch(name, follows=state.follows)])
+                removes_oldest = self._needs_oldest(replay, head, name, table, difference)
+                drafts += self._write_difference(replay, table, difference, removes_oldest=removes_oldest)
+        id_ = create_successor_id(state.id)
+        drop = Step("drop", branch=name, id=id_, applied=state.tables)
+        return Resolution([*drafts, Draft(drop), Draft(Step("create", branch=name, id=id_, follows=state.follows))])
 
-    def _create_branch(self, name: str, *, follows: bool) -> Draft:
-        is_recorded = self.features is None or not self.features.lacking(Feature.BRANCH_RECORDS)
-        return Draft(Step("create", branch=name, id=create_id(), follows=follows), is_recorded=is_recorded)
+    def _needs_oldest(self, replay: Replay, head: Head, name: str, table: TableSchema, difference: Difference) -> bool:
+        """Return whether an approval must say that it removes the oldest of equal rows, which branches hide.
+
+        Raises:
+            BranchConflictError: it must, but a member would remove the newest ones.
+        """
+        others = (replay.open_overlay(other) for other in head.branches if other != name)
+        if table.key or not depends_on_age(replay.cursor, table, difference.removed, others):
+            return False
+        if former := self.list_former_nodes():
+            raise BranchConflictError(
+                name,
+                f"node {min(former)!r} runs release 0.9, which would remove other equal rows from table {table.name!r}"
+                " than those that the branch has deleted. Approve it when all nodes are upgraded",
+            )
+        return True
 
     def _find_conflict(self, head: Head, request: LogRequest, state: BranchState, written: Collection[str]) -> str:
         if not state.follows and state.master != head.master:
             return "master was changed since the branch was created; create a new branch, and write to it again"
         if request.expected not in ("", state.changed):
-            return "it was changed since that version"
+            return "it was written to since it was reviewed. Review it again"
         records = (record.branches.get(request.branch) for record in self.read_records().values())
         elsewhere = {table for record in records if record and record.id == state.id for table in record.written}
-        if unlogged := sorted(table for table in {*written, *elsewhere} if table.casefold() not in head.tables):
-            return (
-                f"it has also changed table {unlogged[0]!r}, which has no log, so no commit can apply it on all nodes."
-                " Export its rows with a drillthrough, and write them to master"
-            )
-        return ""
+        unlogged = {*elsewhere, *list_unlogged(self.copy, head, written)}
+        return describe_unlogged(min(unlogged)) if unlogged else ""
 
     def _replace(self, replay: Replay, head: Head, changes: Sequence[PackedRows]) -> Resolution:
         resolution = Resolution(counts=[change.payload.count for change in changes])
@@ -246,7 +277,9 @@ class Resolver:
             if load := draft_hiding(replay, head, self.copy.tables[name], request.lost_rows.get(name, {})):
                 resolution.drafts = [*(draft for draft in resolution.drafts if draft.step.table != name), load]
 
-    def _write_difference(self, replay: Replay, table: TableSchema, difference: Difference) -> list[Draft]:
+    def _write_difference(
+        self, replay: Replay, table: TableSchema, difference: Difference, *, removes_oldest: bool = False
+    ) -> list[Draft]:
         """Return the steps that apply a difference to master."""
         name = table.name.casefold()
         with store_rows(replay.cursor, "##difference", difference.removed) as rows:
@@ -256,7 +289,9 @@ class Resolver:
                 removed = pack_rows(replay.cursor, table, rows)
         with store_rows(replay.cursor, "##difference", difference.added) as rows:
             added = pack_rows(replay.cursor, table, rows)
-        removal = Step("change" if table.key else "subtract", name, deletes_by=removed.columns)
+        removal = Step(
+            "change" if table.key else "subtract", name, deletes_by=removed.columns, removes_oldest=removes_oldest
+        )
         return [
             Draft(step, payload)
             for step, payload in ((removal, removed), (Step("change", name), added))
@@ -271,6 +306,20 @@ class Resolver:
             if columns is None or column in columns:
                 raise LackingColumnError(name, column, head.tables[name].columns[column])
         return self.copy.tables[name]
+
+
+def list_unlogged(copy: LocalCopy, head: Head, written: Collection[str]) -> list[str]:
+    """Return those tables of a logged branch whose rows on this node are not from the log."""
+    declared = copy.database.tables
+    return [name for name in written if name.casefold() not in (copy.declared if name in declared else head.tables)]
+
+
+def describe_unlogged(table: str) -> str:
+    """Return the reason for refusing the approval of a branch that has changed a table without a log."""
+    return (
+        f"it has also changed table {table!r}, which has no log, so no commit can apply it on all nodes."
+        " Export its rows with a drillthrough, and write them to master"
+    )
 
 
 def merge_inserts(inserts: Sequence[CheckedRows]) -> list[CheckedRows]:

@@ -12,6 +12,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.versions.approval import select_records
 from app_framework.database.versions.branch_differences import Difference, find_difference
 from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.settlement import Settlement
 from app_framework.distribution.written.payloads import check_plain_rows, measure_rows, pack_rows, unpack_change
 from app_framework.distribution.written.records import BranchState, Columns, Payload, Step
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 
 _RECORDS = "{}/records"
 """Names the result of `select_records` among the branches of a table. Release 0.8 ignores it, and writes none."""
+_MARKERS = "{}/markers"
+"""The same for the markers of a `Settlement`, which release 0.9 lacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +86,9 @@ def export_table(
             if foreign.count or (table.key and removed.count):
                 branches[_RECORDS.format(id_)] = foreign.data, unknown.data
                 payloads += [] if table.key else [foreign]  # with a key, these rows are among the removed ones
+            markers = pack(cursor, table, Settlement(cursor, overlays[id_], table).select_markers())
+            if markers.count:
+                branches[_MARKERS.format(id_)] = markers.data, b""
     columns = {name: kind for payload in payloads for name, kind in payload.columns.items()}
     return TableRows(master.data, branches, columns, sum(payload.size for payload in payloads))
 
@@ -110,21 +116,30 @@ def load_branches(replay: Replay, table: TableSchema, rows: TableRows, branches:
         replay.assign_rows(name, _unpack_rows(table, added), _unpack_rows(table, removed))
         if records := rows.find_records(state.id):
             replay.assign_records(name, *(_unpack_rows(table, data) for data in records))
+        if markers := rows.branches.get(_MARKERS.format(state.id)):
+            replay.assign_markers(name, _unpack_rows(table, markers[0]))
 
 
 def apply_step(replay: Replay, tables: Mapping[str, TableSchema], step: Step, data: bytes) -> None:
     """Apply a step that changes rows or branches."""
     if step.action == "create":
-        replay.create_branch(step.branch, step.id, follows=step.follows)
+        replay.create_branch(step.branch, step.id, follows=step.follows, logged=tables.values())
+    elif step.action == "drop" and step.id:
+        replay.clear_branch(step.branch, tables.values(), step.applied)
     elif step.action == "drop":
         replay.drop_branch(step.branch)
     elif step.action == "subtract":
-        replay.subtract_rows(_unpack_rows(tables[step.table], data))
+        replay.subtract_rows(_unpack_rows(tables[step.table], data), is_newest=not step.removes_oldest)
     else:
         assert step.action == "change", "other steps let a node load the table"
         table = tables[step.table]
         change = unpack_change(table, data, step.deletes_by)
-        replay.apply(step.branch, check_plain_rows(table, change) if step.branch == MASTER else change)
+        if step.branch == MASTER:
+            replay.apply(MASTER, check_plain_rows(table, change))
+        else:
+            replay.apply(step.branch, change, settles_at_once=step.settles_at_once)
+        if step.ends_commit:
+            replay.end_commit(step.branch, table)
 
 
 def _unpack_rows(table: TableSchema, data: bytes) -> Insert:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
+from app_framework.database.database import core_of
 from app_framework.database.errors import EngineError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import near_matches
@@ -100,7 +101,10 @@ class LocalReader(CubeReader):
     def find_versions(self, query: CubeQuery | None) -> Mapping[str, int]:
         if query is None or query.version is None:
             branch = self._database.branches.get(query.branch) if query else None
-            return {self._cube.node: branch.version if branch else self._database.version}
+            # A cached result is reported with this version, without any read.
+            return {
+                self._cube.node: core_of(self._database).report(branch).version if branch else self._database.version
+            }
         return {self._cube.node: query.version} if isinstance(query.version, int) else dict(query.version)
 
     @override

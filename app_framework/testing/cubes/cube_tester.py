@@ -191,9 +191,9 @@ class CubeTester(Asking):
         """Delete a branch."""
         return self.database.delete_branch(name).result()
 
-    def fast_forward(self, name: str) -> Branch:
-        """Apply the changes of a branch to master."""
-        return self.database.fast_forward(name).result()
+    def fast_forward(self, name: str, expected: int | str | None = None) -> Branch:
+        """Apply the changes of a branch to master, unless it was written to since an `expected` token or version."""
+        return self.database.fast_forward(name, expected).result()
 
     def close(self) -> None:
         """Close the cube, and the database if the tester created it."""

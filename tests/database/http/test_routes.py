@@ -377,7 +377,7 @@ def test_a_branch_is_made_changed_asked_and_taken_over(client: Client, context: 
     """Master is as it was until the fast-forward."""
     base = post(client, b'[{"id": 1, "price": 1}]').json()["version"]
     made = client.post("/database/branches", json={"name": "what-if"}).json()
-    assert made == {"name": "what-if", "version": base, "base": base}
+    assert made == {"name": "what-if", "version": base, "base": base, "token": made["token"]}
     version = post(client, b'[{"id": 2, "price": 5}]', query="?branch=what-if").json()["version"]
     client.post(f"{DELETE}?branch=what-if", json={"where": {"id": 1}})
 
@@ -387,13 +387,15 @@ def test_a_branch_is_made_changed_asked_and_taken_over(client: Client, context: 
     assert ask()["rows"] == [[1, 1.0]]
     answer = ask(branch="what-if")
     assert (answer["rows"], answer["versions"]) == ([[1, 5.0]], {"shop": context[Database].branches["what-if"].version})
+    token = context[Database].branches["what-if"].token
     assert client.get("/database/branches").json()["branches"] == [
         {"name": "master", "version": base, "base": None},
-        {"name": "what-if", "version": answer["versions"]["shop"], "base": base},
+        {"name": "what-if", "version": answer["versions"]["shop"], "base": base, "token": token},
     ]
     forward = "/database/branches/what-if/fast-forward"
     assert "not at" in problems(client.post(forward, json={"version": version}), "CONFLICT", 409)[0]
-    moved = client.post(forward, json={"version": answer["versions"]["shop"]}).json()
+    assert "`token`" in problems(client.post(forward, json={"token": made["token"]}), "CONFLICT", 409)[0]
+    moved = client.post(forward, json={"version": answer["versions"]["shop"], "token": token}).json()
     assert moved["base"] == moved["version"] == context[Database].version
     assert ask()["rows"] == ask(branch="what-if")["rows"] == [[1, 5.0]]
     post(client, b'[{"id": 3}]')

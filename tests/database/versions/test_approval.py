@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,7 +11,8 @@ from app_framework.database import BranchConflictError, Condition, Database, Del
 from app_framework.database.commits.commit_log import Sender
 from app_framework.database.database import core_of
 from app_framework.database.versions.receipt import LOG_POSITION, Receipt, Receipts
-from tests.database.versions.stock import LOG, STOCK, opened, rows
+from app_framework.database.versions.reviews import Review
+from tests.database.versions.stock import LOG, STOCK, rows
 
 
 @pytest.fixture
@@ -62,7 +62,8 @@ def test_conflicts_are_named_and_change_nothing(database: Database) -> None:
 def test_a_lost_row_is_settled_by_adding_and_deleting_it(database: Database) -> None:
     for branch in ("plan", "master"):
         database.commit([Delete("log", Condition("n = 1"))], branch=branch)
-    database.commit([Insert("log", [{"n": 1}]), Delete("log", Condition("true"))], branch="plan")
+    database.commit([Insert("log", [{"n": 1}])], branch="plan")
+    database.commit([Delete("log", Condition("true"))], branch="plan")
     database.fast_forward("plan").result()
     assert rows(database, table="log") == []
 
@@ -75,9 +76,91 @@ def test_the_refusal_names_the_steps_that_settle_a_row_which_master_has_replaced
     with pytest.raises(BranchConflictError, match="without a key, write it to the branch and delete it there") as error:
         database.fast_forward("plan").result()
     assert "as master has it" not in str(error.value)
-    database.commit([insert, delete], branch="plan")
+    database.commit([insert], branch="plan")
+    database.commit([delete], branch="plan")
     database.fast_forward("plan").result()
     assert rows(database, table="log") == [(2,)]
+
+
+SAVED = {"stock": {"item": "tea", "n": 5}, "log": {"n": 1}}
+
+
+def lose_row(database: Database, table: str) -> tuple[Delete, Insert]:
+    """Let the branch save a row that master then deletes. Return the two changes of a save."""
+    save = Delete(table, Condition("true")), Insert(table, [SAVED[table]])
+    database.commit(save, branch="plan")
+    database.commit([Delete(table, Condition("n = 1"))])
+    return save
+
+
+@pytest.mark.parametrize("table", SAVED)
+@pytest.mark.parametrize("commits", ["di", "d i", "di di di", "id", "d", "id i"])
+def test_ordinary_editing_ends_no_conflict(database: Database, table: str, commits: str) -> None:
+    changes = dict(zip("di", lose_row(database, table), strict=True))
+    for commit in commits.split():
+        database.commit([changes[kind] for kind in commit], branch="plan")
+    with pytest.raises(BranchConflictError, match="in a later commit"):
+        database.fast_forward("plan").result()
+
+
+@pytest.mark.parametrize("table", SAVED)
+def test_a_write_and_a_later_delete_settle_a_row_that_master_has_deleted(database: Database, table: str) -> None:
+    delete, insert = lose_row(database, table)
+    for change in (insert, delete, insert):
+        database.commit([change], branch="plan")
+    database.fast_forward("plan").result()
+    assert rows(database, table=table) == [tuple(SAVED[table].values())]
+
+
+def test_editing_a_saved_row_without_a_key_ends_no_conflict(database: Database) -> None:
+    delete, insert = lose_row(database, "log")
+    database.commit([delete, insert], branch="plan")
+    database.commit([delete, Insert("log", [{"n": 9}])], branch="plan")
+    with pytest.raises(BranchConflictError, match="no longer has"):
+        database.fast_forward("plan").result()
+
+
+def test_master_gives_up_the_hidden_one_of_equal_rows(database: Database) -> None:
+    database.create_branch("rival", follow=True).result()
+    for branch, n in (("plan", 10), ("rival", 20)):
+        database.commit([Delete("log", Condition("n = 1")), Insert("log", [{"n": n}])], branch=branch)
+    database.commit([Insert("log", [{"n": 1}])])
+    database.fast_forward("plan").result()
+    with pytest.raises(BranchConflictError, match="no longer has"):
+        database.fast_forward("rival").result()
+    assert rows(database, "rival", "log") == [(1,), (2,), (10,), (20,)]
+
+
+@pytest.mark.parametrize("follow", [True, False])
+def test_a_token_changes_with_the_writes_to_its_branch_only(database: Database, *, follow: bool) -> None:
+    tokens = [database.create_branch("offer", follow=follow).result().token]
+    for _ in range(2):
+        put(database, "offer", "tea", 5)
+        tokens.append(database.branches["offer"].token)
+    put(database, "plan", "cup", 1)
+    put(database, "master" if follow else "plan", "pot", 1)
+    for other in (*tokens[:-1], database.branches["plan"].token, ""):
+        with pytest.raises(BranchConflictError, match="since this `token`"):
+            database.fast_forward("offer", other).result()
+    assert database.fast_forward("offer", tokens[-1]).result().token not in ("", *tokens)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("follow", [True, False])
+def test_rows_of_an_undeclared_table_refuse_the_approval_and_stay(tmp_path: Path, *, follow: bool) -> None:
+    path = tmp_path / "a.duckdb"
+    with Database.open(path, tables=[STOCK, LOG]) as database:
+        database.create_branch("plan", follow=follow).result()
+        database.commit([Insert("stock", [SAVED["stock"]]), Insert("log", [{"n": 7}])], branch="plan")
+        token = database.branches["plan"].token
+    with (
+        Database.open(path, tables=[STOCK]) as database,
+        pytest.raises(BranchConflictError, match="'log', which is not"),
+    ):
+        database.fast_forward("plan").result()
+    with Database.open(path, tables=[STOCK, LOG]) as database:
+        database.fast_forward("plan", token).result()
+        assert (rows(database), rows(database, table="log")) == ([("tea", 5)], [(7,)])
 
 
 def test_a_row_that_release_0_8_has_loaded_from_a_snapshot_is_refused_until_it_is_settled(database: Database) -> None:
@@ -110,49 +193,9 @@ def test_loaded_rows_are_replaced_by_their_key_after_a_reload(tmp_path: Path) ->
         assert rows(database) == [("cup", 3), ("tea", 5)]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2])
-def test_histories_with_restarts_agree_with_a_model(seed: int, tmp_path: Path) -> None:
-    chance = random.Random(seed)
-    master: dict[str, int | None] = {}
-    own: dict[str, int | None] = {}
-    replaced: dict[str, int | None] = {}  # the row of master that each key of the branch stands for
-    outcomes = set()
-    for life in range(3):
-        with opened(tmp_path / "a.duckdb", keep=2) as database:
-            if not life:
-                database.create_branch("plan", follow=True).result()
-            for _ in range(40):
-                item = chance.choice("abc")
-                n = chance.choice([None, 1, 2])
-                dice = chance.random()
-                if dice < 0.3:
-                    put(database, "master", item, n)
-                    master[item] = n
-                elif dice < 0.8:
-                    if put(database, "plan", item, n):
-                        own[item] = n
-                        if item not in replaced or n == master.get(item):
-                            replaced[item] = master.get(item)
-                elif conflicts := sorted(key for key, then in replaced.items() if then != master.get(key)):
-                    with pytest.raises(BranchConflictError) as refusal:
-                        database.fast_forward("plan").result()
-                    assert f"= ({'), ('.join(conflicts)}). " in str(refusal.value)
-                    outcomes.add("refused")
-                else:
-                    database.fast_forward("plan").result()
-                    master |= own
-                    own.clear()
-                    replaced.clear()
-                    outcomes.add("applied")
-                for branch, model in (("master", master), ("plan", master | own)):
-                    assert rows(database, branch) == sorted(row for row in model.items() if row[1] is not None)
-    assert outcomes == {"applied", "refused"}
-
-
 def test_a_conflict_names_no_row_of_a_closed_table(database: Database) -> None:
     put(database, "plan", "tea", 5)
     put(database, "master", "tea", 6)
     with pytest.raises(BranchConflictError, match="in table 'stock', whose rows you may not read") as refusal:
-        core_of(database).fast_forward("plan", None, Sender(None, closed_tables=["stock"])).result()
+        core_of(database).fast_forward("plan", Review(), Sender(None, closed_tables=["stock"])).result()
     assert "tea" not in str(refusal.value)

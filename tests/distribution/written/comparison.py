@@ -105,9 +105,9 @@ class Comparison:
         assert self._send(node, "POST", "/commit", body).json() == {"rows": rows, "repeated": False}
         self.seen["restore"] += 1
 
-    def replace_master(self, rows):
-        """Give the plain database some rows by table, as a restore does."""
-        self.plain.commit([change for table in TABLES for change in self._write_difference(table, rows[table])])
+    def replace_master(self, rows, order="DESC"):
+        """Give the plain database some rows by table. Of equal rows, a restore removes the newest ones."""
+        self.plain.commit([change for table in TABLES for change in self._write_difference(table, rows[table], order)])
 
     def read_rows(self, table, branch="master"):
         def read(cursor):
@@ -167,16 +167,16 @@ class Comparison:
         branch = self.plain.branches[name]
         if branch.base != self.plain.version:
             self.plain.fast_forward(name).result()
-        self.replace_master({table: self.read_rows(table, name) for table in TABLES})
+        self.replace_master({table: self.read_rows(table, name) for table in TABLES}, "ASC")
         self.plain.delete_branch(name).result()
         self.plain.create_branch(name).result()
 
-    def _write_difference(self, table, wanted):
+    def _write_difference(self, table, wanted, order):
         present = self.read_rows(table)
-        for row, count in (present - wanted).items():  # the newest copies, which the fewest branches hide
+        for row, count in (present - wanted).items():
             equal = " AND ".join(f"{name} IS NOT DISTINCT FROM ?" for name in COLUMNS)
-            newest = f'SELECT "#id" FROM main."#{table}" WHERE {equal} ORDER BY 1 DESC LIMIT {count}'
-            yield Delete(table, Condition(f'"#id" IN ({newest})', row))
+            picked = f'SELECT "#id" FROM main."#{table}" WHERE {equal} ORDER BY 1 {order} LIMIT {count}'
+            yield Delete(table, Condition(f'"#id" IN ({picked})', row))
         yield Insert(table, [dict(zip(COLUMNS, row, strict=True)) for row in (wanted - present).elements()])
 
     def _send(self, node, method, path, body):

@@ -1,6 +1,7 @@
 """The log approves a following branch only with complete records, and no write to a branch stays on one node."""
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -41,10 +42,92 @@ def test_a_node_that_has_loaded_a_branch_knows_the_rows_that_it_has_lost():
 
 def test_a_branch_that_was_created_beside_release_0_8_is_refused_once_master_has_changed():
     async def scenario():
-        async with run_small_node(MemoryStore(), SimpleNamespace(lacking=lambda _: ["b"])) as node:
+        store = MemoryStore()
+        async with run_small_node(store) as node:
             await delete_in_both(node)
+            store.values["head"] = store.values["head"].replace(',"is_recorded":true', "")
             with pytest.raises(BranchConflictError, match="has not recorded"):
                 await send(node, "fast-forward")
+
+    asyncio.run(scenario())
+
+
+async def edit(node, branch, *changes):
+    """Make one commit. A number is a row to insert, and its negative one to delete."""
+    writes = [
+        TableWrite.of_rows("plans", [{"id": id_}], branch)
+        if id_ > 0
+        else TableWrite.of_filters("plans", {"id": -id_}, branch)
+        for id_ in changes
+    ]
+    await node.appender.append(LogRequest("commit", create_id(), branch, tuple(writes)))
+
+
+async def replace_in_rivals(node):
+    await node.insert(1)
+    for name, id_ in (("offer", 10), ("rival", 20)):
+        await node.appender.append(LogRequest("create", create_id(), name, follow=True))
+        await edit(node, name, -1, id_)
+    await node.insert(1)
+
+
+def test_all_nodes_remove_the_hidden_one_of_equal_rows():
+    async def scenario():
+        store = MemoryStore()
+        async with run_small_node(store) as first:
+            await replace_in_rivals(first)
+            async with run_small_node(store) as second:
+                await send(second, "fast-forward")
+                async with run_small_node(store) as third:
+                    for node in (first, second, third):
+                        with pytest.raises(BranchConflictError, match="no longer has"):
+                            await node.appender.append(LogRequest("fast-forward", create_id(), "rival"))
+                        assert node.read_ids() == [1, 10]
+        assert '"format":2' in store.values["head"]
+
+    asyncio.run(scenario())
+
+
+def test_beside_release_0_9_only_an_approval_that_it_would_apply_differently_is_refused():
+    async def scenario():
+        store = MemoryStore()
+        async with run_small_node(store, SimpleNamespace(lacking=lambda _: ["b"])) as node:
+            await replace_in_rivals(node)
+            with pytest.raises(BranchConflictError, match=r"node 'b' runs release 0\.9"):
+                await send(node, "fast-forward")
+            await edit(node, "rival", -1)  # it now hides both copies
+            await send(node, "fast-forward")
+            assert node.read_ids() == [1, 10]
+        assert '"format":1' in store.values["head"]
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("former", [[], ["b"]])
+def test_a_commit_settles_as_in_release_0_9_while_that_is_a_member(former):
+    async def scenario():
+        store = MemoryStore()
+        async with run_small_node(store, SimpleNamespace(lacking=lambda _: former)) as first:
+            await delete_in_both(first)
+            await edit(first, "offer", 1, -1)
+        async with run_small_node(store) as second:
+            with nullcontext() if former else pytest.raises(BranchConflictError, match="no longer has"):
+                await send(second, "fast-forward")
+
+    asyncio.run(scenario())
+
+
+def test_a_node_that_loads_a_branch_between_the_steps_of_a_settlement_has_its_token_and_settles_it():
+    async def scenario():
+        store = MemoryStore()
+        async with run_small_node(store) as first:
+            await delete_in_both(first)
+            await edit(first, "offer", 1)
+        async with run_small_node(store) as second:
+            assert second.database.branches["offer"].token == first.database.branches["offer"].token
+            await edit(second, "offer", -1)
+            await send(second, "fast-forward")
+            assert second.read_ids() == [2]
 
     asyncio.run(scenario())
 

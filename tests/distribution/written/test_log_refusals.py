@@ -207,7 +207,7 @@ def test_a_fast_forward_of_the_log_applies_only_what_was_reviewed_and_overwrites
                 await append(LogRequest("create", create_id(), name))
             seen = node.follower.head.branches["draft"].changed
             await append(build_insert(2, "draft"))
-            async with refused(store, BranchConflictError, "changed since that version"):
+            async with refused(store, BranchConflictError, "since it was reviewed"):
                 await append(LogRequest("fast-forward", create_id(), "draft", expected=seen))
             reviewed = node.follower.head.branches["draft"].changed
             await append(LogRequest("fast-forward", create_id(), "draft", expected=reviewed))

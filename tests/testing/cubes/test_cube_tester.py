@@ -11,7 +11,7 @@ from uuid import UUID
 import pytest
 
 from app_framework.boot import ConfigurationError
-from app_framework.database import Database, Insert, InvalidRowsError, ModelError, Table
+from app_framework.database import BranchConflictError, Database, Insert, InvalidRowsError, ModelError, Table
 from app_framework.olap import CubeDefinition, QueryError
 from app_framework.olap.errors import UnknownCubeError
 from app_framework.testing import CubeTester, ResultMismatchError
@@ -75,11 +75,13 @@ def test_commits_make_versions_and_branches() -> None:
         assert sales.query(["sold.sum"], where={"city": "Graz"}).value == 8
         assert sales.query(["sold.sum"], where={"city": "Graz"}, version=before).value == 3
         assert sales.query(["count"]).versions == {"a": added.version}
-        sales.create_branch("what-if")
+        empty = sales.create_branch("what-if").token
         sales.delete("sales", {"city": ["Graz", None]}, branch="what-if")
         assert sales.query(["count"], branch="what-if").value == 1
         assert sales.query(["count"]).value == 4
-        sales.fast_forward("what-if")
+        with pytest.raises(BranchConflictError, match="since this `token`"):
+            sales.fast_forward("what-if", empty)
+        sales.fast_forward("what-if", sales.database.branches["what-if"].token)
         assert sales.query(["count"]).value == 1
         assert sales.versions[-1] == sales.version
 
