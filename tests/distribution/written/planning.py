@@ -29,6 +29,14 @@ def configure(nodes="abc", tables=TABLES):
     return settings
 
 
+def configure_notes(nodes="abc", tables=TABLES):
+    """Return the settings for some logged tables beside the local table `notes`."""
+    settings = configure(nodes, [*tables, "notes"])
+    del settings["distribution"]["placement"]["notes"]
+    settings["distribution"]["local-tables"] = ["notes"]
+    return settings
+
+
 def save(folder, settings):
     """Write the settings that nodes read when they start in a folder."""
     (folder / "application.yml").write_text(yaml.safe_dump(settings, sort_keys=False))

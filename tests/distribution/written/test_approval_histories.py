@@ -7,18 +7,15 @@ import pytest
 
 from tests.distribution.written.approval_model import ModelTable
 from tests.distribution.written.committing import app
-from tests.distribution.written.planning import TABLES, configure, save, shorten_logs
+from tests.distribution.written.planning import TABLES, configure, configure_notes, save, shorten_logs
 
 SCENARIOS = ("p", "q", "r")
 LOCAL = "notes"
 
 
-def configure_notes(nodes, *, has_notes=True):
-    """Return the settings for logged tables beside a local one. A single node has no log."""
-    settings = configure(nodes, [*TABLES, LOCAL] if has_notes else TABLES)
-    if has_notes:
-        del settings["distribution"]["placement"][LOCAL]
-        settings["distribution"]["local-tables"] = [LOCAL]
+def declare_tables(nodes, *, has_notes=True):
+    """Return the settings. A single node has no log."""
+    settings = configure_notes(nodes) if has_notes else configure(nodes)
     if len(nodes) == 1:
         del settings["distribution"]
     return settings
@@ -32,7 +29,7 @@ class History:
         self._distribution = distribution
         self._folder = folder
         self._names = names
-        save(folder, configure_notes(names))
+        save(folder, declare_tables(names))
         self._nodes = distribution.cluster(app, [*names])
         self._shared = {name: ModelTable(has_key=name == "plans") for name in TABLES}
         self._notes = {name: ModelTable(has_key=True) for name in names}
@@ -180,7 +177,7 @@ class History:
         self._check(node)
 
     def _start(self, node, *, has_notes):
-        save(self._folder, configure_notes(self._names, has_notes=has_notes))
+        save(self._folder, declare_tables(self._names, has_notes=has_notes))
         self._distribution.restart(node)
         self._distribution.advance("5s")
         self._undeclared = self._undeclared - {node.name} if has_notes else self._undeclared | {node.name}

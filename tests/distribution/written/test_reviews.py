@@ -3,18 +3,10 @@
 import pytest
 
 from tests.distribution.written.committing import app
-from tests.distribution.written.planning import configure, read_total, save, send, shorten_logs, write
+from tests.distribution.written.planning import configure, configure_notes, read_total, save, send, shorten_logs, write
 
 pytestmark = pytest.mark.slow
 DRAFT = {"branch": "draft"}
-
-
-def configure_notes(nodes="abc", tables=("plans", "notes")):
-    settings = configure(nodes, tables)
-    if "notes" in tables:
-        del settings["distribution"]["placement"]["notes"]
-        settings["distribution"]["local-tables"] = ["notes"]
-    return settings
 
 
 @pytest.fixture
@@ -40,7 +32,7 @@ def approve(node, **body):
 
 
 def test_a_token_means_the_same_on_all_nodes_and_a_version_only_where_it_was_reported(start):
-    a, b, c = nodes = start(configure_notes("ab"))
+    a, b, c = nodes = start(configure_notes("ab", ["plans"]))
     (earlier,) = {*map(read_token, nodes)}
     write(b.client, [{"id": 1, "amount": 20}], params=DRAFT)
     (token,) = {*map(read_token, nodes)}
@@ -73,7 +65,7 @@ def test_a_token_means_the_same_on_all_nodes_and_a_version_only_where_it_was_rep
 )
 def test_local_rows_of_a_node_that_is_cut_off_stay_in_the_scenario(start, distribution, monkeypatch, follow, entries):
     shorten_logs(monkeypatch, entries)
-    a, b, c = nodes = start(configure_notes(), follow=follow)
+    a, b, c = nodes = start(configure_notes(tables=["plans"]), follow=follow)
     distribution.split([a, b], [c])
     c.client.post("/database/tables/notes/rows", json=[{"id": 1, "amount": 7}], params=DRAFT).raise_for_status()
     c.client.post("/database/tables/notes/rows", json=[{"id": 1, "amount": 50}]).raise_for_status()

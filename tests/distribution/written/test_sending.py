@@ -21,6 +21,7 @@ from app_framework.database.errors import (
 )
 from app_framework.database.model.schema import with_whole_copy
 from app_framework.database.versions.receipt import Receipt
+from app_framework.database.versions.reviews import Review
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.protocol.json_documents import read_json, write_json
@@ -187,11 +188,11 @@ def test_a_node_approves_no_branch_that_it_has_not_seen_as_the_caller_has():
             seen = (await access.create_branch("draft", None, None, follow=False).wait()).version
             changes = [Insert("plans", [{"id": 2}])]
             await access.submit_commit(changes, "draft", None, new_version=False, timeout_s=60).wait()
-            reviewed = node.database.branches["draft"].version
+            reviewed = Review(node.database.branches["draft"].version)
             with pytest.raises(NoSuchBranchError, match=r"Did you mean.*draft"):
                 await access.submit_commit(changes, "drafd", None, new_version=False, timeout_s=60).wait()
             with pytest.raises(BranchConflictError, match=f"not at {seen}"):
-                await access.fast_forward("draft", seen, None, None).wait()
+                await access.fast_forward("draft", Review(seen), None, None).wait()
             access.log.membership.feeds = {"plans": FEED}
             assert node.follower.head.id in access.log._read_statuses()["plans"].progress
             access.log.membership.feeds = {}
