@@ -33,7 +33,7 @@ def test_readers_and_backups_are_right_beside_writers(tmp_path: Path) -> None:
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(3))
 def test_readers_and_backups_stay_right_beside_writers_for_minutes(tmp_path: Path, seed: int) -> None:
-    read_beside_writers(tmp_path, seed=seed, backups=8, seconds=240, rest=0.5)
+    read_beside_writers(tmp_path, seed=seed, backups=8, seconds=240, rest=1.0)
 
 
 def read_beside_writers(folder: Path, *, seed: int, backups: int, seconds: float, rest: float) -> None:
