@@ -361,7 +361,7 @@ def test_a_cancelled_statement_gives_its_connection_back(server: str) -> None:
 
 @pytest.mark.over_budget
 def test_a_full_pool_returns_503_and_names_its_limit(server: str) -> None:
-    settings = {"sql.url": server, "sql.pool-size": 1, "sql.pool-timeout": "100ms"}
+    settings = {"sql.url": server, "sql.pool-size": 1, "sql.pool-reserve": 0, "sql.pool-timeout": "100ms"}
     with web.sources(Notes, router).properties(settings).run() as context, Client(context) as client:
         answer = client.post("/two-connections")
         assert answer.status_code == 503

@@ -195,7 +195,7 @@ def test_work_that_waits_for_a_connection_is_not_committed_later(postgres_addres
         finally:
             ended.set()
 
-    with open_bank(postgres_address, **{"sql.pool-size": 1}) as bank:
+    with open_bank(postgres_address, **{"sql.pool-size": 1, "sql.pool-reserve": 0}) as bank:
         with bank.node[Engine].connect():
             assert bank.post(take).status_code == 504
         assert ended.wait(BLOCKED_S)
