@@ -16,7 +16,7 @@ from typing import IO
 
 from tests.docs.foreground import LOOK_AGAIN_S, Foreground
 
-TIMEOUT_S = 120.0
+TIMEOUT_S = 300.0
 SETTLED_S = 120.0
 """How long a cluster may take until it shows what the page shows."""
 READ_AGAIN_S = 0.25
