@@ -395,6 +395,7 @@ class Cursor:
         self._on_lost = on_lost
         self._statements = statements
         self._time_limit_ms = 0
+        self._time_zone = "UTC"
         self._array_bits = 0
         self._stopped = False
         self._failed = False
@@ -435,10 +436,17 @@ class Cursor:
         if not name:
             yield
             return
+        outer = self._time_zone
+        self._use_time_zone(name)
+        try:
+            yield
+        finally:
+            if self.is_clean:  # a failed transaction accepts no statement, and no other job gets this cursor
+                self._use_time_zone(outer)
+
+    def _use_time_zone(self, name: str) -> None:
         self.execute(f"SET TimeZone = {literal(write_duckdb_zone(name))}")
-        yield
-        # After an error, the cursor is not used again.
-        self.execute("SET TimeZone = 'UTC'")
+        self._time_zone = name
 
     def use_group_arrays(self, bits: int) -> None:
         """Keep groups in an array if their keys have at most so many bits. 0 stands for the default of the engine."""
