@@ -18,7 +18,6 @@ class Feature(StrEnum):
     DOCUMENTS = "documents"  # it can have document databases and keyed tables
     # Nothing asks for this one any more. Release 0.9 still does, and would take a node without it for one of 0.8.
     BRANCH_RECORDS = "branch-records"
-    PART_RULES = "part-rules"  # it applies the rules of a whole's parts to a query that is forwarded to it
     EXACT_APPROVALS = "exact-approvals"  # an approval removes only the rows that it applied, and finds them by identity
 
 

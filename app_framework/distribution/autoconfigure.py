@@ -461,7 +461,13 @@ async def open_distribution(
     Raises:
         ModelError: their declarations have errors.
     """
-    from app_framework.distribution.definition import inherit_rules, messenger_problems, problems_of, unruled_data_cubes
+    from app_framework.distribution.definition import (
+        inherit_rules,
+        list_closed_parts,
+        messenger_problems,
+        problems_of,
+        unruled_data_cubes,
+    )
     from app_framework.distribution.distribution import Distribution
     from app_framework.distribution.part_words import reword_problems
     from app_framework.olap.properties import OlapProperties
@@ -478,6 +484,8 @@ async def open_distribution(
     problems += unruled_data_cubes(data_cubes, query_cubes, rules or CubeRules())
     if problems:
         raise ModelError(reword_problems(problems, query_cubes))
+    for sentence in list_closed_parts(query_cubes, rules or CubeRules()):
+        _logger.warning("%s", sentence)
     store = open_store()
     try:
         distribution = Distribution(

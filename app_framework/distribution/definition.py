@@ -10,7 +10,7 @@ from app_framework._internal.installation import MESSAGING, install_command
 from app_framework.database.errors import ModelProblem
 from app_framework.errors import near_matches
 from app_framework.messaging.messengers import Messengers, UnknownMessengerError
-from app_framework.security.cube_rules import CubeRules
+from app_framework.security.cube_rules import EVERYBODY, CubeRules
 
 if TYPE_CHECKING:
     from app_framework.olap.model.definition import WholeDefinition
@@ -133,6 +133,8 @@ def inherit_rules(query_cubes: Sequence[QueryCubeDefinition], rules: CubeRules) 
     """Give each of the `cubes` of a query cube its rules, unless it has its own. Return what stands in the way."""
     wholes: dict[str, list[str]] = {}
     for query_cube in query_cubes:
+        if query_cube._whole is not None:
+            rules._add_whole(query_cube.name, query_cube.cubes)
         if rules.restricts(query_cube.name):
             for part in dict.fromkeys(query_cube.cubes):
                 wholes.setdefault(part, []).append(query_cube.name)
@@ -148,6 +150,20 @@ def inherit_rules(query_cubes: Sequence[QueryCubeDefinition], rules: CubeRules) 
             )
             problems.append(ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text))
     return problems
+
+
+def list_closed_parts(query_cubes: Sequence[QueryCubeDefinition], rules: CubeRules) -> Iterator[str]:
+    """Yield a sentence for each part that has no rule for some groups which may read its whole."""
+    for whole in query_cubes:
+        groups = {group for rule in rules.by_cube.get(whole.name, ()) for group in rule.groups}
+        for part in rules._list_ruled_parts(whole.name):
+            admitted = {group for rule in rules.by_cube[part] for group in rule.groups}
+            if EVERYBODY not in admitted and (excluded := sorted(groups - admitted)):
+                yield (
+                    f"cube {whole.name!r}: part {part!r} has no rule for the groups {excluded}. Their users get neither"
+                    " its rows nor its measures, unless another of their groups has one. To show it to them, add the"
+                    f" rule {{cube: {part}, groups: {excluded}}}."
+                )
 
 
 def problems_of(

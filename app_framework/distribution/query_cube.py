@@ -27,6 +27,7 @@ from app_framework.distribution.discovery.description import (
     list_nodes,
     list_unchecked_tables,
     without_members,
+    without_parts,
 )
 from app_framework.distribution.discovery.required_data_cubes import QueryCubeRecord
 from app_framework.distribution.errors import DistributionStoppedError
@@ -811,9 +812,12 @@ class ReadableQueryCube(QueryCube):
     def discovery(self) -> dict[str, object]:
         """Describe the readable part of the model. It is empty while nothing can be shown."""
         try:
-            return without_definitions(super().discovery()) if self._part.is_restricted else super().discovery()
+            described = super().discovery()
         except ServiceUnavailableError:
             return {**self._describe_empty_model(), "model": self.fingerprint, **self.describe()}
+        if not self._part.is_restricted:
+            return described
+        return without_parts(without_definitions(described), self._closed_parts)
 
     def describe(self) -> dict[str, object]:
         """Describe the data cubes without the number of their members, and without reasons, which may name them."""
@@ -822,7 +826,11 @@ class ReadableQueryCube(QueryCube):
         description = {**self._whole.describe(), "problems": []}
         description.pop("differences", None)
         description.pop("unchecked_tables", None)
-        return without_members(description)
+        return without_parts(without_members(description), self._closed_parts)
+
+    @property
+    def _closed_parts(self) -> frozenset[str]:
+        return frozenset(name for name, own in self._part._of_parts if own is None)
 
 
 def _list_digests(published_models: Mapping[str, PublishedModel]) -> dict[str, str]:

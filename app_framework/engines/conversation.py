@@ -97,7 +97,7 @@ class Conversation:
         """Return a query that reads sent tables instead of recursive queries, and these tables."""
         tables: dict[str, SentTable] = {}
         for number, join in enumerate(self._model.joins.joins.values()):
-            if join.flat and (recursion := join.flat.write_rows(quote(join.table.name))) in sql:
+            if join.flat and (recursion := self._model.joins.flatten(join).write_rows(quote(join.table.name))) in sql:
                 name = f"#tree {number}"
                 sql = sql.replace(recursion, quote(name))
                 if name not in self._trees:

@@ -14,6 +14,7 @@ from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.errors import near_matches
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.builder.admission import CheckModels, admit_models, log_warnings
+from app_framework.olap.builder.advice import list_undeclared_calendars
 from app_framework.olap.catalog import Catalog, CubeSource
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import UnknownCubeError
@@ -203,6 +204,10 @@ class Modeler:
         for name, cube in before.items():
             if after.get(name) is not cube:
                 cube.close()
+        for name in (*change.added, *change.changed):
+            if self._rules and self._rules._list_limiting(name):
+                for warning in list_undeclared_calendars(after[name].model):
+                    _log.warning("cube %r: %s", name, warning)
         instead = {name: cube for source in self._sources for name, cube in source._take_over(cubes).items()}
         return build_catalogs(catalogs, [instead.get(cube.name, cube) for cube in (*cubes, *others)]), change
 

@@ -151,16 +151,24 @@ def explain_rules(whole: Queryable, seen: Manager, rules: CubeRules, principal: 
     """Return the visible and hidden names of a cube for a user, and the meaning of each rule."""
     every = _names(whole)
     visible = _names(seen.cubes[whole.name]) if whole.name in seen.cubes else []
-    part = rules.part(whole.name, principal)
+    parts = [{"cube": part, **_explain_rows(part, rules, principal)} for part in rules._list_ruled_parts(whole.name)]
     return {
         "cube": whole.name,
         "groups": sorted(principal.groups),
         "visible": visible,
         "hidden": [name for name in every if name not in visible],
+        **_explain_rows(whole.name, rules, principal),
+        **({"parts": parts} if parts else {}),
+    }
+
+
+def _explain_rows(cube: str, rules: CubeRules, principal: Principal) -> dict[str, object]:
+    part = rules.part(cube, principal)
+    return {
         "rows": None if part is None else [{name: _shown(body) for name, body in where.items()} for where in part.rows],
         "rules": [
             {"groups": sorted(rule.groups), "where": rule.where, "hide": sorted(rule.hide), "meaning": meaning}
-            for rule, meaning in rules.meanings(whole.name, principal)
+            for rule, meaning in rules.meanings(cube, principal)
         ],
     }
 

@@ -55,16 +55,20 @@ class ReadablePart:
     closed: ClosedTables = field(default=NO_TABLES, repr=False)
     # Whether the rules are those of a larger cube, so that this one may lack some of the hidden names.
     _is_inherited: bool = field(default=False, repr=False)
+    # In a cube with `parts`, those with rules of their own, each with what these rules leave; None for nothing.
+    _of_parts: tuple[tuple[str, ReadablePart | None], ...] = field(default=(), repr=False)
 
     @property
     def is_restricted(self) -> bool:
         """Whether cube rules take away rows or names."""
-        return self.rows != ALL_ROWS or bool(self.hide)
+        has_restricted_part = any(own is None or own.is_restricted for _, own in self._of_parts)
+        return self.rows != ALL_ROWS or bool(self.hide) or has_restricted_part
 
     @property
     def digest(self) -> str:
         """A text that is the same for equal parts only."""
-        text = json.dumps([self.rows, sorted(self.hide), self.closed], sort_keys=True, default=repr)
+        parts = [(name, own and own.digest) for name, own in self._of_parts]
+        text = json.dumps([self.rows, sorted(self.hide), self.closed, *parts], sort_keys=True, default=repr)
         return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
 
@@ -117,6 +121,7 @@ class CubeRules:
 
     def __init__(self, rules: Iterable[CubeRule] = ()) -> None:
         self.by_cube: dict[str, list[CubeRule]] = {}
+        self._parts: dict[str, tuple[str, ...]] = {}  # of each cube with `parts`
         # Requests of a user come with the same principal.
         self.key = lru_cache(USERS_MAX)(self._key)
         self.restricting = lru_cache(USERS_MAX)(self._restricting)
@@ -129,6 +134,21 @@ class CubeRules:
         self.key.cache_clear()
         self.restricting.cache_clear()
 
+    def _add_whole(self, whole: str, parts: Iterable[str]) -> None:
+        """Let the rules of some cubes also apply through the cube that has them as `parts`."""
+        self._parts[whole] = tuple(parts)
+        self.restricting.cache_clear()
+
+    def _list_ruled_parts(self, whole: str) -> list[str]:
+        """Return the parts of a cube that have other rules than those that they inherit from it."""
+        parts = self._parts.get(whole, ())
+        return [part for part in parts if any(rule._whole != whole for rule in self.by_cube.get(part, ()))]
+
+    def _list_limiting(self, cube: str) -> list[CubeRule]:
+        """Return the rules that can take away rows of a cube, also through the cube that it is a part of."""
+        wholes = [whole for whole, parts in self._parts.items() if cube in parts]
+        return [rule for name in (cube, *wholes) for rule in self.by_cube.get(name, ()) if rule.where]
+
     def part(self, cube: str, principal: Principal | None) -> ReadablePart | None:
         """Return the part of a cube that a user may read, None if the cube does not exist for this user."""
         if cube not in self.by_cube:
@@ -137,7 +157,10 @@ class CubeRules:
         if principal is None or not adding:
             return None
         rows = tuple(rule.filter_for(principal) for rule in adding)
-        return ReadablePart(rows, adding[0].hide, _is_inherited=bool(adding[0]._whole))
+        own = ReadablePart(rows, adding[0].hide, _is_inherited=bool(adding[0]._whole))
+        of_parts = tuple((name, self.part(name, principal)) for name in self._list_ruled_parts(cube))
+        with_parts = replace(own, _of_parts=of_parts)
+        return with_parts if with_parts.is_restricted else own
 
     def restricts(self, cube: str) -> bool:
         """Return whether some users with a login may read only a part of a cube, or nothing of it."""
@@ -150,6 +173,10 @@ class CubeRules:
         rules = [[sorted(rule.groups), rule.where, sorted(rule.hide)] for rule in self.by_cube.get(cube, ())]
         text = json.dumps(rules, sort_keys=True, default=repr)
         return hashlib.blake2b(text.encode(), digest_size=8).hexdigest() if rules else ""
+
+    def _digest_with_parts(self, cube: str) -> str:
+        """Return a text that is the same on two nodes if their rules of a cube and of its parts are."""
+        return "+".join(map(self.digest, (cube, *self._list_ruled_parts(cube))))
 
     def meanings(self, cube: str, principal: Principal | None) -> Iterator[tuple[CubeRule, str]]:
         """Yield the rules of a cube with their meaning for a user."""
@@ -172,13 +199,18 @@ class CubeRules:
     def _restricting(self, principal: Principal | None) -> tuple[str, ...]:
         """Return the cubes of which a user may read only a part, or nothing."""
         parts = {cube: self.part(cube, principal) for cube in self.by_cube}
-        return tuple(cube for cube, part in parts.items() if part is None or part.hide or all(part.rows))
+        return tuple(cube for cube, part in parts.items() if _lacks_data(part))
 
     def __bool__(self) -> bool:
         return bool(self.by_cube)
 
     def __repr__(self) -> str:
         return f"<CubeRules of {', '.join(self.by_cube) or 'no cube'}>"
+
+
+def _lacks_data(part: ReadablePart | None) -> bool:
+    """Return whether a user cannot read some names or rows. One rule without a filter grants all rows."""
+    return part is None or bool(part.hide) or all(part.rows) or any(_lacks_data(own) for _, own in part._of_parts)
 
 
 def attribute_of(body: object) -> str | None:

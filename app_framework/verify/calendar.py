@@ -373,7 +373,7 @@ class NaiveCalendars:
             numbered = is_expected or f"bool_and(CAST({named(key.name)} AS VARCHAR) = strftime({day}, '%Y%m%d'))"
             real = f"{named(table)} WHERE year({day}) BETWEEN 1901 AND 2200"  # several rows may stand for "unknown"
             unique = f"SELECT 1 FROM {real} HAVING count({day}) = count(DISTINCT {day}) AND {numbered}"
-            if self._run(unique) or any(self.read_traits(level).is_public for level in levels):
+            if self._run(unique) or any(self.read_traits(level).is_listed for level in levels):
                 found |= {
                     level: f"(SELECT min({level.sql}) FROM {named(table)} WHERE {day} = days.{DAY})" for level in levels
                 }

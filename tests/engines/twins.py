@@ -19,6 +19,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration
 from app_framework.engines.comparison import are_equal
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
+from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
 from app_framework.verify.random_queries import QueryGenerator, Topics
@@ -144,6 +145,11 @@ class Twins:
             with node[Manager].cube("books").drillthrough_sync(cell) as read:
                 rows.append(sorted(read, key=str))
         assert rows[0] == rows[1] != []
+        # Under a rule, the node names the members of a tree for the user.
+        query = CubeQuery(["result"], ["account_2", "account_3"], where={"Account": {"not": ["Other (49)"]}})
+        part = ReadablePart(({"town": "Zurich"},))
+        local, remote = (node[Manager].cube("books").readable(part) for node in (self.local, self.remote))
+        assert local.query_sync(query).rows == remote.query_sync(query).rows != []
 
 
 @contextmanager

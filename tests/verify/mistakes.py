@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from app_framework.olap.access.restricted_model import ReadableRows
 from app_framework.olap.aggregates import correction
 from app_framework.olap.calendars import day_sets, levels, membership, spans
 from app_framework.olap.calendars.membership import CalendarFinder
@@ -81,6 +82,6 @@ AGAINST_PAIRS = {
     "A shifted measure": Mistake(Cuboid.divided_by, "shifts=self.count_shifts(key.level)", "shifts=0"),
     "Ranks and best members": Mistake(reach.find_reach, "tuple(dict.fromkeys(found))", "()"),
     "A period after the last row": Mistake(TimePlanner._plan_calendar, "selected=tuple(selected)", "selected=()"),
-    "A rule on another dimension": Mistake(levels.is_left_whole, "bool(levels)", "False"),
+    "A rule on another dimension": Mistake(ReadableRows.without_rule, "return self._whole", "return self"),
 }
 """Bugs that only show when two words meet, each with the beginning of the law that it breaks."""

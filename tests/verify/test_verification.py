@@ -16,7 +16,7 @@ from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification
 from app_framework.verify.aggregations import AGGREGATIONS
 from tests.examples import sample
-from tests.olap.calendars.written_model import write_model
+from tests.olap.calendars.written_model import declare_calendar, write_model
 from tests.verify.conftest import SHOP
 from tests.verify.mistakes import AGAINST_LAWS, AGAINST_PAIRS, MISTAKES, OF_DATES
 
@@ -151,6 +151,7 @@ def test_a_broken_law_is_found(shop: Cube, law: str, monkeypatch: pytest.MonkeyP
 def test_a_broken_law_for_pairs_is_found(law: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The naive statements, which may find the bug first, are left out."""
     AGAINST_PAIRS[law].put(monkeypatch)
+    declare_calendar(monkeypatch)
     monkeypatch.setattr(verification, "PAIR_EVERY", 1)
     monkeypatch.setattr(verification.Verification, "_difference", lambda *_, **__: None)
     with CubeTester.of(**write_model(1, 2, 3, 4)) as cube, pytest.raises(WrongAnswerError, match=f'the law "{law}'):

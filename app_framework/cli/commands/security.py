@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from urllib.parse import quote, urlencode
 
 import click
@@ -74,11 +74,10 @@ def explain(connection: Connection, cube: str, groups: str, attributes: tuple[st
     if output == "json":
         click.echo(as_json(found))
         return
-    rows = found["rows"]
-    readable = "none: the cube does not exist for this user" if rows is None else " or ".join(map(_format_filter, rows))
-    click.echo(description_list([
-        ("rows", readable or "none"), ("visible", ", ".join(found["visible"])), ("hidden", ", ".join(found["hidden"]))
-    ]))  # fmt: skip
+    rows = [("rows", _format_rows(found["rows"]))]
+    rows += [(f"rows of part {part['cube']}", _format_rows(part["rows"])) for part in found.get("parts", ())]
+    fields = [("visible", ", ".join(found["visible"])), ("hidden", ", ".join(found["hidden"]))]
+    click.echo(description_list([*rows, *fields]))
     if found["rules"]:
         heads = ("RULE", "GROUPS", "WHERE", "HIDE", "FOR THIS USER")
         lines = [
@@ -92,6 +91,12 @@ def explain(connection: Connection, cube: str, groups: str, attributes: tuple[st
             for number, rule in enumerate(found["rules"], 1)
         ]
         click.echo("\n" + table(heads, lines))
+
+
+def _format_rows(rows: Sequence[Mapping[str, object]] | None) -> str:
+    if rows is None:
+        return "none: the cube does not exist for this user"
+    return " or ".join(map(_format_filter, rows)) or "none"
 
 
 def _format_filter(where: Mapping[str, object]) -> str:

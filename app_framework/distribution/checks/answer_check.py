@@ -16,7 +16,7 @@ from app_framework.distribution.discovery.view import View, missing_of
 from app_framework.distribution.errors import TablesDifferError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.querying.routing import select_members
-from app_framework.olap.partial.query import TIME_ZONE, AnyRestriction, PartialCuboid, Restriction
+from app_framework.olap.partial.query import AnyRestriction, PartialCuboid, Restriction, changes_members
 
 if TYPE_CHECKING:
     from app_framework.database.feeding.source_status import CopyWarnings
@@ -228,8 +228,8 @@ def _list_shared(cube: Contribution, reads: Reads) -> list[PartialCuboid]:
 
 
 def _list_filters(cuboids: Iterable[PartialCuboid]) -> list[Sequence[Restriction]]:
-    """Return the filters of cuboids. Members are published in UTC, so in another time zone they select none."""
-    return [() if any(one.name == TIME_ZONE for one in cuboid.where) else cuboid.where for cuboid in cuboids]
+    """Return the filters of cuboids. Those on other members than the published ones, as in a time zone, select none."""
+    return [() if any(map(changes_members, cuboid.where)) else cuboid.where for cuboid in cuboids]
 
 
 def _list_names(where: Iterable[Restriction]) -> Iterator[str]:

@@ -62,7 +62,7 @@ class CopiedCube(CubeProxy):
 
     def readable(self, part: ReadablePart) -> CopiedCube:
         """Return the cube that answers as if only a part of its rows and names existed."""
-        return CopiedCube(self._local.readable(part), self._copies, part)
+        return CopiedCube(self._local.readable(part), self._copies.for_part(part), part)
 
     def _af_find(self) -> Queryable:
         return self._local

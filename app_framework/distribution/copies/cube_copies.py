@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from copy import copy as shallow_copy
 from functools import cached_property
 from hashlib import blake2b
 from pathlib import PureWindowsPath
@@ -44,6 +45,7 @@ A copy that is behind has caught up once, and cannot follow its source now. An o
 run, because the source does not respond. The results of both have a warning.
 """
 OTHER_RULES = "has another model and other `security.cube-rules`"
+_IGNORES_PARTS = "runs an earlier release, which would ignore the rules of the cube's parts"
 FILES_SHOWN_MAX = 3
 FAILOVER_S = 10.0
 """The time for which a reading of the log is retried. The node that has died may have served it."""
@@ -101,6 +103,8 @@ class CubeCopies:
         self.node = cluster.node
         self.database = facts[0].database
         self.rules = cluster.rules.digest(local.name)
+        self._rules_with_parts = cluster.rules._digest_with_parts(local.name)
+        self._needs_part_rules = False
         self._query_cube = local if isinstance(local, QueryCube) else None
         tables = {name for fact in facts for name in tables_behind(fact.model, {})}
         tables |= self._query_cube._looked_up & self.database.tables.keys() if self._query_cube else set()
@@ -112,6 +116,15 @@ class CubeCopies:
             self._query_cube._is_copied = bool(self.copied)
         self._last = ""
         self._parts = RecentValues[str, Queryable](SEEN_MAX)
+
+    def for_part(self, part: ReadablePart) -> CubeCopies:
+        """Return the copies that can apply a readable part. Those that ignore the rules of `parts` would show more."""
+        if not part._of_parts:
+            return self
+        copies = shallow_copy(self)
+        copies._needs_part_rules = True
+        copies.rules = self._rules_with_parts  # so that such a node also refuses a request that reaches it
+        return copies
 
     @cached_property
     def model(self) -> str:
@@ -143,7 +156,9 @@ class CubeCopies:
         tables = {name: copy.digest for name, copy in self.copied.items()}
         sources = _compute_digest(*tables.values())
         condition = _compute_digest(read_state(self.local))
-        return CubeStatus(self._find_state(), self.model, self.rules, sources, condition, tables)
+        return CubeStatus(
+            self._find_state(), self.model, self.rules, sources, condition, tables, self._rules_with_parts
+        )
 
     def _find_state(self) -> str:
         if self.node not in self.nodes:
@@ -186,7 +201,7 @@ class CubeCopies:
 
     def fits(self, model: str, rules: str) -> bool:
         """Return whether a readable part of another node is valid here. Old rules would not hide a new measure."""
-        return rules == self.rules or model == self.model
+        return rules in (self.rules, self._rules_with_parts) or model == self.model
 
     def list_allowed(self, read: Read | None, failed: Collection[str] = ()) -> Collection[str]:
         """Return the nodes that may answer a request. Each node numbers its own versions, so versions choose nodes.
@@ -241,12 +256,20 @@ class CubeCopies:
             return best
         faults = self.find_faults()
         allowed = self.list_allowed(read)
-        reasons = {node: faults.get(node, OTHER_RULES) for node in self.nodes if node in allowed}
+        reasons = {node: faults.get(node) or self._explain_unfit(node) for node in self.nodes if node in allowed}
         raise NoCopyError(self.name, {**reasons, **(failed or {})}, is_pinned=len(reasons) < len(self.nodes))
 
     def _can_serve(self, status: NodeStatus) -> bool:
         cube = status.cubes.get(self.name)
-        return cube is not None and cube.state in STATES and self.fits(cube.model, cube.rules)
+        if cube is None or cube.state not in STATES:
+            return False
+        rules = cube.rules_with_parts if self._needs_part_rules else cube.rules
+        return rules is not None and self.fits(cube.model, rules)
+
+    def _explain_unfit(self, node: str) -> str:
+        status = self.cluster.statuses.get(node)
+        cube = status.cubes.get(self.name) if status else None
+        return _IGNORES_PARTS if self._needs_part_rules and cube and cube.rules_with_parts is None else OTHER_RULES
 
     def _rank(self, status: NodeStatus) -> tuple[int, bool, bool, bool, str]:
         cube = status.cubes[self.name]

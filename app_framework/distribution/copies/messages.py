@@ -41,6 +41,7 @@ class CubeStatus:
     sources: str  # the digest of the sources of its copied tables
     condition: str  # changes whenever the same versions give other results or warnings
     tables: Mapping[str, str] = field(default_factory=dict)  # the digests in `sources` by table
+    rules_with_parts: str | None = None  # None from a node of the last release, which ignores the rules of parts
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,12 +68,7 @@ class Request:
 
     def to_bytes(self) -> bytes:
         """Return the request as it is sent."""
-        part: dict[str, object] = {
-            "rows": self.part.rows,
-            "hide": sorted(self.part.hide),
-            "closed": astuple(self.part.closed),
-        }
-        part["inherited"] = self.part._is_inherited
+        part = _write_part(self.part)
         return write_line(
             cube=self.cube, kind=self.kind, document=self.document, model=self.model, rules=self.rules, **part
         )
@@ -81,9 +77,23 @@ class Request:
     def parse(data: bytes) -> Request:
         """Return the request in a message."""
         sent = _decode(json.loads(data))
-        closed = ClosedTables(sent["closed"][0], tuple(sent["closed"][1]))
-        part = ReadablePart(tuple(sent["rows"]), frozenset(sent["hide"]), closed, sent.get("inherited", False))
-        return Request(sent["cube"], sent["kind"], sent["document"], part, sent["model"], sent["rules"])
+        return Request(sent["cube"], sent["kind"], sent["document"], _read_part(sent), sent["model"], sent["rules"])
+
+
+def _write_part(part: ReadablePart) -> dict[str, object]:
+    return {
+        "rows": part.rows,
+        "hide": sorted(part.hide),
+        "closed": astuple(part.closed),
+        "inherited": part._is_inherited,
+        "parts": [(name, own and _write_part(own)) for name, own in part._of_parts],
+    }
+
+
+def _read_part(sent: Mapping[str, Any]) -> ReadablePart:
+    closed = ClosedTables(sent["closed"][0], tuple(sent["closed"][1]))
+    of_parts = tuple((name, own and _read_part(own)) for name, own in sent.get("parts", ()))
+    return ReadablePart(tuple(sent["rows"]), frozenset(sent["hide"]), closed, sent.get("inherited", False), of_parts)
 
 
 def keep_own_version(read: R, node: str) -> R:

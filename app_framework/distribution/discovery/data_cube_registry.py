@@ -125,9 +125,11 @@ class DataCubeRegistry:
         required_before: the ids of the data cubes that were required when the query cube started.
         taking_part: the ids of the data cubes that took part at that time, and have not left since.
         is_restricted: whether queries see only a part of the rows, so that the known members are not theirs.
+        closed_parts: the parts of a cube with `parts` that do not exist for these queries.
     """
 
     is_restricted = False
+    closed_parts: frozenset[str] = frozenset()
 
     def __init__(
         self,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -82,6 +82,24 @@ def list_unchecked_tables(view: View) -> list[str]:
             if len(copies) > 1 and any(copy.is_large for copy in copies) and not started_equal(copies):
                 found.add(copies[0].table)
     return sorted(found)
+
+
+def without_parts(document: Mapping[str, Any], closed: Collection[str]) -> dict[str, Any]:
+    """Return a description of a cube with `parts` that does not list some of them."""
+
+    def strip(key: str, value: object) -> object:
+        if isinstance(value, Mapping):
+            return without_parts(value, closed)
+        if not isinstance(value, list):
+            return value
+        if key == "applications":
+            return [part for part in value if (part["name"] if isinstance(part, Mapping) else part) not in closed]
+        return [strip("", item) for item in value]
+
+    stripped = {key: strip(key, value) for key, value in document.items()}
+    if "applications" in document and "parts" in document:
+        stripped["parts"] = [part for part in document["parts"] if part not in closed]
+    return stripped
 
 
 def without_members(document: Mapping[str, Any]) -> dict[str, Any]:

@@ -23,6 +23,7 @@ from app_framework.distribution.model.published_model import (
     PublishedLevel,
     PublishedMeasure,
     PublishedModel,
+    merge_periods,
     own_dimensions,
     own_measures,
 )
@@ -343,11 +344,7 @@ class MergedModel:
             if published_model.is_listed(level)
         )
         columns = widen_columns(published_models)
-        periods = {
-            level: traits
-            for published_model in reversed(published_models)
-            for level, traits in published_model.periods.items()
-        }
+        periods = merge_periods(published_models)
         return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed, periods)
 
     def without(self, measure: str) -> MergedModel:

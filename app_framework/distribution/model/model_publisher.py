@@ -139,7 +139,7 @@ class _ModelPublisher:
         published_model = PublishedModel(
             tuple(_publish_dimension(dimension) for dimension in visible.dimensions),
             tuple(_hierarchy(hierarchy, hierarchies[hierarchy.full_name]) for hierarchy in visible.hierarchies),
-            tuple(self._measure(self._measures[name], visible.measures[name]) for name in visible.measure_names),
+            tuple(self._measure(self._measures[name], visible.measures[name]) for name in visible._queryable_names),
             {
                 hierarchy.full_name: tuple(level.name for level in hierarchy.levels)
                 for hierarchy in self._model.hierarchies
@@ -346,7 +346,7 @@ class _ConcealmentReader:
         return name
 
     def measure(self, position: int, name: str) -> str:
-        if name not in self._model.measure_names:
+        if name not in self._model._queryable_names:
             text = f"cube {self._model.name!r} has no measure {name!r}."
             near = near_matches(name, self._model.measure_names)
             self._add(("concealed-measures", position), "UNKNOWN_MEASURE", text, near, name)

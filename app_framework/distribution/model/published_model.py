@@ -9,7 +9,7 @@ A query cube has no rows. It builds only measures that it can merge, or compute 
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from functools import cached_property
 from hashlib import blake2b
@@ -348,6 +348,20 @@ def own_dimensions(
             problems.append(ModelProblem(level.path, "NOT_DISTRIBUTABLE", text, of_key=True))
         found += [dimension] if levels and all(level.of for level in levels) else []
     return found
+
+
+def merge_periods(models: Sequence[PublishedModel]) -> dict[str, PeriodTraits]:
+    """Return the traits of the first model that has some for a level. What cube rules rely on must hold in all."""
+    merged: dict[str, PeriodTraits] = {}
+    for model in models:
+        for level, traits in model.periods.items():
+            first = merged.setdefault(level, traits)
+            if not (first.is_public or traits.is_public):
+                is_same = (first.day_part, first.order_part) == (traits.day_part, traits.order_part)
+                merged[level] = first if is_same else replace(first, day_part="", order_part="")
+            elif first.is_public != traits.is_public:
+                merged[level] = replace(first, is_public=False, day_part="", order_part="")
+    return merged
 
 
 def own_measures(

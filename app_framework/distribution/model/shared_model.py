@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
 from app_framework.distribution.model.common_types import widen_columns
-from app_framework.distribution.model.published_model import PublishedMeasure, PublishedModel
+from app_framework.distribution.model.published_model import PublishedMeasure, PublishedModel, merge_periods
 from app_framework.olap.partial.query import ANY, AnyRestriction, PartialCuboid, Restriction
 from app_framework.olap.query import AtPath, In
 
@@ -88,7 +88,7 @@ class _Comparison:
             {name: others for model in models for name, others in model.alike.items()},
             {name: dates for name, dates in models[0].calendars.items() if {name, dates} <= levels},
             listed=models[0].listed,
-            periods={name: traits for model in reversed(models) for name, traits in model.periods.items()},
+            periods=merge_periods(models),
             merged_measures=self._share_merged(),
         )
 

@@ -120,6 +120,7 @@ class Contribution:
     followed: tuple[str, ...] = ()  # the tables that follow a source
     following: tuple[str, ...] = ()  # the branches that follow master
     _left_out: Mapping[str, tuple[LeftOut, ...]] = field(default_factory=dict)  # by branch
+    _renames_nodes: bool = True  # whether it follows `NodeNames`. The last release refuses them.
 
     @property
     def facts(self) -> str:
@@ -180,6 +181,7 @@ class Contribution:
             **({"left_out": left_out} if left_out else {}),
             **({"behind": dict(self.behind)} if self.behind else {}),
             "unused_columns": list(self.unused_columns),
+            **({"renames_nodes": True} if self._renames_nodes and self.published_model.trees else {}),
         }
 
     @staticmethod
@@ -247,6 +249,7 @@ class ContributionDocument:
     edition: Edition | None = None
     following: tuple[str, ...] = ()
     left_out: Mapping[str, tuple[LeftOut, ...]] = field(default_factory=dict)
+    renames_nodes: bool = False
 
     def contribution(self, aggregations: Aggregations) -> Contribution:
         """Return the contribution. Its measures may use only these aggregations.
@@ -269,6 +272,7 @@ class ContributionDocument:
             tables=self.tables,
             behind=self.behind,
             _left_out=self.left_out,
+            _renames_nodes=self.renames_nodes or not self.outline.trees,
             edition=self.edition,
             followed=self.followed,
             following=self.following,

@@ -18,7 +18,7 @@ from app_framework.distribution.querying.scatter_gather import (
     requested_versions,
 )
 from app_framework.olap.partial.paths import Paths, WrongPathsError, members_of
-from app_framework.olap.partial.query import PartialCuboid
+from app_framework.olap.partial.query import PartialCuboid, Restriction
 
 if TYPE_CHECKING:
     from app_framework.distribution.querying.routing import RoutedDataCube, Routing, RoutingTable
@@ -36,8 +36,10 @@ class MemberFinder:
         found = await self.find_paths(view, level, query, deadline_s)
         return next(iter(members_of([paths for _, paths in found], level, limit=1)), None)
 
-    async def find_paths(self, view: View, level: str, query: CubeQuery, deadline_s: float) -> list[tuple[str, Paths]]:
-        """Return the data cubes that serve a level, each with its members.
+    async def find_paths(
+        self, view: View, level: str, query: CubeQuery, deadline_s: float, where: tuple[Restriction, ...] = ()
+    ) -> list[tuple[str, Paths]]:
+        """Return the data cubes that serve a level, each with its members. `where` names the nodes of a tree.
 
         Raises:
             DataNodeUnavailableError: the members of a data cube are not known, and no replica has them.
@@ -52,7 +54,9 @@ class MemberFinder:
         for name, application in applications.items():
             if level in application.published_model.levels:
                 table = view.table_for(name, query.branch, pinned, (requested_versions(query), query.min_version))
-                found += await _MemberSearch(self.gatherer, view, application, table, level, query, deadline_s).run()
+                found += await _MemberSearch(
+                    self.gatherer, view, application, table, level, query, deadline_s, where
+                ).run()
         return found
 
 
@@ -67,6 +71,7 @@ class _MemberSearch:
     level: str
     query: CubeQuery
     deadline_s: float
+    where: tuple[Restriction, ...]
     _usable: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
@@ -108,7 +113,7 @@ class _MemberSearch:
         return found + [entry for several in asked for entry in several]
 
     async def _request(self, routed: RoutedDataCube) -> Sequence[tuple[str, Paths]]:
-        share = Share(0, PartialCuboid((self.level,)), routed)
+        share = Share(0, PartialCuboid((self.level,), self.where), routed)
         request = self.gatherer.write_request(self.view, routed.id, [share], self.query)
         try:
             response = await self.gatherer.registry.client.query(self._cubes[routed.id], request, self.deadline_s)

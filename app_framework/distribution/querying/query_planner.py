@@ -85,14 +85,14 @@ class QueryPlanner:
             self._check_undiscovered(view, error)
             raise
 
-    def find_level(self, view: View, level: str, prefix: str | None, limit: int, branch: str) -> str:
-        """Return the full name of a level whose members are requested. Raises the same errors as `plan`."""
+    def plan_members(self, view: View, level: str, prefix: str | None, limit: int, branch: str) -> QueryPlan:
+        """Return the plan that lists the members of a level. Raises the same errors as `plan`."""
         known = self.branch_problems(view, branch)
         if not 0 <= limit <= MEMBERS_MAX:
             text = f"`limit` is a whole number from 0 to {MEMBERS_MAX:,}."
             raise QueryError.of([QueryProblem(INVALID_QUERY, "limit", text)])
         try:
-            return plan_members(view.federated.model, level, prefix, known).keys[0].level.full_name
+            return plan_members(view.federated.model, level, prefix, known)
         except QueryError:
             check_discovered(
                 record for record in view.undiscovered if record.application not in view.topology.applications

@@ -34,13 +34,16 @@ from app_framework.distribution.querying.scatter_gather import (
 )
 from app_framework.distribution.querying.source_refresh import SourceRefresh
 from app_framework.distribution.querying.view_choice import ViewChoice
+from app_framework.distribution.trees.names import NodeNamer
 from app_framework.olap.errors import IncompleteAnswerError, QueryProblem, refuse_fresh
+from app_framework.olap.execution.node_names import list_levels
 from app_framework.olap.freshness import attach_warnings
 from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.paths import members_of
-from app_framework.olap.partial.plan_splitter import Replication, Split, resolve_defaults, split
+from app_framework.olap.partial.plan_splitter import Replication, Split, resolve_defaults, restrictions_of, split
 from app_framework.olap.partial.query import PartialCell, PartialCuboid, Table
+from app_framework.olap.planner.plan import plan_members
 from app_framework.olap.protected_tables import list_looked_up
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.restricted_cube import without_names
@@ -80,6 +83,7 @@ class QueryRunner:
         self._name = self.registry.context.name
         self._limits = self.registry.context.limits
         self._members = MemberFinder(self.gatherer)
+        self._namer = NodeNamer(self.registry, self._members, self.trees)
         self._planner = QueryPlanner(self.registry, self._members)
         self._versions: dict[CubeQuery, dict[str, int]] = {}
         self._versions_for: tuple[object, ...] = ()
@@ -176,6 +180,7 @@ class QueryRunner:
     async def route(self, view: View, query: CubeQuery, deadline_s: float) -> RoutedQuery:
         """Return the requests for a prepared query, and the data cubes that get them."""
         plan = await run_off_loop(lambda: self.plan(query, view=view), if_long=is_long(query))
+        plan = await self._namer.name(view, plan, query, deadline_s)
         return await self._route_plan(view, plan, self.dates.expand(query).query, deadline_s)
 
     async def finish(
@@ -242,6 +247,7 @@ class QueryRunner:
 
         async def work(view: View, deadline_s: float) -> RowSet:
             plan = await run_off_loop(lambda: self.plan_cell(cell, view=view), if_long=is_long(cell.query))
+            plan = await self._namer.name(view, plan, cell.query, deadline_s, (*cell.columns, *cell._sorted_by))
             plain = cell._with_filters(self.dates.expand(cell.query).query)
             routed = await self._route_plan(view, plan, plain.query, deadline_s)
             self.gatherer.check_complete(view, routed.split, routed.plans)
@@ -271,8 +277,10 @@ class QueryRunner:
         query = await self.prepare(CubeQuery(("-",), branch=branch))
 
         async def work(view: View, deadline_s: float) -> tuple[object, ...]:
-            name = self._planner.find_level(view, level, prefix, limit, branch)
-            found = await self._members.find_paths(view, name, query, deadline_s)
+            plan = self._planner.plan_members(view, level, prefix, limit, branch)
+            plan = await self._namer.name(view, plan, query, deadline_s)
+            name = plan.keys[0].level.full_name
+            found = await self._members.find_paths(view, name, query, deadline_s, restrictions_of(plan, ()))
             reads = {application: [PartialCuboid((name,))] for application in view.federated.knowing(name)}
             check = await self._check(view, query, reads, {id_ for id_, _ in found} & self.registry.usable, deadline_s)
             return attach_warnings(members_of([paths for _, paths in found], name, prefix, limit), self._accept(check))
@@ -281,10 +289,15 @@ class QueryRunner:
 
     async def list_nodes(self, tree: str, query: CubeQuery) -> Mapping[object, TreeNode]:
         """Return the nodes of a tree in the branch and the versions of a query."""
+
+        async def work(view: View, until_s: float) -> Mapping[object, TreeNode]:
+            model = view.federated.model
+            plan = plan_members(model, list_levels(model, tree)[0].full_name, None)
+            plan = await self._namer.name(view, plan, query, until_s)
+            return await self.trees.list_nodes(self.registry, view, tree, query, until_s, plan.tree.node_names)
+
         with self.hiding():
-            return await self.views.run(
-                lambda view, until_s: self.trees.list_nodes(self.registry, view, tree, query, until_s), query
-            )
+            return await self.views.run(work, query)
 
     # -- warnings ------------------------------------------------------------------------------------------------------
 

@@ -70,6 +70,7 @@ class RowGatherer:
             QueryError, TooLargeError, QueryTimeoutError: as for cells.
         """
         failed: set[str] = set()
+        plans = [plan for plan in plans if plan.application not in self._registry.closed_parts]  # not even the columns
         coming = [
             self._rows_of(view, plan, share, drillthrough, deadline_s, failed)
             for plan in plans

@@ -152,7 +152,8 @@ class DataCubeRowReader:
         plan = replace(plan, columns=(*plan.columns, *keys))
         # Only the conditions of the query apply. They already contain the defaults of slicing hierarchies.
         joins = self._tree.needed(bound.joins)
-        cell = replace(plan.cell, tree=self._tree, conditions=bound.where, joins=joins, time_zone=bound.time_zone)
+        tree = self._tree.with_node_names(bound.node_names)
+        cell = replace(plan.cell, tree=tree, conditions=bound.where, joins=joins, time_zone=bound.time_zone)
         wanted = {join.path for join in cell.joins}.union(*(column.joins for column in plan.columns))
         return replace(plan, cell=cell, joins=self._tree.needed(wanted))
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from itertools import combinations
 from typing import TYPE_CHECKING
 
@@ -18,6 +18,7 @@ from app_framework.olap.partial.tree_shapes import TreeNode, TreeShape
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.discovery.view import View
+    from app_framework.olap.model.tree import NodeNames
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.query import CubeQuery
 
@@ -53,12 +54,13 @@ class TreeCheck:
         Raises:
             QueryError: two of the data cubes have different trees, or a filter names a node that none has.
         """
-        rule: Condition | None = getattr(registry, "rule", None)
-        reader = TreeReader(self._shapes, registry, view, query, until_s)
+        rules = view.federated.model._row_rules
+        reader = TreeReader(self._shapes, registry, view, query, until_s, plan.tree.node_names)
         filters = list_node_filters(plan)
         depths = {}
-        for tree in sorted(_list_trees(plan, rule)):
-            having = [id_ for id_, entry in view.published.items() if tree in entry.contribution.published_model.trees]
+        for tree in sorted(_list_trees(plan, rules.values())):
+            having = _list_having(registry, view, tree)
+            is_part = any(view.published[id_].contribution.application in rules for id_ in having)
             asked = sorted({*ids} & {*having})
             own = [node_filter for node_filter in filters if node_filter.hierarchy == tree]
             if len(asked) < 2 and not own:
@@ -69,26 +71,38 @@ class TreeCheck:
             for node_filter in own:
                 found = {n: one.nodes[n] for one in shapes.values() for n in node_filter.nodes if n in one.nodes}
                 depths[node_filter] = _list_visible(found, node_filter)
-                if not is_complete or (rule is None and len(depths[node_filter]) == len(node_filter.nodes)):
+                if not is_complete or (not is_part and len(depths[node_filter]) == len(node_filter.nodes)):
                     continue
-                if rule is None:
-                    nodes: Collection[object] = _list_visible(await reader.list_all(having, tree), node_filter)
-                else:
+                if is_part:
                     nodes = await reader.list_readable(asked, node_filter)
-                refuse_missing(node_filter, filters[node_filter], nodes, nodes, is_part=rule is not None)
+                else:
+                    nodes = _list_visible(await reader.list_all(having, tree), node_filter)
+                refuse_missing(node_filter, filters[node_filter], nodes, nodes, is_part=is_part)
         return with_depths(plan, depths)
 
     async def list_nodes(
-        self, registry: DataCubeRegistry, view: View, tree: str, query: CubeQuery, until_s: float
+        self,
+        registry: DataCubeRegistry,
+        view: View,
+        tree: str,
+        query: CubeQuery,
+        until_s: float,
+        names: Mapping[str, NodeNames],
     ) -> Mapping[object, TreeNode]:
         """Return the nodes of a tree in the data cubes whose versions a query requests."""
-        known = {id_: entry.contribution for id_, entry in view.published.items()}
-        ids = [
-            id_
-            for id_, contribution in known.items()
-            if tree in contribution.published_model.trees and contribution.id.node in requested_versions(query)
-        ]
-        return await TreeReader(self._shapes, registry, view, query, until_s).list_all(ids, tree)
+        having = _list_having(registry, view, tree)
+        ids = [id_ for id_ in having if view.published[id_].contribution.id.node in requested_versions(query)]
+        return await TreeReader(self._shapes, registry, view, query, until_s, names).list_all(ids, tree)
+
+    async def has_shared_names(
+        self, registry: DataCubeRegistry, view: View, tree: str, query: CubeQuery, until_s: float
+    ) -> bool:
+        """Return whether some member of a tree may have its key appended in a data cube."""
+        having = _list_having(registry, view, tree)
+        if not {*having} <= registry.usable:
+            return True
+        shapes = await TreeReader(self._shapes, registry, view, query, until_s).read_all(having, tree)
+        return any(shape.has_shared_names for shape in shapes.values())
 
     async def _compare(self, tree: str, shapes: Mapping[str, TreeShape], *, names_node: bool) -> None:
         if self._equal.get(key := tuple(shapes.values())):
@@ -110,13 +124,23 @@ class TreeCheck:
         self._equal.keep(key, True)
 
 
+def _list_having(registry: DataCubeRegistry, view: View, tree: str) -> list[str]:
+    """Return the data cubes with a tree, without the parts that do not exist for the user."""
+    return [
+        id_
+        for id_, entry in view.published.items()
+        if tree in entry.contribution.published_model.trees
+        and entry.contribution.application not in registry.closed_parts
+    ]
+
+
 def _list_visible(nodes: Mapping[object, TreeNode], filter_: Subtrees) -> dict[object, int]:
     """Return the depths of nodes, without those on levels that cube rules hide."""
     return {member: node.depth for member, node in nodes.items() if node.depth <= len(filter_.levels)}
 
 
-def _list_trees(plan: QueryPlan, rule: Condition | None) -> set[str]:
+def _list_trees(plan: QueryPlan, rules: Iterable[Condition]) -> set[str]:
     """Return the full names of the hierarchies that decide the cells of a plan. Some of them may be trees."""
     levels = [row_level for cuboid in plan.frames for level in plan.levels_read(cuboid) for row_level in level.of_rows]
-    levels += levels_of(rule) if rule else ()
+    levels += [level for rule in rules for level in levels_of(rule)]
     return {".".join(place_of(level)) for level in levels} | {own.hierarchy.full_name for _, own in list_signed(plan)}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
@@ -11,12 +12,13 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.querying.scatter_gather import all_of, requested_versions
 from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.model.dimension import Subtrees
-from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery
+from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery, write_node_names
 from app_framework.olap.partial.tree_shapes import UNCHANGED, TreeNode, TreeShape, read_members, request_shape
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.discovery.view import View
+    from app_framework.olap.model.tree import NodeNames
     from app_framework.olap.query import CubeQuery
 
 LONG_NODES = 5_000
@@ -33,7 +35,9 @@ class TreeReader:
         view: View,
         query: CubeQuery,
         until_s: float,
+        names: Mapping[str, NodeNames] | None = None,
     ) -> None:
+        self._names = tuple(write_node_names(names or {}))
         self._cache = cache
         self._client = registry.client
         self._view = view
@@ -60,7 +64,7 @@ class TreeReader:
     async def _read(self, id_: str, tree: str) -> TreeShape:
         contribution = self._view.published[id_].contribution
         branch, version = self._find_state(id_)
-        key = id_, contribution.incarnation, tree, branch
+        key = id_, contribution.incarnation, tree, branch, self._names
         known = self._cache.get(key)
         if known is not None and known[0] == version:
             return known[1]
@@ -72,7 +76,7 @@ class TreeReader:
         return self._cache.keep(key, (version, shape))[1]
 
     async def _ask(self, id_: str, cuboid: PartialCuboid) -> PartialAnswer:
-        query = PartialQuery((cuboid,), *self._find_state(id_))
+        query = PartialQuery((replace(cuboid, where=(*cuboid.where, *self._names)),), *self._find_state(id_))
         return await self._client.query(self._view.published[id_].contribution, query, self._until_s)
 
     def _find_state(self, id_: str) -> tuple[str, int]:

@@ -114,6 +114,8 @@ def revealing(model: CubeModel, parts: Set[str], measures: Set[str]) -> dict[str
                 if member in parts
             ]
             used += [f"has the values of measure {same[value]!r}" for value in [_computed(measure)] if value in same]
+            if (owner := model._find_owner(name)) in hidden:
+                used.append(f"is a part of measure {owner!r}")
             if name not in hidden and used:
                 found[name] = used[0]
         if not found:
@@ -149,7 +151,9 @@ def _named(measure: Measure) -> Set[str]:
 
 def _computed(measure: Measure) -> object:
     """Return what a measure computes, which does not depend on its name."""
-    if isinstance(measure, AggregateMeasure | FormulaMeasure):
+    if isinstance(measure, AggregateMeasure):  # in a query cube, `count(*)` of two applications counts other rows
+        return measure.kind, measure.sql, measure.applications
+    if isinstance(measure, FormulaMeasure):
         return measure.kind, measure.sql
     if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Signed):
         return measure.kind, measure.calculation.summed

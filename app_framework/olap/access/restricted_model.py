@@ -36,7 +36,6 @@ from app_framework.olap.model.dimension import (
     levels_of,
 )
 from app_framework.olap.model.hidden_columns import ColumnKey, list_unused_columns
-from app_framework.olap.model.tree import name_parts
 from app_framework.olap.planner.cells import BaseRows
 from app_framework.olap.planner.rule_sql import write_rule
 from app_framework.olap.protected_tables import Origins, unruled_cubes
@@ -129,7 +128,20 @@ def readable_model(
         measures=tuple(measure for measure in model.definition.measures if measure.name in visible.measures),
     )
     joins = ReadableRows(model.joins, rule, columns, list_unused_columns(visible, part.closed))
-    return replace(visible, joins=joins, definition=definition)
+    return replace(visible, joins=joins, definition=definition, _row_rules={} if rule is None else {"": rule})
+
+
+def read_rule(model: CubeModel, rows: Sequence[Mapping[str, object]]) -> Condition | None:
+    """Return the condition that the rows of a readable part pass, None if all are readable.
+
+    Raises:
+        ModelError: the filters do not fit the model.
+    """
+    reader = _PartReader(model, ())
+    rule = reader.rule(rows)
+    if reader.problems:
+        raise ModelError(reader.problems)
+    return rule
 
 
 def _restrict_dimensions(
@@ -253,7 +265,7 @@ class _PartReader:
             alike = {level.full_name for level in model.levels if level.sql in same}
             hierarchies |= found
             levels |= alike
-            own = {model._resolve_measure(name)} & {*model.measure_names}
+            own = {model._resolve_measure(name)} & {*model._queryable_names}
             measures |= own
             if not (found or alike or own or skips_unknown):
                 self._unknown(name)
@@ -281,7 +293,8 @@ class _PartReader:
     def _refuse_computable(self, name: str, concealed: Concealed) -> None:
         """Refuse to hide a measure that queries can compute from what stays visible."""
         model = self._model
-        measure = self._model.measures.get(name_parts(name)[0]) or self._model.measures[name]
+        helpers = (measure for measure in model.measures.values() if model._find_owner(measure.name) == name)
+        measure = next((helper for helper in helpers if helper.name != name), model.measures[name])
         if isinstance(measure, FormulaMeasure) and not measure.names & concealed.measures:
             sources = " and ".join(map(repr, sorted(measure.names)))
             text = f"{name!r} can be computed from {sources}, which stay visible. Hide one of them as well."

@@ -91,6 +91,24 @@ def _list_doubtful_calendars(model: CubeModel) -> Iterator[str]:
                 )
 
 
+def list_undeclared_calendars(model: CubeModel) -> Iterator[str]:
+    """Yield a warning if cube rules take away rows of tables that count as calendars."""
+    declared = model.definition.calendars if model.definition else None
+    listed = [level for level in model.levels if level.role == "listed" and not level.period.is_public]
+    if declared is not None:  # its author has decided, which matters only to measures along these tables
+        dates = {way.date for way in list_ways(model).values()}
+        listed = [level for level in listed if level.date in dates]
+    tables = sorted({model.joins.joins[min(level.joins, key=len)].table.name for level in listed if level.joins})
+    if tables:
+        otherwise = f" If not, write `calendars: [{', '.join(declared or ())}]`." if declared is None else ""
+        yield (
+            f"its rules also restrict the rows of {' and '.join(map(repr, tables))}. Restricted users get only the"
+            " periods of their own rows, and measures along time that need other days are refused. If everybody may"
+            f" read all rows of such a calendar table, write `calendars: [{', '.join([*(declared or ()), *tables])}]`"
+            f" in the cube.{otherwise}"
+        )
+
+
 def _find_share(model: CubeModel, name: str, way: Level) -> str:
     """Return the share, or the total in a division, that has another whole for each member of a level; "" if none.
 

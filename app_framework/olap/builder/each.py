@@ -16,7 +16,7 @@ from app_framework.olap.model.aggregation import Aggregations
 from app_framework.olap.model.definition import CubeDefinition, MeasureDefinition
 from app_framework.olap.model.dimension import Join, Path
 from app_framework.olap.model.expressions import ExpressionReader, RowReader
-from app_framework.olap.model.language import EACH, SIGNS
+from app_framework.olap.model.language import EACH, OF_EACH, SIGNS
 
 
 class EachExpander:
@@ -54,7 +54,7 @@ class EachExpander:
         assert join.reference is not None
         is_count = measure.argument.strip() == "*"
         argument = _spell(join.path, join.reference.target_columns[0]) if is_count else measure.argument
-        inner = f"{measure.name} of each {measure._each}"
+        inner = f"{measure.name}{OF_EACH}{measure._each}"
         yield MeasureDefinition(inner, "max", argument, measure.path, visible=False)
         options = {"per": levels, "aggregate": measure.kind, **measure.options}
         yield replace(measure, kind="per", argument=inner, options=options, _each="")

@@ -14,7 +14,7 @@ from app_framework.olap.model.aggregation import ARRAY_KINDS, FORMULA, array_for
 from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure
 from app_framework.olap.model.definition import ConfigurationPath, CubeDefinition, MeasureDefinition
 from app_framework.olap.model.expressions import ExpressionReader
-from app_framework.olap.model.language import FORMS, LOOKUP, PYTHON
+from app_framework.olap.model.language import FORMS, LOOKUP, OF_EACH, PYTHON
 
 DEPTH_MAX = 50
 """The longest chain of measures that use each other."""
@@ -170,7 +170,8 @@ class FormulaBuilder:
         self._names.setdefault(self._open[-1], set()).add(name)
         definition = self._definitions.get(name)
         if definition is None and name not in self._refused:
-            near = near_matches(name, [*self._definitions, *self._refused])
+            listed = (known for known in self._definitions if known.rpartition(OF_EACH)[0] not in self._definitions)
+            near = near_matches(name, [*listed, *self._refused])
             reason = f"{name!r} is a level; a formula is over measures" if name in self._levels else ""
             raise UnresolvedNameError(reason or f"there is no measure {name!r}", near, name)
         if name in self._open:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from app_framework.olap.model.calendar import ABOVE, PARTS, TIMES
-from app_framework.olap.model.dimension import NATURAL, Condition, Level, LevelOrder, place_of, read_by
+from app_framework.olap.model.dimension import NATURAL, Condition, Level, LevelOrder, keep_filters, place_of, read_by
 
 
 def is_date(level: Level) -> bool:
@@ -53,10 +53,14 @@ def filters_calendar(condition: Condition, way: Level) -> bool:
     return all(is_in_calendar(level, way) for level in read_by(condition))
 
 
-def is_left_whole(levels: Sequence[Level], rule: Condition | None) -> bool:
-    """Return whether some levels are those of a calendar table that a cube rule does not concern."""
-    is_ruled = rule is not None and any(is_along(ruled, level) for ruled in read_by(rule) for level in levels)
-    return bool(levels) and not is_ruled and all(level.period.is_public for level in levels)
+def find_ruled_periods(rule: Condition, levels: Sequence[Level]) -> Condition | None:
+    """Return the filters of a cube rule on the hierarchy of some levels of a declared calendar, None without any."""
+
+    def is_in_table(level: Level) -> bool:
+        return place_of(level) == place_of(levels[0]) and (level.period.is_public or is_date(level))
+
+    is_declared = all(map(is_in_table, levels)) and any(level.period.is_public for level in levels)
+    return keep_filters(rule, is_in_table) if is_declared else None
 
 
 def holds_along(condition: Condition, way: Level) -> bool:

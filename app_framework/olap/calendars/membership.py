@@ -22,8 +22,8 @@ from app_framework.database.expressions.parser import Name
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.levels import is_date
-from app_framework.olap.calendars.periods import add_traits, list_periods, mark_following, reads_only
-from app_framework.olap.calendars.survey import MOST, Run, Survey, names_time
+from app_framework.olap.calendars.periods import add_traits, list_periods, mark_day_parts, mark_following, reads_only
+from app_framework.olap.calendars.survey import MOST, Run, Survey
 from app_framework.olap.calendars.times_of_day import probe_grain
 from app_framework.olap.model.calendar import ABOVE, CALENDAR, DAY, TIMES, is_truncation, read_date, read_part
 from app_framework.olap.model.definition import PeriodTraits
@@ -247,11 +247,11 @@ class CalendarFinder:
             return found | self._store_in_table(date, levels)
         survey = self._tables[date.date] = self._survey(date, self.tree.joins[table])
         own = [level for level in found.values() if reads_only(level, table)]
-        is_joined = len(same) > 1
-        is_named = survey.is_named or all(names_time(level.name) for level in own)
-        is_regular = is_named and (survey.dates.is_regular or (survey.is_named and survey.is_empty))
+        if not survey.is_declared:
+            own = mark_day_parts(survey, own)
         traits = {
-            "is_public": is_joined or is_regular or survey.is_declared or survey.dates.is_numbered,
+            "is_listed": True,
+            "is_public": survey.is_declared,
             "is_doubtful": survey.is_empty or survey.dates.days < survey.dates.rows,
         }
         return found | {level.full_name: add_traits(level, **traits) for level in own}

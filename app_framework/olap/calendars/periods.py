@@ -53,6 +53,18 @@ def mark_following(survey: Survey, levels: Sequence[Level]) -> list[Level]:
     return [add_traits(level, follows=tuple(ways)) for level, ways in found.items()]
 
 
+def mark_day_parts(survey: Survey, levels: Sequence[Level]) -> list[Level]:
+    """Return the levels of a calendar table, each with the part of the date that it is, if it is one."""
+    listed = [level for level in levels if level.role == "listed"]
+    values = [(level.sql, level.type) for level in listed]
+    values += [(level.order.key, level.order.type) for level in listed if level.order.type is not None]
+    parts = survey.find_day_parts(listed, values)
+    return [
+        add_traits(level, day_part=parts.get(level.sql, ""), order_part=parts.get(level.order.key, ""))
+        for level in levels
+    ]
+
+
 def list_periods(days: Survey, join: Join, levels: Sequence[Level]) -> list[Level]:
     """Return the levels of a referenced table as those of a calendar without a level of the date; none if it is none.
 
@@ -114,10 +126,9 @@ def _enlist(survey: Survey, paths: Sequence[Sequence[Level]], levels: Sequence[L
         else {other_level for path in finest for other_level in survey.list_following(path, others)}
     )
     anchor = next((level for level in levels if level.date), longest[0]).full_name
-    is_public = survey.is_named or survey.dates.is_numbered
     found = [level for level in levels if level.date == date]
     for level in (level for level in levels if level in steps and not level.date):
-        traits = {"anchor": anchor, "is_listed": True, "is_public": is_public, "is_doubtful": survey.is_empty}
+        traits = {"anchor": anchor, "is_listed": True, "is_public": survey.is_declared, "is_doubtful": survey.is_empty}
         found.append(add_traits(replace(level, date=date, role="listed"), **traits))
     ways = {path[-1] for path in finest}
     for i, level in enumerate(found):

@@ -12,8 +12,10 @@ from itertools import pairwise
 from typing import Any
 
 from app_framework.database.errors import EngineError
+from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import write_is_period
+from app_framework.olap.calendars.day_parts import DAY_PARTS
 from app_framework.olap.calendars.levels import order_in_time
 from app_framework.olap.calendars.placeholders import write_is_placeholder
 from app_framework.olap.calendars.table import write_first_day
@@ -139,6 +141,23 @@ class Survey:
         periods = f"SELECT {', '.join(aggregates)} FROM {self._write_periods(path, levels)} GROUP BY {by}"
         found = self._ask(f"SELECT {', '.join(tests)} FROM ({periods})")
         return [level for level, follows in zip(levels, found, strict=False) if follows]
+
+    def find_day_parts(self, levels: Sequence[Level], values: Sequence[tuple[str, DataType]]) -> dict[str, str]:
+        """Return the names in `DAY_PARTS` of those expressions of some levels that equal such a part in every row."""
+        tests = [
+            (sql, name, f"bool_and(TRY({sql}) IS NOT DISTINCT FROM {part.sql})")
+            for sql, kind in values
+            for name, part in DAY_PARTS.items()
+            if part.family == kind.family
+        ]
+        if not tests:
+            return {}
+        found = self._ask(f"SELECT {', '.join(test for *_, test in tests)} FROM {self._write_rows(levels)}")
+        parts: dict[str, str] = {}
+        for (sql, name, _), is_equal in zip(tests, found, strict=False):
+            if is_equal:
+                parts.setdefault(sql, name)
+        return parts
 
     def explain_disorder(self, path: Sequence[Level]) -> str:
         """Return why the members of a path do not sort in the order of their dates, "" if they do."""

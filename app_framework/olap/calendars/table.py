@@ -13,8 +13,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 
+from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import write_day_checks, write_period_checks
+from app_framework.olap.calendars.day_parts import DAY_PARTS, needs_table
 from app_framework.olap.calendars.levels import (
     decides,
     find_civil_parts,
@@ -74,6 +76,7 @@ class Calendar:
     # The filters on time. If they select only days after the last facts, the calendar reaches to the last of these.
     selected: tuple[Condition, ...] = ()
     path: tuple[Level, ...] = ()  # the level along which a measure moves, after those that identify its members apart
+    is_ruled: bool = False  # whether a cube rule leaves of an undeclared calendar table only the days with facts
 
     @staticmethod
     def of(
@@ -353,6 +356,14 @@ def _write_moved_times(calendar: Calendar, needed: str) -> str:
     return times
 
 
+def _is_undeclared(level: Level, calendar: Calendar) -> bool:
+    return calendar.is_ruled and level.role == "listed" and not level.period.is_public
+
+
+def _write_day_part(name: str, kind: DataType) -> str:
+    return f"TRY_CAST({DAY_PARTS[name].sql.replace(DAY, DATE)} AS {kind.sql})"
+
+
 def _is_computed(level: Level, calendar: Calendar) -> bool:
     return bool(level.of_day) and level.date == calendar.clock[-1].date
 
@@ -368,12 +379,19 @@ def _fill_gaps(calendar: Calendar, days: str) -> str:
     if known:
         days = f"SELECT * REPLACE ({', '.join(known)})\nFROM ({days})"
     keys = [
-        f"min({calendar.sort_column(level)}) OVER (PARTITION BY {calendar.column(level)})"
-        f" AS {calendar.sort_column(level)}"
+        f"{_find_sort_key(calendar, level)} AS {calendar.sort_column(level)}"
         for level in calendar.levels
         if level.order.key
     ]
     return f"SELECT * REPLACE ({', '.join(keys)})\nFROM ({days})" if keys else days
+
+
+def _find_sort_key(calendar: Calendar, level: Level) -> str:
+    """Write the sort key of a day's member, which other days with this member may have."""
+    key = f"min({calendar.sort_column(level)}) OVER (PARTITION BY {calendar.column(level)})"
+    if not _is_undeclared(level, calendar) or needs_table(level) or level.order.type is None:
+        return key
+    return f"coalesce({key}, {_write_day_part(level.period.order_part, level.order.type)})"
 
 
 def _guess_member(calendar: Calendar, level: Level) -> str:
@@ -381,6 +399,8 @@ def _guess_member(calendar: Calendar, level: Level) -> str:
 
     Otherwise it is the year, quarter or month of the day, if the level is that on all days with facts.
     """
+    if _is_undeclared(level, calendar):  # its table knows better than any guess
+        return "NULL" if needs_table(level) else _write_day_part(level.period.day_part, level.type)
     column = f"CASE WHEN {write_is_placeholder(TIME)} IS NOT TRUE THEN {calendar.column(level)} END"
     before = f"last_value({column} IGNORE NULLS) OVER (ORDER BY {TIME})"
     after = f"last_value({column} IGNORE NULLS) OVER (ORDER BY {TIME} DESC NULLS LAST)"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from app_framework.database.versions.history import DataView
     from app_framework.olap.calendars.versions import ModelVersions
     from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.tree import NodeNames
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.planner.stages import AggregateRows
     from app_framework.olap.query import CubeQuery
@@ -87,7 +88,7 @@ class CubeReader(ABC):
             plan = self.find_nodes(cursor, view, plan, query)
             plan, caches = self._optimize(inputs, cursor, view, plan, query.branch, attempt)
             run = inputs.enter_context(running_functions(cursor, plan, rows_max))
-            aggregate = inputs.enter_context(self._aggregating(query, cursor))
+            aggregate = inputs.enter_context(self._aggregating(query, cursor, plan.tree.node_names))
             limit = rows_max if bounded else None
             statement = write_sql(plan, limit, counted=counted, run_functions=run, aggregate=aggregate)
             version = self._admit_statement(cursor, view, statement)
@@ -136,14 +137,18 @@ class CubeReader(ABC):
     def open_rows(self, stream: RowStream, view: DataView, plan: RowPlan, query: CubeQuery) -> RowSet:
         """Return the rows of a cell."""
         with stream._borrow_cursor() as cursor:
-            self.find_nodes(cursor, view, plan.cell, query)  # refuses unknown nodes
-        return self._open_rows(stream, view, plan, query)
+            # Unknown nodes are refused, and the columns may have nodes too.
+            found = self.find_nodes(cursor, view, replace(plan.cell, joins=plan.joins), query)
+        return self._open_rows(stream, view, replace(plan, cell=replace(plan.cell, tree=found.tree)), query)
 
     def find_nodes(self, cursor: Cursor, view: DataView, plan: QueryPlan, query: CubeQuery) -> QueryPlan:
         """Return a plan after looking up the nodes of trees that it names."""
         if self._nodes is None:
             return plan
-        with self._aggregating(query, cursor) as aggregate:
+        if plan.tree.rule is not None:
+            with self._aggregating(query, cursor, {}) as aggregate:
+                plan = self._nodes.name(self._cube.model, plan, view, cursor.rows, aggregate)
+        with self._aggregating(query, cursor, plan.tree.node_names) as aggregate:
             return self._nodes.resolve(plan, view, cursor.rows, aggregate)
 
     def find_requested(self, query: CubeQuery) -> int | None:
@@ -183,7 +188,9 @@ class CubeReader(ABC):
         """Return the fastest plan that an attempt allows, and the caches that it uses."""
 
     @abstractmethod
-    def _aggregating(self, query: CubeQuery, cursor: Cursor) -> AbstractContextManager[AggregateRows | None]:
+    def _aggregating(
+        self, query: CubeQuery, cursor: Cursor, node_names: Mapping[str, NodeNames]
+    ) -> AbstractContextManager[AggregateRows | None]:
         """Return the function that aggregates rows which are not in the database."""
 
     @abstractmethod
@@ -233,7 +240,7 @@ class CubeReader(ABC):
         with cursor.in_time_zone(plan.time_zone):
             with suppress(EngineError):  # only `diagnose` removes values that the user must not read from errors
                 plan = self._read_version(cursor, resolve, query)
-            return diagnose(cursor, plan, error, partial(self._aggregating, query))
+            return diagnose(cursor, plan, error, partial(self._aggregating, query, node_names=plan.tree.node_names))
 
 
 class PlanCache(Protocol):

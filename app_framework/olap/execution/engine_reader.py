@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from app_framework.olap.calendars.versions import ModelVersions
     from app_framework.olap.execution.external_engine import OutsideRows
     from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.tree import NodeNames
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.planner.stages import AggregateRows
     from app_framework.olap.query import CubeQuery
@@ -75,14 +77,19 @@ class EngineReader(CubeReader):
         return None
 
     @override
-    def _aggregating(self, query: CubeQuery, cursor: Cursor) -> AbstractContextManager[AggregateRows]:
-        return self._rows.aggregating(cursor, query.timeout_s, self._model_for(query))
+    def _aggregating(
+        self, query: CubeQuery, cursor: Cursor, node_names: Mapping[str, NodeNames]
+    ) -> AbstractContextManager[AggregateRows]:
+        return self._rows.aggregating(cursor, query.timeout_s, self._find_model(query, node_names))
+
+    def _find_model(self, query: CubeQuery, node_names: Mapping[str, NodeNames]) -> CubeModel:
+        model = self._model_for(query)
+        return replace(model, joins=model.joins.with_node_names(node_names)) if node_names else model
 
     @override
     def _open_rows(self, stream: RowStream, view: DataView, plan: RowPlan, query: CubeQuery) -> RowSet:
-        rows = open_rows(
-            plan, self._rows.reading(stream, self._model_for(query)), view, self._cube.node, self._cube.rows_max
-        )
+        model = self._find_model(query, plan.cell.tree.node_names)
+        rows = open_rows(plan, self._rows.reading(stream, model), view, self._cube.node, self._cube.rows_max)
         rows.versions = {self._cube.node: self._rows.version}
         return rows
 

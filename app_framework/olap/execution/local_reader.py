@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from app_framework.olap.aggregates.aggregate import Aggregate
     from app_framework.olap.aggregates.store import AggregateStore
     from app_framework.olap.calendars.versions import ModelVersions
+    from app_framework.olap.model.tree import NodeNames
     from app_framework.olap.optimizer.optimizer import Optimizer
     from app_framework.olap.optimizer.statistics import Run
     from app_framework.olap.planner.plan import QueryPlan
@@ -118,6 +119,8 @@ class LocalReader(CubeReader):
         # The changed rows are compared in UTC.
         if query.branch != MASTER or plan.time_zone or not may_be_untouched(plan, changed):
             return None
+        if plan.tree.rule is not None and any(join.flat and join.flat.name for join in plan.joins):
+            return None  # rows outside the filters also decide the names of nodes
 
         def look(cursor: Cursor) -> int | None:
             def seen(rows: DataView) -> int | None:
@@ -143,7 +146,9 @@ class LocalReader(CubeReader):
         return nullcontext(plan)
 
     @override
-    def _aggregating(self, query: CubeQuery, cursor: Cursor) -> AbstractContextManager[None]:
+    def _aggregating(
+        self, query: CubeQuery, cursor: Cursor, node_names: Mapping[str, NodeNames]
+    ) -> AbstractContextManager[None]:
         return nullcontext()
 
     @override

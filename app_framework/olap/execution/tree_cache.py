@@ -40,7 +40,7 @@ class _Nodes:
 
 
 class TreeCache:
-    """The newest trees of one cube, by path and time zone."""
+    """The newest trees of one cube, by path, time zone and the names of their nodes."""
 
     def __init__(self, database: Database) -> None:
         self.database = database
@@ -75,13 +75,14 @@ class TreeReader:
 
     def _find(self, plan: QueryPlan, join: Join) -> CachedTable | None:
         table = join.table.name
-        name = (join.path, plan.time_zone)
+        name = (join.path, plan.time_zone, plan.tree.node_names.get(join.tree))
         changed = self.cache.database.changes(table).last
         if join.flat is None or table in plan.tree.sources or changed > self.version:
             return None
         nodes = self.cache.trees.get(name)
         if nodes is None or nodes.changed != changed:
-            nodes = self._found[name] = _Nodes(self._read(table, join.flat.write_rows(quote(table))), changed)
+            flattened = plan.tree.flatten(join).write_rows(quote(table))
+            nodes = self._found[name] = _Nodes(self._read(table, flattened), changed)
         return nodes.rows
 
     def _read(self, table: str, flattened: str) -> CachedTable | None:

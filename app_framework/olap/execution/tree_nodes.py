@@ -8,7 +8,7 @@ when another node gets the same one. Signed sums also need the depth of a node.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, cast
@@ -16,9 +16,10 @@ from typing import TYPE_CHECKING, cast
 from app_framework._internal.recent import RecentValues
 from app_framework.errors import NEAR_KNOWN_MAX, near_matches
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.execution.node_names import choose_names, list_levels, list_plans, with_names
 from app_framework.olap.model.calculation import Signed
-from app_framework.olap.model.cube_model import CalculatedMeasure
-from app_framework.olap.model.dimension import AnyOf, Condition, JoinTree, Predicate, Subtrees
+from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel
+from app_framework.olap.model.dimension import AnyOf, Condition, Join, JoinTree, Level, Predicate, Subtrees
 from app_framework.olap.model.tree import find_owner
 from app_framework.olap.optimizer.statistics import Run
 from app_framework.olap.planner.cells import BaseRows, ConditionWriter
@@ -39,6 +40,7 @@ COMPARED_MAX = 20_000
 """The most nodes among which similar names are looked for."""
 LOOKUPS_CACHED = 256
 CACHED_NODES_MAX = 100
+READABLE_CACHED = 8
 
 
 def list_node_filters(plan: QueryPlan) -> dict[Subtrees, str]:
@@ -125,6 +127,24 @@ class NodeFinder:
     def __init__(self, database: Database) -> None:
         self._database = database
         self._found = RecentValues[object, Depths](LOOKUPS_CACHED)
+        self._readable = RecentValues[object, Sequence[object]](READABLE_CACHED)
+
+    def name(
+        self, model: CubeModel, plan: QueryPlan, view: DataView, run: Run, aggregate: AggregateRows | None = None
+    ) -> QueryPlan:
+        """Return the plan of a restricted user with the names that the nodes have for her."""
+        names = {}
+        for join in {join.path: join for own in list_plans(plan) for join in own.joins}.values():
+            if join.flat and join.flat.name and (levels := list_levels(model, join.tree)):
+                tree = plan.tree.at(view.sources)
+                key = None if aggregate else self._find_state(levels, tree, view, plan.time_zone)
+                readable = self._readable.get((join.path, key)) if key else None
+                if readable is None:
+                    readable = _read_readable(join, levels, tree, run, aggregate)
+                    if key:
+                        self._readable.keep((join.path, key), readable)
+                names[join.tree] = choose_names(model, plan, join.tree, readable)
+        return with_names(plan, names)
 
     def resolve(self, plan: QueryPlan, view: DataView, run: Run, aggregate: AggregateRows | None = None) -> QueryPlan:
         """Return a plan with the depths of its nodes in a version, or in the engine that `aggregate` asks.
@@ -135,24 +155,36 @@ class NodeFinder:
         depths = {}
         for filter_, field in list_node_filters(plan).items():
             tree = plan.tree.at(view.sources)
-            members = _write_members(filter_, tree, aggregate)
-            depths[filter_] = (
-                _read_depths(filter_, tree, members, run) if aggregate else self._find(filter_, tree, view, run)
-            )
+            members = _write_members(filter_.levels, tree, aggregate)
+            state = None if aggregate else self._find_state(filter_.levels, tree, view, plan.time_zone)
+            key = filter_, state, tree.node_names.get(filter_.hierarchy)
+            is_cacheable = state is not None and len(filter_.nodes) <= CACHED_NODES_MAX
+            found = self._found.get(key) if is_cacheable else None
+            depths[filter_] = _read_depths(filter_, tree, members, run) if found is None else found
+            if is_cacheable:
+                self._found.keep(key, depths[filter_])
             names = _list_names(members, run)
             refuse_missing(filter_, field, depths[filter_], names, is_part=tree.rule is not None)
         return with_depths(plan, depths)
 
-    def _find(self, filter_: Subtrees, tree: JoinTree, view: DataView, run: Run) -> Depths:
-        tables = {join.table.name for join in tree.needed(filter_.levels[0].joins) if join.flat}
+    def _find_state(self, levels: Sequence[Level], tree: JoinTree, view: DataView, time_zone: str) -> Hashable | None:
+        """Return a value that is the same while the readable nodes of a tree are; None for older rows or a branch."""
+        tables = {join.table.name for join in tree.needed(levels[0].joins) if join.flat}
         if tree.rule is not None:
-            tables |= tree.base_tables | {join.table.name for join in tree.needed(filter_.levels[0].joins)}
+            tables |= tree.base_tables | {join.table.name for join in tree.needed(levels[0].joins)}
         changed = max(self._database.changes(table).last for table in tables)
-        is_cacheable = changed <= view.version and not view.sources and len(filter_.nodes) <= CACHED_NODES_MAX
-        if is_cacheable and (known := self._found.get((filter_, changed))) is not None:
-            return known
-        found = _read_depths(filter_, tree, _write_members(filter_, tree), run)
-        return self._found.keep((filter_, changed), found) if is_cacheable else found
+        return (changed, time_zone) if changed <= view.version and not view.sources else None
+
+
+def _read_readable(
+    join: Join, levels: Sequence[Level], tree: JoinTree, run: Run, aggregate: AggregateRows | None
+) -> Sequence[object]:
+    """Return the members of a tree that have readable rows and may end with a key."""
+    # Most trees have no two nodes with one name, and their table shows that without the facts.
+    if aggregate is None and not run(tree.flatten(join).write_has_shared_names(tree.source(join.table.name)), ()):
+        return ()
+    sql = f"SELECT DISTINCT m FROM {_write_members(levels, tree, aggregate)} WHERE ends_with(m, ')')"
+    return [member for (member,) in run(sql, ())]
 
 
 def _read_depths(filter_: Subtrees, tree: JoinTree, members: str, run: Run) -> Depths:
@@ -168,10 +200,10 @@ def _list_names(members: str, run: Run) -> Iterator[object]:
     yield from (row[0] for row in run(sql, ()))
 
 
-def _write_members(filter_: Subtrees, tree: JoinTree, aggregate: AggregateRows | None = None) -> str:
+def _write_members(of_tree: Sequence[Level], tree: JoinTree, aggregate: AggregateRows | None = None) -> str:
     """Return a table with the members of all levels, `m`, and the `depth` of their level."""
-    levels = {f"m{i}": level.sql for i, level in enumerate(filter_.levels)}
-    (path,) = filter_.levels[0].joins
+    levels = {f"m{i}": level.sql for i, level in enumerate(of_tree)}
+    (path,) = of_tree[0].joins
     columns = ", ".join(f"{sql} AS {name}" for name, sql in levels.items())
     rows = f"SELECT DISTINCT {columns} FROM {tree.from_referenced(path, tree.needed([path]))}"
     paths = f"SELECT [{', '.join(levels)}] AS path FROM ({aggregate(rows, ()) if aggregate else rows})"

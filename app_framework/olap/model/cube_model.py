@@ -36,6 +36,7 @@ from app_framework.olap.model.dimension import (
     Predicate,
     Subtrees,
 )
+from app_framework.olap.model.language import OF_EACH
 from app_framework.olap.model.tree import find_owner
 from app_framework.olap.query import (
     AtPath,
@@ -89,6 +90,8 @@ class CubeModel:
     _time_zone: str = field(default="", repr=False, compare=False)  # of queries that name none; empty for UTC
     # In a query cube, the full names of the levels beside which each application has no values; see `ForeignLevels`.
     _foreign_levels: Mapping[str, frozenset[str]] = field(default_factory=dict, repr=False, compare=False)
+    # The conditions that a user's rows pass, by the applications of a query cube; for a plain cube, under "".
+    _row_rules: Mapping[str, Condition] = field(default_factory=dict, repr=False, compare=False)
     _levels: Mapping[str, tuple[Level, ...]] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -120,8 +123,20 @@ class CubeModel:
 
     @property
     def measure_names(self) -> tuple[str, ...]:
-        """The measures that queries may name: all but the aggregates behind signed sums."""
+        """The measures that are listed: all but the helpers behind signed sums and measures with `each`."""
+        return tuple(name for name in self.measures if self._find_owner(name) == name)
+
+    @property
+    def _queryable_names(self) -> tuple[str, ...]:
+        """The measures that queries, rules and other nodes may name. These include the helpers of `each`."""
         return tuple(name for name in self.measures if find_owner(name) == name)
+
+    def _find_owner(self, name: str) -> str:
+        """Return the measure with `signs` or `each` to which a helper belongs, or the name itself for any other."""
+        owner = self.measures.get(name.rpartition(OF_EACH)[0])
+        if isinstance(owner, CalculatedMeasure) and name in owner.uses and not self.measures[name].visible:
+            return owner.name
+        return find_owner(name)
 
     @property
     def level_names(self) -> tuple[str, ...]:

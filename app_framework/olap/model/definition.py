@@ -29,10 +29,13 @@ class PeriodTraits:
     follows: tuple[str, ...] = ()  # the full names of the levels in each of whose periods it has one member
     anchor: str = ""  # the full name of a level of its calendar, if only the rows of a table show that it is in it
     is_listed: bool = False  # whether that table has all of its members
-    is_public: bool = False  # whether its table is certainly one of days or periods, and reveals nothing about facts
+    is_public: bool = False  # whether `calendars` names its table, so that cube rules leave that table whole
     is_doubtful: bool = False  # whether its table was empty, or had several rows for a day
     fault: str = ""  # the reason why measures cannot move along it
     months: int = 0  # the months of each period, if its table has no level of the date and they follow without a gap
+    # In a table that is not public: the entries of `DAY_PARTS` that compute its members and their sort keys, if any do.
+    day_part: str = ""
+    order_part: str = ""
 
 
 @dataclass(frozen=True, slots=True)

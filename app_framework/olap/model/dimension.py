@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 from types import MappingProxyType
 from typing import Literal
 
@@ -24,7 +25,7 @@ from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calendar import ABOVE, WEEKS, TimeGrain
 from app_framework.olap.model.definition import PeriodTraits
-from app_framework.olap.model.tree import FlatTree, Tree
+from app_framework.olap.model.tree import FlatTree, NodeNames, Tree
 from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text
 
 
@@ -304,6 +305,11 @@ class Join:
         """Whether expressions can name the columns of its table."""
         return not self.flat and not self.is_bridge
 
+    @property
+    def tree(self) -> str:
+        """The full name of the hierarchy whose levels it has; empty if it is no tree."""
+        return self.path[-1].removeprefix("#") if self.flat else ""
+
 
 class JoinTree:
     """Every table that can be reached from a base table. Several paths to a table give several joins.
@@ -319,8 +325,10 @@ class JoinTree:
         rule_sql: this condition as SQL over the joined tables; empty without one.
         inner: the paths of the tables in which every row is known to have a match.
         prepared: the SQL after FROM for joins with computed columns, such as the levels of a tree, by their paths.
+        node_names: the trees that have other members for a restricted user, by the full names of their hierarchies.
     """
 
+    node_names: Mapping[str, NodeNames] = MappingProxyType({})
     prepared: Mapping[Path, str] = MappingProxyType({})
     inner: frozenset[Path] = frozenset()
     rule: Condition | None = None
@@ -375,6 +383,17 @@ class JoinTree:
         tree.prepared = {**self.prepared, path: rows}
         return tree
 
+    def with_node_names(self, names: Mapping[str, NodeNames]) -> JoinTree:
+        """Return the tree in which some hierarchies name their nodes for a restricted user."""
+        tree = copy(self)
+        tree.node_names = {hierarchy: own for hierarchy, own in names.items() if own}
+        return tree
+
+    def flatten(self, join: Join) -> FlatTree:
+        """Return the SQL writer of a join that is a tree."""
+        assert join.flat is not None, "the join of a tree"
+        return replace(join.flat, names=self.node_names[join.tree]) if join.tree in self.node_names else join.flat
+
     def from_clause(self, joins: Iterable[Join], base: str = "") -> str:
         """Return the SQL after FROM. LEFT JOIN keeps rows whose reference finds no row.
 
@@ -419,7 +438,7 @@ class JoinTree:
         name = join.table.name
         source = self.prepared.get(join.path)
         if source is None:
-            source = join.flat.write_rows(self.source(name)) if join.flat else self.sources.get(name)
+            source = self.flatten(join).write_rows(self.source(name)) if join.flat else self.sources.get(name)
         if source is None and join.alias == name:
             return quote(name)
         return f"{source or quote(name)} AS {quote(join.alias)}"
@@ -598,6 +617,22 @@ def replace_levels(condition: Condition, change: Callable[[Level], Level]) -> Co
     if isinstance(condition, AnyPath):
         return replace(condition, levels=tuple(map(change, condition.levels)))
     return replace(condition, level=change(condition.level)) if isinstance(condition, Predicate) else condition
+
+
+def keep_filters(condition: Condition, is_kept: Callable[[Level], bool]) -> Condition | None:
+    """Return a condition without its filters on other levels, None if all rows pass then. It never keeps fewer rows."""
+    if isinstance(condition, AnyPath):
+        levels = tuple(takewhile(is_kept, condition.levels))
+        return AnyPath(levels, tuple(path[: len(levels)] for path in condition.paths)) if levels else None
+    if all(map(is_kept, levels_of(condition))):
+        return condition
+    if not isinstance(condition, AnyOf):
+        return None
+    alternatives = tuple(
+        tuple(kept for part in alternative if (kept := keep_filters(part, is_kept)) is not None)
+        for alternative in condition.alternatives
+    )
+    return AnyOf(alternatives) if all(alternatives) else None
 
 
 def read_by(condition: Condition) -> tuple[Level, ...]:

@@ -243,6 +243,8 @@ SIGNS = "signs"
 """The option of `sum` that names the tree whose signs it follows."""
 EACH = "each"
 """The option of an aggregation that names the table of which it counts each row once."""
+OF_EACH = " of each "
+"""Joins a measure with `each` and its table to the name of its helper. Other nodes and queries know this name."""
 
 PYTHON = "python"
 """The key of the calculation by a Python function."""

@@ -8,6 +8,8 @@ branches like any other table.
 
 from __future__ import annotations
 
+import json
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from app_framework.database.model.datatype import DataType
@@ -43,6 +45,45 @@ class Tree:
 
 
 @dataclass(frozen=True, slots=True)
+class NodeNames:
+    """The names of nodes for a user who may read only some rows.
+
+    In the whole tree, nodes with the same name get their key appended. For this user, only the nodes with readable rows
+    count, or another tenant could rename hers. A filter may still name a node with its key, which then stays appended.
+
+    >>> NodeNames.of(["Sales", "Rent (1)"], ["Sales", None, "Fees (7)"])
+    NodeNames(readable=('Rent (1)',), keyed=('Fees (7)',))
+    """
+
+    readable: tuple[str, ...] = ()  # the members of the whole tree that she may read, if they may end with a key
+    keyed: tuple[str, ...] = ()  # the members in filters that may end with a key
+
+    @staticmethod
+    def of(readable: Iterable[object], filtered: Iterable[object]) -> NodeNames:
+        """Return the names, given all readable members and all those in filters."""
+
+        def keep_keyed(members: Iterable[object]) -> tuple[str, ...]:
+            return tuple(sorted({member for member in members if isinstance(member, str) and member.endswith(")")}))
+
+        return NodeNames(keep_keyed(readable), keep_keyed(filtered))
+
+    def __bool__(self) -> bool:
+        return bool(self.readable or self.keyed)
+
+    def write_member(self, name: str, with_key: str, in_whole: str) -> str:
+        """Return the SQL of a node's member, given that of its name, of that with the key, and of its usual member."""
+        is_readable = _write_is_among(with_key, self.readable)
+        is_alone = f"{is_readable} AND count(*) FILTER ({is_readable}) OVER (PARTITION BY {name}) = 1"
+        is_keyed = _write_is_among(with_key, self.keyed)
+        return f"CASE WHEN {is_keyed} THEN {with_key} WHEN {is_alone} THEN {name} ELSE {in_whole} END"
+
+
+def _write_is_among(text: str, known: tuple[str, ...]) -> str:
+    texts = literal(json.dumps(known, ensure_ascii=False))
+    return f"""{text} IN (SELECT unnest(from_json({texts}, '["VARCHAR"]')))""" if known else "false"
+
+
+@dataclass(frozen=True, slots=True)
 class FlatTree:
     """The SQL that turns the table of a tree into one row per node, with a column for each level.
 
@@ -57,6 +98,7 @@ class FlatTree:
     order: str = ""  # never null
     sign: str = ""
     by_member: bool = False  # whether the members are their own sort keys, which descending siblings need
+    names: NodeNames = NodeNames()
 
     def write_rows(self, source: str) -> str:
         """Return the query for the flattened rows. Below its own depth, a node repeats itself and sorts last."""
@@ -92,6 +134,11 @@ class FlatTree:
             f'{self._write_walk(source, own + root, own + child)} SELECT {columns} FROM "#walk" ORDER BY depth, member'
         )
 
+    def write_has_shared_names(self, source: str) -> str:
+        """Return a query that has a row if some member may have its key appended."""
+        nodes = self._write_nodes(source)
+        return f"SELECT 1 FROM ({nodes}) WHERE ends_with(member, concat(' (', id, ')')) LIMIT 1"
+
     def _write_walk(self, source: str, root: list[str], child: list[str], condition: str = "") -> str:
         """Return the tables of a walk down from the roots. It never enters a cycle, which has no root."""
         return (
@@ -108,8 +155,10 @@ class FlatTree:
         if self.name:
             text = f"CAST({self.name} AS VARCHAR)"
             name = f"CASE WHEN trim({text}) <> '' THEN {text} ELSE CAST({key} AS VARCHAR) END"
-            is_shared = f"count(*) OVER (PARTITION BY {name}) > 1"
-            member = f"CASE WHEN {is_shared} THEN concat({name}, ' (', {key}, ')') ELSE {name} END"
+            with_key = f"concat({name}, ' (', {key}, ')')"
+            member = f"CASE WHEN count(*) OVER (PARTITION BY {name}) > 1 THEN {with_key} ELSE {name} END"
+            if self.names:
+                member = self.names.write_member(name, with_key, member)
         columns = [f"{quote(NODE)}.{quote(name)} AS j{i}" for i, name in enumerate(self.joined)]
         columns += [f"{key} AS id", f"nullif({self.parent}, {key}) AS parent", f"{member} AS member"]
         columns += [f"{self.order} AS place"] if self.order else []

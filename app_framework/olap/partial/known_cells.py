@@ -24,7 +24,7 @@ def list_published(cursor: Cursor, cuboid: BoundCuboid, published: Mapping[str, 
     """Return a cuboid that shows and filters one hierarchy from its published paths, None if it needs the rows."""
     filtered = [level for condition in cuboid.where for level in levels_of(condition)]
     hierarchies = {".".join(place_of(level)) for level in (*cuboid.levels, *filtered)}
-    if cuboid.time_zone or not _has_only_members(cuboid) or len(hierarchies) != 1:
+    if cuboid.time_zone or cuboid.node_names or not _has_only_members(cuboid) or len(hierarchies) != 1:
         return None
     if any(map(is_first_mark, cuboid.levels)):  # only the rows say which member is the first one of a fact
         return None
@@ -69,6 +69,7 @@ def _covers(finer: BoundCuboid, cuboid: BoundCuboid) -> bool:
     if finer == cuboid:
         return True
     has_same_rows = {*cuboid.where} == {*finer.where} and not finer.members and finer.limit is None
+    has_same_rows = has_same_rows and cuboid.node_names == finer.node_names
     return has_same_rows and _has_only_members(cuboid) and {*cuboid.levels} <= {*finer.levels}
 
 

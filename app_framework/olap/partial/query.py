@@ -27,11 +27,14 @@ from app_framework._internal.result_warnings import LeftOut
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.long_queries import LONG_VALUES, has_long_definitions
+from app_framework.olap.model.tree import NodeNames
 from app_framework.olap.query import Filter, FilterShapeError, In, count_values, member_text, read_filter
 
 ANY = "any"
 ALL_MEMBERS = "#members"
 """The name of the restriction that asks for members without rows, too. Nodes that do not know it refuse the query."""
+NODE_NAMES = "#nodes "
+"""The beginning of the names of the restrictions that have the `NodeNames` of a tree."""
 TIME_ZONE = "#time-zone"
 """The name of the restriction with the time zone of the query, if that is not UTC."""
 CUBOIDS_MAX = 1_000
@@ -89,6 +92,29 @@ class Restriction:
             raise PartialQueryError(f"filter on {name!r}: {error}") from error
 
 
+def write_node_names(names: Mapping[str, NodeNames]) -> Iterator[Restriction]:
+    """Yield the restrictions that ask for other members of some trees, given by their full names."""
+    for tree, own in names.items():
+        yield Restriction(f"{NODE_NAMES}readable {tree}", In(own.readable))
+        yield Restriction(f"{NODE_NAMES}keyed {tree}", In(own.keyed))
+
+
+def read_node_names(restrictions: Iterable[Restriction]) -> dict[str, NodeNames]:
+    """Return the names that `write_node_names` has written among some restrictions."""
+    members = {
+        restriction.name.removeprefix(NODE_NAMES): restriction.filter.members
+        for restriction in restrictions
+        if restriction.name.startswith(NODE_NAMES) and isinstance(restriction.filter, In)
+    }
+    trees = {name.partition(" ")[2] for name in members}
+    return {tree: NodeNames.of(members.get(f"readable {tree}", ()), members.get(f"keyed {tree}", ())) for tree in trees}
+
+
+def changes_members(restriction: Restriction) -> bool:
+    """Return whether a restriction is no filter, but asks for other members than those that a data cube publishes."""
+    return restriction.name == TIME_ZONE or restriction.name.startswith(NODE_NAMES)
+
+
 def are_long(restrictions: Iterable[Restriction]) -> bool:
     """Return whether restrictions have so many members that writing or binding them takes long."""
     return _count_members(restrictions) > LONG_VALUES
@@ -125,6 +151,7 @@ class PartialCuboid:
     # the keys. Nodes that do not know these fields send all cells.
     order: tuple[tuple[str, bool], ...] = ()
     limit: int | None = None
+    only_listed: bool = False  # whether the members in a calendar table are enough. It is not sent.
 
     def to_json(self) -> dict[str, object]:
         """Return the cuboid as JSON."""

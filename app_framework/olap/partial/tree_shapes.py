@@ -17,7 +17,14 @@ from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_LEVEL, UNKNOWN_VERSION, QueryError, QueryProblem
-from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, PartialCuboid, PartialQuery, Restriction
+from app_framework.olap.partial.query import (
+    PartialAnswer,
+    PartialAnswerError,
+    PartialCuboid,
+    PartialQuery,
+    Restriction,
+    read_node_names,
+)
 from app_framework.olap.query import In, member_text
 
 if TYPE_CHECKING:
@@ -56,13 +63,13 @@ async def answer_shape(model: CubeModel, database: Database, query: PartialQuery
     if not paths:
         raise QueryError.of([QueryProblem(UNKNOWN_LEVEL, "where", f"cube {model.name!r} has no tree {name!r}.")])
     join = model.joins.joins[paths[0]]
+    flat = model.joins.with_node_names(read_node_names(query.cuboids[0].where)).flatten(join)
 
     def read(cursor: Cursor, view: DataView) -> PartialAnswer:
-        assert join.flat is not None, "the join of a tree"
         changed = database.changes(join.table.name).last
         if query.branch == MASTER and isinstance(since, int) and changed <= min(since, view.version):
             return PartialAnswer(view.version, (pa.table({UNCHANGED: [True]}),))
-        sql = join.flat.write_shape(model.joins.at(view.sources).source(join.table.name))
+        sql = flat.write_shape(model.joins.at(view.sources).source(join.table.name))
         return PartialAnswer(view.version, (cast("pa.Table", cursor.arrow(sql, (), query.rows_max)),))
 
     def job(cursor: Cursor) -> PartialAnswer:
@@ -108,6 +115,11 @@ class TreeShape:
     def members(self) -> Mapping[str, object]:
         """The members by key."""
         return {node.key: member for member, node in self.nodes.items()}
+
+    @cached_property
+    def has_shared_names(self) -> bool:
+        """Whether some member may have its key appended."""
+        return any(str(member).endswith(f" ({node.key})") for member, node in self.nodes.items())
 
     def find_difference(self, own_id: str, other: TreeShape, other_id: str) -> str:
         """Return the first node that another data cube has in another way, as a clause; "" if there is none.

@@ -16,6 +16,7 @@ from app_framework.olap.calendars.levels import (
     determines_time,
     filters_calendar,
     find_named_months,
+    find_ruled_periods,
     is_above,
     is_along,
     is_date,
@@ -69,6 +70,7 @@ class TimePlanner:
     filters: tuple[Condition, ...]  # the filters of the query
     complete: tuple[Level, ...]  # the levels of which all members are shown
     known: Mapping[str, Measure]  # the measures of the cube
+    rules: Mapping[str, Condition] = field(default_factory=dict)  # see `CubeModel._row_rules`
     # Each step of a plan asks for the same calendars again.
     _calendars: dict[object, CalendarSource] = field(default_factory=dict, init=False)
     _moved: dict[Cuboid, tuple[CalendarSource, Cuboid]] = field(default_factory=dict, init=False)
@@ -109,6 +111,8 @@ class TimePlanner:
             facts = facts.of(facts.applications | self._list_applications(facts))
         in_table = Cuboid((), without=self.filters, members=True, only_listed=True)
         listed = calendar.listed
+        if self.rules and ("" in self.rules or not facts.applications or facts.applications & self.rules.keys()):
+            calendar = replace(calendar, is_ruled=True)
         return CalendarSource(calendar, facts, in_table.plus(listed) if listed else None)
 
     def _list_applications(self, cuboid: Cuboid) -> frozenset[str]:
@@ -157,6 +161,8 @@ class TimePlanner:
         is_dated = levels[-1].date and all(not level.timed and is_in_calendar(level, levels[-1]) for level in levels)
         if not is_dated and not find_named_months(levels):
             return None
+        if any(find_ruled_periods(rule, levels) for rule in self.rules.values()):
+            return None  # the calendar table has them, and the rule chooses among them
         source = self.find_calendar(replace(members, without=()), levels)
         return source if source.calendar.is_exact or find_named_months(source.calendar.levels) else None
 

@@ -24,7 +24,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.nanoseconds import FineTimestamp, split_nanoseconds
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.values import NANOSECOND_RANGE
-from app_framework.olap.calendars.levels import is_left_whole
+from app_framework.olap.calendars.levels import find_ruled_periods
 from app_framework.olap.model.aggregation import Argument, PartialState, summand
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import (
@@ -161,7 +161,7 @@ class ReferencedRows(RowSource):
             return None
         if tree.rule is not None and any(level.has_many for level in levels):
             return None  # a rule leaves only the members that readable rows have
-        is_whole = tree.rule is not None and is_left_whole(levels, tree.rule)
+        is_whole = all(level.period.is_public for level in levels)
         return ReferencedRows(tree.without_rule() if is_whole else tree, root, paths, dates)
 
     def level(self, level: Level) -> str:
@@ -650,6 +650,9 @@ def with_rowless_members(
     """
     place = place_of(keys[0].level)
     own = [condition for condition in conditions if {place_of(level) for level in read_by(condition)} == {place}]
+    # Measures move in the whole of a declared calendar, but a query lists only the periods that the rule admits.
+    if tree.rule is not None and not alone and (ruled := find_ruled_periods(tree.rule, [key.level for key in keys])):
+        own.append(ruled)
     rows = ReferencedRows.of(
         tree, [*(key.level for key in keys), *(level for condition in own for level in read_by(condition))]
     )

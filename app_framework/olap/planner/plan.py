@@ -73,6 +73,7 @@ from app_framework.olap.planner.hints import list_hints
 from app_framework.olap.planner.measure_levels import MeasuredRows
 from app_framework.olap.planner.requirements import CalculationPlan, asked_groupings
 from app_framework.olap.planner.rewrites import AppliedRewrite
+from app_framework.olap.planner.ruled_calendars import refuse_unknown_days
 from app_framework.olap.planner.span_cells import SpanCells
 from app_framework.olap.query import (
     AtPath,
@@ -810,9 +811,12 @@ class _Planner:
         if not needs_stages and not any(is_calculated(measure, known) for measure in measures):
             return None
         groupings = asked_groupings(len(keys), self._query.totals)
-        return CalculationPlan(
-            known, keys, groupings, names, slices, filters, complete, foreign=self._foreign, beside=self._beside
-        )
+        plan = CalculationPlan(
+            known, keys, groupings, names, slices, filters, complete,
+            foreign=self._foreign, beside=self._beside, rules=self._model._row_rules,
+        )  # fmt: skip
+        refuse_unknown_days(plan, names)
+        return plan
 
     def _read_all_members(self, keys: tuple[Key, ...]) -> tuple[Level, ...]:
         """Return the levels of which all members are shown. They must be among those of the query, with all below."""

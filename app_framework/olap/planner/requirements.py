@@ -130,6 +130,7 @@ class CalculationPlan:
         complete: the levels of which all members are shown.
         foreign: in a query cube, the levels that the tables of measures lack.
         beside: applications of a query cube whose members get cells too, although no measure is built on them.
+        rules: the conditions that the rows of a restricted user pass, by application.
 
     Attributes:
         cuboids: the cuboids that are aggregated from rows, with their groupings and aggregates.
@@ -154,6 +155,7 @@ class CalculationPlan:
         *,
         foreign: ForeignLevels | None = None,
         beside: frozenset[str] = frozenset(),
+        rules: Mapping[str, Condition] | None = None,
     ) -> None:
         names = tuple(names)
         applications = [applications_of(name, known) for name in names]
@@ -167,7 +169,7 @@ class CalculationPlan:
         self._known = use_own_calendars(names, known) if any(applications) else known
         self._complete = complete
         self.calendars: dict[CalendarSource, dict[str, AggregateMeasure]] = {}
-        self.time = TimePlanner(filters, complete, known)
+        self.time = TimePlanner(filters, complete, known, rules or {})
         self.ordered: dict[Cuboid, dict[TimeOrder, None]] = {}
         self.end_readers: dict[tuple[Cuboid, LastMember], dict[Cuboid, None]] = {}
         self.filters = filters
@@ -196,7 +198,7 @@ class CalculationPlan:
         keys = self.top.cuboid.keys
         return CalculationPlan(
             known, keys, self.asked, names, slices, self.filters, self._complete,
-            foreign=self._foreign, beside=self._beside,
+            foreign=self._foreign, beside=self._beside, rules=self.time.rules,
         )  # fmt: skip
 
     def list_excluded(self, view: CuboidView, name: str) -> list[int]:

@@ -22,7 +22,7 @@ from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper
 from app_framework.testing.nodes.distribution_nodes import RunningQuestion
 from app_framework.verify.comparison import same
-from tests.olap.calendars.written_model import write_model
+from tests.olap.calendars.written_model import declare_calendar, write_model
 
 Words = Mapping[str, Mapping[str, object]]
 Cubes = Mapping[str, Any]
@@ -67,6 +67,7 @@ MONTHS = ["year", "month"]
 def cubes(_spare_engines: EnginePool) -> Iterator[Cubes]:
     """The function with which each cube runs a query."""
     with ExitStack() as opened:
+        declare_calendar(patch := opened.enter_context(pytest.MonkeyPatch.context()))
         rows, aggregated, few = (
             opened.enter_context(CubeTester.of(**write_model(*shops))).cube for shops in [(1, 2, 3, 4)] * 2 + [(2, 3)]
         )
@@ -76,6 +77,7 @@ def cubes(_spare_engines: EnginePool) -> Iterator[Cubes]:
         nodes.data_node("a", **write_model(1, 2, is_local=False))
         nodes.data_node("b", **write_model(3, 4, is_local=False))
         world = nodes.query_node("world", {"app": ["shop"]})
+        patch.undo()
         local = {"rows": rows, "aggregates": aggregated, "few": few, "ruled": ruled}
         ruled_world = ReadableQueryCube(world.cube, ReadablePart(({"shop": [2, 3]},)))
         yield {

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import date, timedelta
 from itertools import product
 from random import Random
 from typing import Any
+
+from app_framework.testing.cubes import cube_tester
 
 DAYS = [date(2023, 1, 1) + timedelta(n) for n in range(731)]
 FIRST, LAST = date(2023, 11, 1), date(2024, 4, 30)
@@ -24,6 +27,14 @@ def list_sales() -> list[dict[str, object]]:
 
 def copy(values: object) -> object:
     return values
+
+
+def declare_calendar(monkeypatch) -> None:
+    """Let the cubes of the test helpers name `days` in `calendars`, for which they have no argument."""
+    define = cube_tester.definition_of
+    monkeypatch.setattr(
+        cube_tester, "definition_of", lambda *parts, **more: replace(define(*parts, **more), calendars=("days",))
+    )
 
 
 def write_model(*shops: int, is_local: bool = True) -> dict[str, Any]:
