@@ -224,10 +224,10 @@ def run_history(seed, names, count, distribution, folder, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("names", "seed", "count"), [("a", 1, 80), ("abc", 1, 50)])
+@pytest.mark.parametrize(("names", "seed", "count"), [("a", 56, 60), ("abc", 12, 40)])
 def test_a_history_agrees_with_the_model(names, seed, count, distribution, tmp_path, monkeypatch):
     seen = run_history(seed, names, count, distribution, tmp_path, monkeypatch)
-    assert seen >= {"approved with a token", "conflict"}
+    assert seen >= {"approved with a token", "conflict", "settled by a delete", "unapplied"}
 
 
 @pytest.mark.acceptance
