@@ -149,8 +149,6 @@ def pytest_collection() -> Generator[None, object, object]:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     """The test of a guarantee stays in the default suite, also in a slow file, so no other suite may have it."""
-    if item.get_closest_marker("over_budget"):
-        item.add_marker(pytest.mark.slow)
     if item.get_closest_marker("promise") and (other := next(filter(item.get_closest_marker, OTHER_SUITES), None)):
         raise pytest.UsageError(f"{item.nodeid} has the mark promise, but the mark {other} keeps it from make test")
 

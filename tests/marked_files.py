@@ -6,9 +6,7 @@ import re
 from pathlib import Path
 
 OTHER_SUITES = ("acceptance", "browser", "installed", "processes", "soak")
-MARKED = re.compile(
-    rf"^pytestmark = \[?pytest\.mark\.({'|'.join(OTHER_SUITES)}|slow|over_budget)\b".encode(), re.MULTILINE
-)
+MARKED = re.compile(rf"^pytestmark = \[?pytest\.mark\.({'|'.join(OTHER_SUITES)}|slow)\b".encode(), re.MULTILINE)
 
 
 class MarkedFiles:

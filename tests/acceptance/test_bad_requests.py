@@ -18,7 +18,7 @@ from tests.acceptance.cluster import ClusterNode, cluster, until
 from tests.acceptance.processes import af
 from tests.acceptance.trouble import dripping, remembered_ports, taken, web_server
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 acceptance = pytest.mark.acceptance
 
@@ -95,7 +95,6 @@ def test_through_a_follower_the_words_are_the_same(tmp_path: Path) -> None:
         assert unknown["detail"] == "the cluster has no node 'c'; its members are a, b"
 
 
-@pytest.mark.slow
 def test_a_node_registers_itself_as_often_as_it_likes(node: ClusterNode) -> None:
     """It is a member already."""
     for url in (node.url, node.url.replace("127.0.0.1", "localhost")):
@@ -129,7 +128,6 @@ def test_a_node_without_a_cluster_says_how_it_gets_one(node: ClusterNode, tmp_pa
         assert answer.status_code in (400, 503)
 
 
-@pytest.mark.slow
 def test_the_last_node_cannot_be_removed_and_the_words_are_about_that(node: ClusterNode) -> None:
     """It is not told that it cannot join."""
     answer = problem(node.post("/api/cluster/deregister", {"node": "node1"}), 409, "CONFLICT")
@@ -139,7 +137,6 @@ def test_the_last_node_cannot_be_removed_and_the_words_are_about_that(node: Clus
 # -- bodies ------------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "words"),
     [

@@ -24,7 +24,7 @@ from app_framework import Application, __version__
 from app_framework.testing import GoldenFiles
 from tests.acceptance.processes import AF, Node, af, clean_environ, running
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 SAMPLE = Path(sample_app.__file__).parent

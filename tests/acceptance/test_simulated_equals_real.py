@@ -9,7 +9,7 @@ import pytest
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import DistributionTestHelper
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 NORTH = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 SOUTH = [{"region": "Bari", "revenue": 7}]

@@ -8,7 +8,7 @@ import pytest
 
 from tests.architecture.source_tree import ROOT
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 KNOWN = {"_find_whole", "_naming_cube_route", "cube_lineage", "delete_rows"}
 """The functions that take the manager from the context.

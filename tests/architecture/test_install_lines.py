@@ -12,7 +12,7 @@ import pytest
 from app_framework import __version__
 from tests.architecture.source_tree import ROOT
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 PLACES = (
     *("README.md", "CONTRIBUTING.md", "Makefile", ".ci", "app_framework", "benchmarks", "config", "docs"),

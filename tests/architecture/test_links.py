@@ -21,7 +21,7 @@ def pages() -> Iterator[Path]:
         yield from sorted(page for page in (ROOT / folder).rglob("*.md") if "site" not in page.parts)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_every_link_between_pages_leads_somewhere() -> None:
     assert [problem for page in pages() for problem in broken_links(page)] == []
 

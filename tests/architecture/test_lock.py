@@ -13,7 +13,7 @@ from packaging.utils import canonicalize_name
 
 from tests.architecture.source_tree import ROOT
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 APART = {"bench", "spark"}
 """The extras that are not in this lock: other engines have one of their own, and the client of Spark has no wheel."""

@@ -25,14 +25,14 @@ def run(pytester):
     return lambda *arguments: pytester.runpytest_inprocess("-sv", *arguments, plugins=[soak_budget])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_a_budget_the_whole_range_runs(run):
     result = run()
     result.assert_outcomes(passed=51)
     assert "tried range(100, 200)" in result.stdout.str()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_each_kind_runs_before_any_runs_twice(run):
     result = run("--soak-minutes=60", "--soak-seed=7")
     first_two = [line for line in result.outlines if line.startswith("test_it.py::")][:2]
@@ -47,7 +47,7 @@ def test_no_test_starts_after_the_time_is_up(run):
     assert result.ret == 0
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("selected", ["test_it.py", "test_it.py::test_many[49]"])
 def test_a_failure_repeats_alone(run, selected):
     result = run("--soak-minutes=60", "--soak-seed=951", selected)

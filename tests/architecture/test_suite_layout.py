@@ -9,7 +9,7 @@ import pytest
 
 from tests.architecture.source_tree import ROOT
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 IMPORT = re.compile(r"^\s*(?:from (tests[\w.]*) import (\([^)]*\)|.*)|import (tests[\w.]*))", re.MULTILINE)
 CODE = re.compile(r"\b[AFJQRS]A\d+\b|\btest_[a-z]{1,2}\d+[a-z]?_")

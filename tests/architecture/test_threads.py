@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 PACKAGE = Path(__file__).parents[2] / "app_framework"
 

@@ -56,7 +56,7 @@ async def back_up(folder: Path) -> Path:
     return folder / "cubes.json"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_masks_are_restored_into_another_running_cluster_and_hold_after_a_restart(tmp_path: Path) -> None:
     async def scenario() -> None:
         backup = await back_up(tmp_path)

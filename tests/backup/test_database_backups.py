@@ -115,7 +115,7 @@ def test_a_restored_database_goes_on_by_itself(nodes: DocumentCluster, tmp_path:
     assert not logs["Heart"] & logs["Heart2"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_values_and_subscriptions_of_the_cluster_are_restored_with_their_database(
     nodes: DocumentCluster, tmp_path: Path
 ) -> None:
@@ -133,7 +133,7 @@ def test_values_and_subscriptions_of_the_cluster_are_restored_with_their_databas
     assert [each["name"] for each in subscriptions] == ["billing"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_existing_database_is_never_overwritten(nodes: DocumentCluster, tmp_path: Path) -> None:
     a = nodes["a"]
     nodes.create("Kept", "a")
@@ -145,7 +145,7 @@ def test_an_existing_database_is_never_overwritten(nodes: DocumentCluster, tmp_p
     assert a.http.get("/databases/Kept/docs/users/1").json()["Name"] == "Ada"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["documents.db", "manifest.json"])
 def test_a_damaged_backup_is_found_and_not_restored(nodes: DocumentCluster, tmp_path: Path, file: str) -> None:
     a, address = nodes["a"], str(tmp_path / "backups")

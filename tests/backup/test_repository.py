@@ -96,7 +96,7 @@ def texts(repository: BackupRepository, spool: Path, until: datetime | None = No
     return found
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_restore_reads_the_full_backup_and_what_has_changed_since(
     place: tuple[Path, BackupRepository], tmp_path: Path
 ) -> None:
@@ -114,7 +114,7 @@ def test_a_restore_reads_the_full_backup_and_what_has_changed_since(
     assert repository.names() == [("databases", "Spade")]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_interrupted_backup_leaves_nothing_that_counts(place: tuple[Path, BackupRepository], tmp_path: Path) -> None:
     folder, repository = place
     write(repository, 0, "a")
@@ -188,7 +188,7 @@ def test_remains_of_interrupted_backups_are_removed_when_they_are_old(tmp_path: 
     assert (old.exists(), young.exists()) == (False, True)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_backups_of_nodes_with_different_clocks_stay_in_order(tmp_path: Path) -> None:
     repository = BackupRepository(open_storage(str(tmp_path)))
     first, second = write(repository, 1, "a"), write(repository, 0.9, "b")

@@ -30,7 +30,7 @@ def add(labels: list[Label], time: datetime, retention: Retention, period: timed
     return new
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_backups_thin_out_with_age() -> None:
     labels: list[Label] = []
     for number in range(4 * 151 + 1):

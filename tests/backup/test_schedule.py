@@ -65,7 +65,7 @@ def due(backups: list[Backup]) -> list[datetime]:
     return [each.time.replace(minute=each.time.minute // 2 * 2, second=0, microsecond=0) for each in backups]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_one_node_makes_each_backup_and_old_ones_are_removed(tmp_path: Path) -> None:
     async def main() -> None:
         async with scheduled(tmp_path, "a", "b"):
@@ -76,7 +76,7 @@ def test_one_node_makes_each_backup_and_old_ones_are_removed(tmp_path: Path) -> 
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_backup_that_was_interrupted_by_the_death_of_its_node_is_made_by_another(tmp_path: Path) -> None:
     async def main() -> None:
         async with scheduled(tmp_path, "b") as (nodes, schedules):
@@ -114,7 +114,7 @@ def test_the_death_of_a_node_after_its_backup_does_not_delay_the_next_one(tmp_pa
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_schedule_goes_on_after_an_unexpected_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Until then, the health of the node says what has failed."""
 
@@ -182,7 +182,7 @@ def test_what_is_deleted_while_its_backup_is_tried_again_is_not_overdue(
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_a_majority_the_schedule_pauses_and_says_so(tmp_path: Path) -> None:
     """It goes on by itself."""
 

@@ -109,7 +109,7 @@ def test_a_restore_keeps_what_users_write_meanwhile(tmp_path: Path, monkeypatch:
     run_virtually(scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_backup_without_all_partitions_is_refused(tmp_path: Path) -> None:
     """A backup that lacks the entries of a dead node would look whole."""
 

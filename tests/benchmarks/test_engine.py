@@ -26,7 +26,7 @@ from benchmarks.totals import subtotals_and_distinct
 from benchmarks.wire import KeepAlive
 from tests.benchmarks.published_texts import FILES, squeeze
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
 ROWS = 4_000
@@ -56,14 +56,12 @@ def test_facts_are_made_once(ground: Ground) -> None:
     assert (made(ROWS, ground.files.parent) / "sales.parquet").stat().st_mtime_ns == before
 
 
-@pytest.mark.slow
 def test_polars_answers_every_query_as_our_cube_does(ground: Ground) -> None:
     """The opening compares rows and sums of all peers that are here before anything is timed."""
     (line, *_) = measure([partial(engine_suite, ground)], rounds=1, time_limit_s=60, tell=QUIET)
     assert (line.reference, line.absent) == ("Polars", "")
 
 
-@pytest.mark.slow
 def test_a_peer_that_returns_another_result_is_not_compared(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
     polars = open_peer("Polars", ground.files)
 
@@ -79,7 +77,6 @@ def test_a_peer_that_returns_another_result_is_not_compared(ground: Ground, monk
         pass
 
 
-@pytest.mark.slow
 def test_a_peer_that_is_not_installed_says_so(ground: Ground, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("benchmarks.suite.PEERS", {"Nobody": "benchmarks.peers.nobody:Nobody"})
     monkeypatch.setattr(peers, "PEERS", {"Nobody": "benchmarks.peers.nobody:Nobody"})

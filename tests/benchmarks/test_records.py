@@ -17,7 +17,7 @@ from benchmarks.report import Page
 from benchmarks.sections import SECTIONS, Comparison, Experiment, Section
 from benchmarks.trials import Bound, Figure
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Bench:

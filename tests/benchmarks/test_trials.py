@@ -21,7 +21,7 @@ from benchmarks.sections import Experiment, Section
 from benchmarks.trials import Bound, Figure, Tell
 from tests.benchmarks.published_texts import squeeze
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 DEADLINE_S = 180.0
 

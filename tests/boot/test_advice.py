@@ -33,7 +33,7 @@ from app_framework.testing import ContextRunner
 from tests.boot.config.conftest import MODELS, ConfigFolder
 from tests.boot.installed_starters import ACME, Site, site
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 __all__ = ["site"]
 
@@ -375,7 +375,6 @@ COMPONENTS: list[tuple[str, Callable[[], ContextRunner], list[Callable[[], Conte
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("advice", "mistake", "followed"), COMPONENTS, ids=[each[0] for each in COMPONENTS])
 def test_advice_about_components_helps(
     advice: str, mistake: Callable[[], ContextRunner], followed: list[Callable[[], ContextRunner]]

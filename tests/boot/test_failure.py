@@ -73,7 +73,7 @@ def test_another_database_than_the_configured_one_is_not_blamed_on_its_setting(t
     assert "database.path" not in failure.description + failure.action
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_damaged_file_is_not_blamed_on_the_model(tmp_path: Path) -> None:
     """The model may be right."""
     (tmp_path / "rates.parquet").write_text("no Parquet")

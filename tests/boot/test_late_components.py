@@ -22,7 +22,7 @@ from app_framework.boot import (
 from app_framework.boot.lifecycle import LateStartError
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def runs(test: Callable[[], Coroutine[object, object, None]]) -> Callable[[], None]:

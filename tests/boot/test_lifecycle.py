@@ -28,7 +28,7 @@ from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Story(list[str]):
@@ -246,7 +246,6 @@ class Blocking:
         return Database()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("hanging", [Slow, Blocking])
 def test_a_start_that_hangs_ends_with_the_tree_of_what_waits(hanging: type) -> None:
     """Waiting and blocking factories are both bounded by app.lifecycle.start-timeout."""
@@ -272,7 +271,6 @@ async def model(rates: Rates) -> Model:
     return Model()
 
 
-@pytest.mark.slow
 def test_a_start_that_takes_too_long_names_what_was_slow() -> None:
     """Not the component after it, which only had no time left."""
     failure = ContextRunner(sources=[rates, model]).properties({"app.lifecycle.start-timeout": "1s"}).fails()
@@ -358,7 +356,6 @@ class Stuck(Lifecycle):
         await asyncio.Event().wait()
 
 
-@pytest.mark.slow
 def test_components_that_hang_share_the_time_of_the_stop(caplog: pytest.LogCaptureFixture) -> None:
     """Otherwise Kubernetes, which waits 30 s by default, would kill the process before the last one has closed."""
 

@@ -21,7 +21,7 @@ def session() -> Iterator[Session]:
     yield Session()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_component_made_in_a_thread_can_end_at_once() -> None:
     """The thread that makes it may still run when the next one closes it, which shows when threads switch often."""
 

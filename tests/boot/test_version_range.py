@@ -15,7 +15,7 @@ clauses = st.tuples(st.sampled_from([">=", "<=", "<", ">"]), releases).map("".jo
 ranges = st.lists(clauses, max_size=3).map(",".join)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @given(releases, ranges)
 def test_a_release_fits_the_ranges_that_packaging_says_it_fits(version: str, range_: str) -> None:
     """For every range that is compared here."""

@@ -23,7 +23,7 @@ from tests.cli.commands.opened_files import opened as opened
 from tests.cli.conftest import Af
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 STEPS_MAX = 4
 TABLE: list[list[object]] = [["city", "item", "sold"], ["Graz", "tea", 5], ["Wien", "cup", 7], ["Linz", "pot", 20]]
@@ -108,7 +108,6 @@ def advised_options(message: str, name: str) -> list[str]:
     return shlex.split(alternatives[name in SECOND_CHOICE]) if alternatives else []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", FILES)
 def test_the_settings_in_messages_lead_to_the_right_table(
     tmp_path: Path, name: str, caplog: pytest.LogCaptureFixture
@@ -130,7 +129,6 @@ def test_the_settings_in_messages_lead_to_the_right_table(
     pytest.fail(f"{source} still gives: {message}")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(4, [*FILES]))
 def test_the_options_of_af_files_lead_to_a_configuration_with_the_right_table(af: Af, folder: Path, name: str) -> None:
     written(folder, name)
@@ -145,7 +143,6 @@ def test_the_options_of_af_files_lead_to_a_configuration_with_the_right_table(af
     pytest.fail(f"{options} still give: {done.stderr}")
 
 
-@pytest.mark.slow
 def test_the_options_of_af_open_change_only_the_table_that_needs_them(
     af: Af, folder: Path, opened: Callable[..., str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -187,7 +184,6 @@ def test_codes_cause_no_warning(af: Af, folder: Path, values: list[str]) -> None
     assert "warning" not in done.stderr
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "columns"),
     [

@@ -63,7 +63,7 @@ def test_the_files_name_each_other() -> None:
     assert read("pod-monitor.yaml")["spec"]["selector"]["matchLabels"] == labels
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_believes_the_ingress_and_is_scraped_with_the_token(installed: Callable[..., Path]) -> None:
     """This machine stands for the network of the pods."""
     installed("web")

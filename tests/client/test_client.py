@@ -94,7 +94,7 @@ def client_of(network: Network, tmp_path: Path) -> Iterator[Connect]:
         client.close()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_members_are_what_the_node_says(client_of: Connect, nodes: list[Node]) -> None:
     """`get_federated_nodes`, the view and the document of every node are one truth."""
     expected = nodes[0].http.get("/api/cluster").json()["nodes"]
@@ -103,7 +103,7 @@ def test_the_members_are_what_the_node_says(client_of: Connect, nodes: list[Node
         assert client.get_federated_nodes() == expected == client.cluster.status()["nodes"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_members_are_changed_through_any_node(client_of: Connect, cluster: FakeCluster) -> None:
     client = client_of(URLS[2])
     assert client.cluster.deregister("node2")["_id"] == "node2"
@@ -113,7 +113,7 @@ def test_members_are_changed_through_any_node(client_of: Connect, cluster: FakeC
     assert list(cluster.members) == ["node1", "node3", "node2"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_refusal_is_a_problem_with_code_and_facts(client_of: Connect) -> None:
     with pytest.raises(ProblemError) as raised:
         client_of().cluster.stop("node9")
@@ -121,7 +121,7 @@ def test_a_refusal_is_a_problem_with_code_and_facts(client_of: Connect) -> None:
     assert str(raised.value).startswith("the cluster has no node 'node9'")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_a_majority_a_change_is_unavailable(client_of: Connect, cluster: FakeCluster) -> None:
     """Asking another node would not help, so none is asked; the root of the error is the framework's own."""
     client = client_of()
@@ -137,7 +137,7 @@ def test_without_a_majority_a_change_is_unavailable(client_of: Connect, cluster:
     )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_another_node_takes_over_when_one_is_gone(client_of: Connect, network: Network, cluster: FakeCluster) -> None:
     """And it is the one that is asked from then on."""
     client = client_of(URLS[0])
@@ -149,7 +149,7 @@ def test_another_node_takes_over_when_one_is_gone(client_of: Connect, network: N
     assert (client.url, set(network.asked)) == (URLS[1], {URLS[1]})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_later_run_finds_the_cluster_though_its_first_node_is_gone(client_of: Connect, network: Network) -> None:
     """The members are remembered on disk."""
     client_of(URLS[0])
@@ -157,7 +157,7 @@ def test_a_later_run_finds_the_cluster_though_its_first_node_is_gone(client_of: 
     assert client_of(URLS[0]).url == URLS[1]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("given", ["http://localhost:8080", "http://node-a.localhost:8080"])
 def test_a_node_that_was_given_by_name_is_known_again(client_of: Connect, network: Network, given: str) -> None:
     """Nodes call themselves by their addresses."""
@@ -167,7 +167,7 @@ def test_a_node_that_was_given_by_name_is_known_again(client_of: Connect, networ
     assert client_of(given).url == URLS[1]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_localhost_is_not_a_further_node(client_of: Connect, network: Network) -> None:
     """A node that does not respond is tried once, and any way to write its address finds what was remembered."""
     client_of(URLS[0])
@@ -177,14 +177,14 @@ def test_localhost_is_not_a_further_node(client_of: Connect, network: Network) -
     assert network.asked[-2:] == ["http://localhost:8080", URLS[1]]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_query_is_retried_where_its_response_was_lost(client_of: Connect, network: Network) -> None:
     client = client_of(URLS[0])
     network.silent.add(URLS[0])
     assert client.cubes["sales"].query(["n"]).rows[0][1] == 3
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_change_whose_response_was_lost_is_not_sent_again(
     client_of: Connect, network: Network, cluster: FakeCluster
 ) -> None:
@@ -197,7 +197,7 @@ def test_a_change_whose_response_was_lost_is_not_sent_again(
     assert client.cluster.register(URLS[2])["_id"] == "node3"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_client_that_may_not_fail_over_asks_its_node_only(client_of: Connect, network: Network) -> None:
     client = client_of(URLS[0], failover=False)
     network.dead.add(URLS[0])
@@ -206,7 +206,7 @@ def test_a_client_that_may_not_fail_over_asks_its_node_only(client_of: Connect, 
     assert raised.value.tried == ((URLS[0], "nothing is listening there"),)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_nobody_responds(client_of: Connect, network: Network) -> None:
     """Every node that was tried is named, with what happened there."""
     client = client_of()
@@ -217,7 +217,7 @@ def test_nobody_responds(client_of: Connect, network: Network) -> None:
         client.get_federated_nodes()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_new_member_is_known_after_the_epoch_changed(client_of: Connect, nodes: list[Node]) -> None:
     """The response to the change says the new epoch, so the members are read again."""
     client = client_of()
@@ -231,7 +231,7 @@ def test_a_new_member_is_known_after_the_epoch_changed(client_of: Connect, nodes
     until(is_known, "the members are read again")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_credentials_go_with_every_request(client_of: Connect) -> None:
     """From the arguments or from the URL; both at once are refused, and no repr shows them."""
     assert client_of(token="t0ken").get_json("/who") == "Bearer t0ken"
@@ -244,12 +244,12 @@ def test_credentials_go_with_every_request(client_of: Connect) -> None:
         Client(URLS[0], auth=("a", "b"), token="t")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_cubes_are_listed_once(client_of: Connect) -> None:
     assert list(client_of().cubes) == ["sales"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_answers_keep_every_digit_of_a_decimal(client_of: Connect) -> None:
     answer = client_of().cubes["sales"].query(["n", "d", "f"], levels=["a"], limit=10)
     assert list(answer) == [("x", 3, Decimal("12345678901234567890.10"), 0.5), (None, 0, Decimal(2), 1.0)]
@@ -285,7 +285,7 @@ def test_credentials_follow_only_where_they_may(first: str, other: str, may: boo
     assert may_follow(first, other) is may
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [b"<html>", b"[]", b"{}"])
 def test_what_is_no_node_is_said_to_be_none(tmp_path: Path, body: bytes) -> None:
     """Another program may listen there."""

@@ -130,7 +130,7 @@ def test_a_blocking_call_in_a_coroutine_gives_a_hint(context: ApplicationContext
         context.call(block())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_followers_end_with_the_node() -> None:
     async def main() -> Cubes:
         async with ContextRunner.of(Application("a")).properties(SECURED).start() as running:
@@ -143,7 +143,7 @@ def test_followers_end_with_the_node() -> None:
         asyncio.run(main())["sales"].query("orders")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_application_keeps_its_own_beans_of_a_remote_client() -> None:
     remote = RemoteClient("http://elsewhere.invalid", token="unused")
 

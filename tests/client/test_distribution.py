@@ -55,7 +55,7 @@ def test_states_and_masks_are_changed(network: Network, tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_no_other_node_is_asked_for_what_one_holds(network: Network, tmp_path: Path) -> None:
     """A cube of the same name elsewhere is another data cube."""
     with Client(URLS[0], transport=network, cache=TopologyCache(tmp_path)) as client:

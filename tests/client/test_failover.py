@@ -17,7 +17,7 @@ from app_framework.client.topology import NodeTopology, TopologyCache
 from app_framework.testing.virtual_time import run_virtually
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 A, B, C = "http://a", "http://b", "http://c"
 Reply = Callable[[httpx.Request], httpx.Response]

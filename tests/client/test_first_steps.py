@@ -212,7 +212,7 @@ COLUMN = pd.Series(["harbour", None, "harbour"])
 MOMENT = datetime.fromisoformat("2025-01-01T05:30")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("value", "member"),
     [

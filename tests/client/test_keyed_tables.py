@@ -15,7 +15,7 @@ from app_framework.client import Client, ProblemError, connect, node_choice
 from tests.cli.conftest import Af, af, folder, installed  # noqa: F401 - fixtures
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
@@ -42,7 +42,6 @@ def client(nodes: DocumentCluster) -> Iterator[Client]:
         yield connected
 
 
-@pytest.mark.slow
 def test_values_are_json_or_bytes(client: Client, nodes: DocumentCluster) -> None:
     entries = client.tables["entries"]
     for key, value in (("text", "hello"), ("bytes", b"\x00\xff"), ("nested", {"a": [1, None]}), ("nothing", None)):
@@ -63,7 +62,6 @@ def test_values_are_json_or_bytes(client: Client, nodes: DocumentCluster) -> Non
     assert (entry["value"], entry["tags"]) == (b"new", ["raw"])
 
 
-@pytest.mark.slow
 def test_the_shell_prints_exact_numbers_and_bytes_and_says_what_is_missing(nodes: DocumentCluster, af: Af) -> None:  # noqa: F811
     price = '{"price":0.12345678901234567890123}'
     nodes["b"].http.put("/tables/entries/entries/price", content=f'{{"value":{price}}}')
@@ -76,7 +74,6 @@ def test_the_shell_prints_exact_numbers_and_bytes_and_says_what_is_missing(nodes
     assert "members" not in missing.stderr
 
 
-@pytest.mark.slow
 def test_a_request_goes_straight_to_the_owner(client: Client) -> None:
     """The client learns by itself where partitions are."""
     entries = client.tables["entries"]
@@ -111,7 +108,6 @@ def test_a_change_whose_response_was_lost_is_made_once(nodes: DocumentCluster) -
         assert (client.tables["entries"].get("lost"), transport.lost) == (5, 1)
 
 
-@pytest.mark.slow
 def test_an_owner_that_does_not_respond_is_asked_once_and_the_others_go_on(
     nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -139,7 +135,6 @@ def test_an_owner_that_does_not_respond_is_asked_once_and_the_others_go_on(
         assert transport.waited == 1
 
 
-@pytest.mark.slow
 def test_operations_return_what_was_there(client: Client) -> None:
     entries = client.tables["entries"]
     entries.put("price", 7)
@@ -163,7 +158,6 @@ def test_operations_return_what_was_there(client: Client) -> None:
     assert entries.keys(tag="red") == ["tagged"]
 
 
-@pytest.mark.slow
 def test_a_table_is_deleted_on_every_node(client: Client, nodes: DocumentCluster, af: Af) -> None:  # noqa: F811
     for delete in (
         lambda: client.tables.delete("prices"),
@@ -180,7 +174,6 @@ def test_a_table_is_deleted_on_every_node(client: Client, nodes: DocumentCluster
     assert "There is no table 'prices'" in af("shell", "--url", nodes["a"].url, "-c", "delete table prices").stderr
 
 
-@pytest.mark.slow
 def test_coroutines_have_the_same_operations(client: Client) -> None:
     async def main() -> None:
         entries = client.tables.asynchronous["entries"]
@@ -192,7 +185,6 @@ def test_coroutines_have_the_same_operations(client: Client) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.slow
 def test_the_shell_lists_and_restores_what_both_sides_of_a_split_have_changed(
     af: Af,  # noqa: F811
     nodes: DocumentCluster,

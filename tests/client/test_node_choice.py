@@ -82,7 +82,7 @@ def test_work_is_distributed_by_its_name() -> None:
     assert {failed.order(is_read=True, key=key)[0] for key in firsts} == {B}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(50))
 def test_every_node_is_in_the_order_exactly_once(seed: int) -> None:
     """Whatever has happened."""

@@ -32,7 +32,7 @@ def sales(client: Client) -> Cube:
     return client.cubes["sales"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("totals", ["all", "grand"])
 @pytest.mark.parametrize("levels", [["channel", "year"], ["year", "channel"]])
 def test_a_pivot_table_has_the_totals_of_pandas(sales: Cube, levels: list[str], totals: str) -> None:

@@ -50,7 +50,7 @@ def test_without_the_section_nothing_of_it_is_there(tmp_path: Path) -> None:
         assert context.all(ClusterNode) == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("has_cluster", [False, True])
 def test_a_component_that_requires_the_service_runs_with_and_without_a_cluster(
     tmp_path: Path, has_cluster: bool
@@ -69,7 +69,7 @@ def test_a_component_that_requires_the_service_runs_with_and_without_a_cluster(
         assert found.optional is (found.required if has_cluster else None)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("off", ["false", "off", "0"])
 def test_a_section_that_is_switched_off_is_not_there_either(tmp_path: Path, off: str) -> None:
     """`cluster.enabled: false` keeps the rest for another day."""
@@ -169,7 +169,7 @@ def test_errors_in_the_section_name_their_place(tmp_path: Path, yaml: str, said:
     assert said in f"{failure.description}\n{failure.action}"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_folder_that_another_node_uses_is_named_with_its_setting(tmp_path: Path) -> None:
     """Description and Action, no traceback."""
     with runner(tmp_path, IN_MEMORY).run():

@@ -20,7 +20,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.testing.virtual_time import run_virtually
 from tests.cluster.nodes import World, refused, world
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def store_of(agent: ClusterAgent) -> NodeConsensusStore:
@@ -232,7 +232,6 @@ def voters_of(nodes: World) -> set[str]:
     return next(quorum for quorum in nodes.hub.quorums.values() if quorum.created).up
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("node", ["a", "c"])
 def test_writes_wait_while_the_voting_servers_choose_a_leader(node: str, tmp_path: Path) -> None:
     """Also when a server that was cut off makes them vote again. They arrive late, and are not refused."""
@@ -268,7 +267,6 @@ def test_without_a_majority_writes_are_refused_as_soon_as_that_is_known(tmp_path
     run(tmp_path, scenario)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", ["get", "entries", "read", "barrier"])
 def test_a_read_ends_when_the_node_notices_that_the_majority_is_gone(tmp_path: Path, method: str) -> None:
     async def scenario(nodes: World) -> None:

@@ -117,7 +117,7 @@ class Shop:
         await asyncio.sleep((moment - self.clock.now()).total_seconds())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_one_node_runs_a_task_at_each_time_also_after_the_death_of_the_last_one() -> None:
     async def work() -> None:
         shop = Shop()

@@ -17,7 +17,7 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.health import DatabaseHealth
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 RUNNER = ContextRunner(auto=[DatabaseAutoConfiguration])
 

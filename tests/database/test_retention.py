@@ -103,7 +103,7 @@ def test_a_confirmation_counts_for_its_date_and_a_restart_is_none(node, clock):
         assert ids(context) == [1]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_first_run_does_not_empty_a_table(node):
     with node().run() as context:
         add(context, "2024-03-10", "2205-01-01")
@@ -112,7 +112,7 @@ def test_the_first_run_does_not_empty_a_table(node):
         assert "the newest data is from 2024-03-10" in read_problem(context)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "words"),
     [
@@ -133,7 +133,7 @@ def test_errors_are_refused(node, table, words):
     assert words in " ".join(node(**table).fails().description.split())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_referenced_table_is_refused(node):
     more = "database: {tables: {lines: {columns: {sale: int}}}, references: [lines.sale -> sales.id]}"
     assert "cannot have `keep`" in node(keep=KEEP).yaml(more).fails().description

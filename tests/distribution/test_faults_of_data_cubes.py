@@ -21,7 +21,7 @@ from app_framework.olap.errors import QueryError
 from app_framework.olap.query import CubeQuery
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 REGIONS = [f"r{number}" for number in range(6)]
 NODES = ("a", "b", "c")
@@ -231,7 +231,6 @@ class BadDay:
         self.held[name][node.version] = {each: count for each, count in self.now(name).items() if each != region}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 33, 44, 259))
 def test_a_result_is_that_of_its_versions_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """Nothing is counted twice, nothing is left out without a word; in the end all of it is there.
@@ -468,7 +467,6 @@ def is_complete(masking: asyncio.Task[MaskReport]) -> bool:
     return masking.done() and not masking.cancelled() and masking.exception() is None and masking.result().complete
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(0, 34_980_704))
 def test_rows_that_move_are_in_every_result_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """In whichever order rows are copied, masked and deleted, and whoever dies meanwhile.

@@ -31,7 +31,7 @@ from app_framework.olap.partial import PartialAnswer, PartialExecutor, PartialQu
 from app_framework.testing import CubeTester, DataNode, DistributionTestHelper, QueryNode
 from app_framework.testing.virtual_time import until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 OSLO: list[dict[str, object]] = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 BARI: list[dict[str, object]] = [{"region": "Bari", "revenue": 7}]
@@ -187,7 +187,6 @@ def test_what_an_application_does_not_know_repeats_or_not(
     assert answer.rows == [("Oslo", 3, rent[0]), ("Turku", 5, rent[1]), (None, 8, rent[2])]
 
 
-@pytest.mark.slow
 def test_a_slicing_hierarchy_is_read_at_the_first_member_of_all(distribution: DistributionTestHelper) -> None:
     """Not at the first one of each node; and that of the branch, or of the versions, that are read."""
     dimensions = {"Day": {"levels": ["day"], "slicing": True}}

@@ -35,7 +35,7 @@ def two_applications(distribution: DistributionTestHelper, replication: str | No
     return distribution.query_node("world", {"sales": [], "costs": []}, **options)  # type: ignore[arg-type]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_topology_of_a_world_is_the_union_of_its_applications(distribution: DistributionTestHelper) -> None:
     world = two_applications(distribution, None)
     assert world.members("product") == ("rum", "tea")
@@ -101,7 +101,7 @@ def test_what_is_concealed_is_not_there(distribution: DistributionTestHelper, co
     assert concealing.query(["revenue.avg"], ["product"], branch="secret").table == {"rum": 5.0, "tea": 3.0}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_member_is_on_one_node(distribution: DistributionTestHelper) -> None:
     """The second node is refused loudly, with member and both nodes; the first keeps answering."""
     distribution.data_node("a", {"sales": NORTH})
@@ -129,7 +129,7 @@ def test_exactly_one_replica_serves_each_member(distribution: DistributionTestHe
     assert set(running.result().versions) == {"second", "third"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_dead_node_is_named_and_never_a_number(distribution: DistributionTestHelper) -> None:
     """Also after the query node was restarted, until the node is back, or left; partial says what is missing."""
     a = distribution.data_node("a", {"sales": NORTH})
@@ -155,7 +155,7 @@ def test_a_dead_node_is_named_and_never_a_number(distribution: DistributionTestH
     assert world.query(["revenue.sum"]).value == 8
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("times", sample(1, [10, 100]))
 def test_who_comes_and_goes_leaves_nothing_behind(distribution: DistributionTestHelper, times: int) -> None:
     """A late node is part of the results within two seconds; after many cycles as many tasks run as before."""
@@ -172,7 +172,7 @@ def test_who_comes_and_goes_leaves_nothing_behind(distribution: DistributionTest
     assert distribution.tasks == tasks
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_branch_is_there_where_it_was_made(distribution: DistributionTestHelper) -> None:
     """The query cube has the branches of all; a node without the branch answers from its master."""
 
@@ -191,7 +191,7 @@ def test_a_branch_is_there_where_it_was_made(distribution: DistributionTestHelpe
     assert world.query(["quantity.sum"]).value == 34
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_may_go_once_everybody_has_acknowledged(distribution: DistributionTestHelper) -> None:
     """No query in between misses a member that a replica has; masks survive; roll-over is one call."""
     old = distribution.data_node("old", {"sales": NORTH}, priority=1)
@@ -220,7 +220,7 @@ def test_other_measures_are_refused_with_the_difference(distribution: Distributi
     assert all(word in text for word in ("'top'", "max(revenue)", "min(revenue)", "'more'", "a/sales", "b/sales"))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_commit_is_seen_whole_or_not_at_all(distribution: DistributionTestHelper) -> None:
     """Two rows come in one commit; whether it was announced by then or not, a query sees both or neither."""
     a = distribution.data_node("a", {"sales": NORTH})

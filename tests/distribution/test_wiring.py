@@ -69,7 +69,7 @@ async def node(
         yield context
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_pure_query_node_has_a_manager_and_no_database(tmp_path: Path) -> None:
     """It holds no rows, and answers for nodes that do; a catalog may name its cube."""
 
@@ -149,7 +149,7 @@ def test_a_query_node_that_starts_again_misses_whom_it_missed(tmp_path: Path) ->
     asyncio.run(scenario())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_cubes_of_code_take_part_like_those_of_the_yaml(tmp_path: Path) -> None:
     """They are beans of the application; what they are is asked of the injected component."""
 

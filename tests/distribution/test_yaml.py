@@ -66,7 +66,7 @@ def test_a_query_cube_is_not_called_like_a_cube(tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("section", "sentence"),
     [

@@ -14,7 +14,7 @@ from app_framework._internal import foreign_names
 from app_framework.cli.program import program
 from tests.docs.page import ROOT
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 PAGE = ROOT / "docs" / "how-to" / "coming-from-spring-boot.md"
 PROPERTIES = (ROOT / "docs" / "reference" / "properties.md").read_text(encoding="utf-8")

@@ -12,7 +12,7 @@ from tests.docs.conftest import PageFactory
 from tests.docs.page import ROOT, Block, blocks, commands
 from tests.docs.terminal import matches
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 DOCS = ROOT / "docs"
 NOT_RUN = ("decisions", "internals")

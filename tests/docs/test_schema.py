@@ -16,7 +16,7 @@ from app_framework.sql.properties import SqlProperties
 from app_framework.testing import ContextRunner
 from tests.docs.page import ROOT, blocks
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 OWN_SECTIONS = {"greeting", "http", "jwt", "ops", "prices", "rates"}
 """The sections for which examples have their own classes."""
@@ -42,7 +42,6 @@ def list_configurations() -> Iterator[tuple[str, str]]:
         yield from ((str(file), file.read_text(encoding="utf-8")) for file in (ROOT / folder).glob("application*.yml"))
 
 
-@pytest.mark.slow
 def test_every_configuration_of_the_manual_is_accepted(schema: dict[str, Any]) -> None:
     validator, refused = Draft7Validator(schema), []
     for place, text in list_configurations():
@@ -52,7 +51,6 @@ def test_every_configuration_of_the_manual_is_accepted(schema: dict[str, Any]) -
     assert not refused, "\n".join(refused)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "is_valid"),
     [

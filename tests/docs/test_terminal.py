@@ -17,7 +17,7 @@ from tests.docs.page import ROOT, Page
 from tests.docs.ports import SHOWN, Ports
 from tests.docs.terminal import Terminal
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 AF = """#!/bin/bash
 # Stands for the real command: a node that answers until Ctrl+C, and a status that changes when it is looked at again.
@@ -56,14 +56,12 @@ def test_a_node_that_reports_the_end_of_another_one_is_ended_too(terminal: Termi
     assert terminal.stop_cluster() is None
 
 
-@pytest.mark.slow
 def test_a_command_that_reads_is_retried_while_nodes_of_a_cluster_run(terminal: Terminal) -> None:
     assert "looked 1 times" in str(terminal.check("af cluster status", "looked 3 times"))
     terminal.check("af node start", "http://...")
     assert terminal.check("af cluster status", "looked 3 times") is None
 
 
-@pytest.mark.slow
 def test_the_log_of_a_running_node_is_read_again(terminal: Terminal) -> None:
     assert terminal.check("touch node.log", "") is None
     terminal.check("af run", "http://...")

@@ -27,7 +27,7 @@ from app_framework.testing.virtual_time import run_virtually, until
 from tests.documents.nodes import ADA, Nodes, body, virtually
 from tests.tables.hive import do, hive, value
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_the_first_requests_share_one_store(tmp_path: Path) -> None:
@@ -111,7 +111,6 @@ async def test_a_database_that_cannot_be_tidied_does_not_stop_the_others(nodes: 
     assert tidied == ["Broken", "Spade"] * 2
 
 
-@pytest.mark.slow
 @virtually
 async def test_a_database_gives_space_back_after_large_deletions(nodes: Nodes) -> None:
     ids = [f"users/{number}" for number in range(1_000)]

@@ -107,7 +107,7 @@ class Greeter(Lifecycle):
         """Do nothing."""
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_application_declares_a_database_and_uses_it(tmp_path: Path) -> None:
     """The only declared database is the default one."""
     properties = {"app.data-dir": str(tmp_path), "documents.databases.Spade.replication-factor": 1}
@@ -118,7 +118,7 @@ def test_an_application_declares_a_database_and_uses_it(tmp_path: Path) -> None:
             assert session.load("users/1") == {"n": 1}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_declared_database_uses_a_function_of_the_application(tmp_path: Path) -> None:
     @bean
     def merge_carts() -> ConflictResolver:

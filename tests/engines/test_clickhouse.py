@@ -82,7 +82,7 @@ def test_rows_behind_a_cell_are_equal(duckdb: ApplicationContext, clickhouse: Ap
     assert found[0][0] == len(found[0][2]) > 0
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_user_sees_only_the_readable_rows(duckdb: ApplicationContext, clickhouse: ApplicationContext) -> None:
     part = ReadablePart(({"carrier": "AA"},))
     question = CubeQuery.parse({"measures": ["flights", "planes"], "levels": ["airline"], "totals": "grand"})

@@ -18,7 +18,7 @@ from app_framework.olap.model.aggregation import AGGREGATIONS
 from tests.engines.one_table import asked, over
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 if TYPE_CHECKING:
     from clickhouse_connect.driver.client import Client
@@ -47,7 +47,6 @@ READERS = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("engine", sample(1, [*MERGED]))
 def test_rows_count_as_after_their_merge(client: Client, engine: str) -> None:
     (kind, inserts), name = MERGED[engine], engine.partition("(")[0]
@@ -170,12 +169,10 @@ def assert_equal(both: list[ApplicationContext], **question: object) -> None:
         assert are_equal(one, other), (one, other)
 
 
-@pytest.mark.slow
 def test_special_numbers_are_compared_alike(both: list[ApplicationContext]) -> None:
     assert_equal(both, levels=["id", *(f"l{number}" for number in range(len(LEVELS)))], totals="grand")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("level", sample(2, ["l0", "l1", "l2", "l3", "l14", "l16"]))
 def test_equal_numbers_are_one_member(both: list[ApplicationContext], level: str) -> None:
     assert_equal(both, levels=[level], totals="grand")
@@ -183,7 +180,6 @@ def test_equal_numbers_are_one_member(both: list[ApplicationContext], level: str
         assert_equal(both, where={level: where})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("level", sample(1, ["group_", "y", "l0"]))
 def test_special_numbers_are_aggregated_alike(both: list[ApplicationContext], level: str) -> None:
     kinds = (
@@ -208,7 +204,6 @@ def test_special_numbers_are_aggregated_alike(both: list[ApplicationContext], le
     assert_equal(both, measures=[*define], define=define, levels=[level], totals="grand")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["cumulative", "closing"])
 def test_the_grand_total_is_there_without_an_aggregate(both: list[ApplicationContext], kind: str) -> None:
     define = {"m": {kind: "total", "level": "date"}}
@@ -225,7 +220,6 @@ WINDOWS = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "column"), sample(2, [*WINDOWS, *((kind, "v") for kind in AGGREGATIONS if "product" not in kind)])
 )

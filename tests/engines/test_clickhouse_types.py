@@ -20,7 +20,7 @@ from app_framework.testing import ContextRunner
 from app_framework.verify.conditions import in_json
 from tests.engines.one_table import ADDRESS, asked, runner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 clickhouse_connect = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers")
 pytest.importorskip("chdb", reason="needs chdb: make peers")
@@ -111,7 +111,6 @@ def clickhouse(file: Path) -> Iterator[ApplicationContext]:
         yield context
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("level", LEVELS, ids=LEVELS.values())
 def test_levels_and_filters_of_all_types_are_equal(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, level: str
@@ -151,14 +150,12 @@ def test_decimals_without_a_scale_are_calculated_beyond_int64(
     assert asked(clickhouse, **question) == asked(duckdb, **question)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("measure", ["large", "large * large", "id * 9223372036854775807"])
 def test_an_overflow_names_the_measure(clickhouse: ApplicationContext, measure: str) -> None:
     with pytest.raises(MeasureOverflowError, match="measure 's' cannot be computed"):
         asked(clickhouse, measures=["n", "s"], define={"s": {"sum": measure}})
 
 
-@pytest.mark.slow
 def test_queries_are_answered_at_the_same_time(duckdb: ApplicationContext, clickhouse: ApplicationContext) -> None:
     questions = [{"levels": [level], "where": {"level 3": {"above": n}}} for n in (0, 5) for level in [*LEVELS][::3]]
     with ThreadPoolExecutor(len(questions)) as pool:
@@ -176,7 +173,6 @@ def summed(table: str, column: str, **engine: object) -> ContextRunner:
     return runner.yaml(yaml.safe_dump(settings))
 
 
-@pytest.mark.slow
 def test_a_query_that_reads_too_many_rows_is_refused(file: Path) -> None:
     with (
         summed("my facts", "price", **{"max-rows-read": 10}).run() as context,
@@ -185,7 +181,6 @@ def test_a_query_that_reads_too_many_rows_is_refused(file: Path) -> None:
         asked(context)
 
 
-@pytest.mark.slow
 def test_a_query_ends_with_its_time(file: Path) -> None:
     client = clickhouse_connect.get_client(dsn=ADDRESS)
     client.command("CREATE VIEW slow AS SELECT toInt64(number) AS id FROM numbers(1000000000000)")
@@ -194,7 +189,6 @@ def test_a_query_ends_with_its_time(file: Path) -> None:
     client.command("DROP VIEW slow")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", [kind for kind in AGGREGATIONS if kind != "approx_count_distinct"])
 def test_aggregations_over_all_types_are_equal(
     duckdb: ApplicationContext, clickhouse: ApplicationContext, kind: str
@@ -214,7 +208,6 @@ def test_aggregations_over_all_types_are_equal(
         assert are_equal(asked(duckdb, **question), found)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["closing", "cumulative", "shift"])
 def test_measures_along_dates_are_equal(duckdb: ApplicationContext, clickhouse: ApplicationContext, kind: str) -> None:
     question = {"define": {"m": {kind: "n", "level": "level 5"}}, "measures": ["m"], "levels": ["level 5"]}

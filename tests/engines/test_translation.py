@@ -26,7 +26,7 @@ def test_spark_is_not_sent_a_type_that_it_lacks(value: str) -> None:
         Spark.translator.translate(f"SELECT {value} AS m FROM sales", (), {"sales": EngineTable("sales", {"x": "INT"})})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["BOOLEAN", "TINYINT", "BIGINT", "DECIMAL(15,2)", "DOUBLE"])
 def test_spark_refuses_no_aggregation_but_the_product(kind: str) -> None:
     """The acceptance tests compare the results of Spark. This needs no Spark, so it notices a refusal earlier."""

@@ -92,7 +92,7 @@ def arrow(table: pa.Table) -> bytes:
     return sink.getvalue()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_files_of_every_format_are_committed_one_by_one_in_order(shop: Shop) -> None:
     """What has no format by its name, is hidden or still being written, stays."""
     files: dict[str, str | bytes] = {
@@ -255,7 +255,7 @@ def test_a_file_that_grows_is_taken_when_it_is_whole(tmp_path: Path) -> None:
     assert folder.open(whole) is None
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_oldest_file_is_first_where_that_is_asked_for(tmp_path: Path) -> None:
     shop = Shop(tmp_path, "order: time")
     for age, name in enumerate(["c.csv", "a.csv", "b.csv"]):
@@ -287,7 +287,7 @@ def test_what_is_in_the_way_is_reported_and_tried_again(tmp_path: Path) -> None:
     shop.run(work)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_being_busy_is_no_fault(shop: Shop) -> None:
     """The line of commits is full for a while; the file waits."""
     gate = threading.Event()
@@ -311,7 +311,7 @@ def test_being_busy_is_no_fault(shop: Shop) -> None:
     shop.run(work, {"database.commit-queue-size": 0})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_stop_waits_for_the_commit_under_way(shop: Shop) -> None:
     """The commit stands behind another one that the test holds up until the stop has begun."""
 
@@ -340,7 +340,7 @@ def test_a_stop_waits_for_the_commit_under_way(shop: Shop) -> None:
     asyncio.run(work())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_file_that_replaces_another_during_its_commit_is_committed_too(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -57,7 +57,7 @@ def test_every_error_is_reported_at_once_at_its_place(tmp_path: Path) -> None:
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("feed", "sentence"),
     [
@@ -111,7 +111,7 @@ def test_a_feed_finishes_its_commit_although_another_one_fails_to_stop() -> None
     assert stopped == ["slow"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_setting_must_apply_to_a_format_that_the_feed_can_take(tmp_path: Path) -> None:
     (tmp_path / "in").mkdir()
     feed = '  a: {table: sales, directory: in, null-values: ["-"], pattern: "*%s"}\n'

@@ -99,7 +99,7 @@ def test_the_sender_is_notified_when_the_rows_are_safe(tmp_path: Path) -> None:
     run(talk)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_messages_without_a_reply_are_committed_together(held: Any) -> None:
     """While a commit is made the next ones gather; the last row of a key wins, as in commits of their own."""
 
@@ -117,7 +117,7 @@ def test_messages_without_a_reply_are_committed_together(held: Any) -> None:
     run(talk)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_bad_message_is_refused_alone(held: Any) -> None:
     """Those that came with it are taken, and each is notified of what became of it."""
 
@@ -165,7 +165,7 @@ def test_bytes_that_wait_are_bounded_too() -> None:
     run(talk, "max-bytes: 1KB")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_cannot_be_committed_is_reported_and_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     """The next one may succeed, and then nothing is in the way."""
 
@@ -187,7 +187,7 @@ def fail(*_: object, **__: object) -> None:
     raise DatabaseError("shop", "the disk is full")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rejected_rows_are_counted_for_each_message(tmp_path: Path) -> None:
     async def talk(context: ApplicationContext, till: Messenger) -> None:
         answers = await asyncio.gather(send(till, [{"id": 1}, {"id": "x"}]), send(till, [{"id": 2}, {"id": 3}]))
@@ -203,7 +203,7 @@ def test_rejected_rows_are_counted_for_each_message(tmp_path: Path) -> None:
     asyncio.run(running())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_arrow_travels_as_it_is() -> None:
     def batch(*ids: int) -> bytes:
         table, sink = pa.table({"id": [*ids], "item": ["tea"] * len(ids)}), io.BytesIO()
@@ -221,7 +221,7 @@ def test_arrow_travels_as_it_is() -> None:
     run(talk, "format: arrow")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_stop_commits_what_waits(held: Any) -> None:
     async def talk(context: ApplicationContext, till: Messenger) -> None:
         (feed,) = context[Feeds].feeds
@@ -292,7 +292,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatsServer]:
     asyncio.run(server.stop())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_messages_over_nats(server: NatsServer) -> None:
     """The messenger is chosen by the feed; the node's own stays in memory."""
     connection = server.connection()
@@ -318,7 +318,7 @@ def test_a_message_with_an_impossible_number_is_refused() -> None:
     run(talk)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_message_that_fails_unexpectedly_does_not_affect_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     decode = PendingMessage.decode
 
@@ -335,7 +335,7 @@ def test_a_message_that_fails_unexpectedly_does_not_affect_the_others(monkeypatc
     run(talk, "max-delay: 100ms")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_each_message_of_a_burst_is_a_row_or_counted_as_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("app_framework.feeds.subject.BEYOND", 5)
 

@@ -75,7 +75,7 @@ def test_a_column_is_used_as_its_name_and_values_suggest(infer: Infer) -> None:
     assert {name: ", ".join(found.get(name, [])) for name in USES} == {name: use for name, (_, use) in USES.items()}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_row_numbers_are_omitted_only_as_the_first_column(infer: Infer) -> None:
     numbers = range(1, ROWS + 1)
     cube = infer(data={"": numbers, "colour": COLOURS}).cube
@@ -83,7 +83,7 @@ def test_row_numbers_are_omitted_only_as_the_first_column(infer: Infer) -> None:
     assert "sum" in infer(data={"colour": COLOURS, "steps": numbers}).cube.measures["steps"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_price_that_grows_with_the_quantity_is_that_of_the_line(infer: Infer) -> None:
     """TPC-H calls the price of a line `extendedprice`, and that of a part `retailprice`."""
     quantity = [1 + row % 50 for row in range(ROWS)]
@@ -94,7 +94,7 @@ def test_a_price_that_grows_with_the_quantity_is_that_of_the_line(infer: Infer) 
     assert measures["avg_retailprice"]["avg"] == "retailprice"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_name_keeps_its_capital_within_a_caption(infer: Infer) -> None:
     """German nouns have one."""
     prices = {"Einzelpreis": AMOUNTS, "dep_delay": [row % 97 - 20 for row in range(ROWS)]}
@@ -102,13 +102,13 @@ def test_a_name_keeps_its_capital_within_a_caption(infer: Infer) -> None:
     assert captions == ["Rows", "Average Einzelpreis", "Average dep delay"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_prefix_that_all_columns_share_says_nothing(infer: Infer) -> None:
     cube = infer(lines={"l_flag": COLOURS, "l_quantity": range(ROWS), "l_tax": AMOUNTS}).cube
     assert [measure["caption"] for measure in cube.measures.values()] == ["Quantity", "Rows", "Average tax"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_dates_are_only_as_fine_as_the_data(infer: Infer) -> None:
     years = infer(data={"day": [f"{2000 + row % 9}-01-01" for row in range(ROWS)]}).cube.dimensions["Day"]
     months = infer(data={"day": [f"{2000 + row % 9}-{1 + row % 12:02}-01" for row in range(ROWS)]}).cube.dimensions
@@ -116,7 +116,7 @@ def test_dates_are_only_as_fine_as_the_data(infer: Infer) -> None:
     assert list(months["Day"]["levels"].values()) == ["year", "quarter", "month"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_formats_follow_the_size_of_the_numbers(infer: Infer) -> None:
     values = {
         "share": 0.25,
@@ -136,7 +136,7 @@ def test_formats_follow_the_size_of_the_numbers(infer: Infer) -> None:
     }  # fmt: skip
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_lists_and_structures_are_left_out(tmp_path: Path) -> None:
     file = tmp_path / "data.json"
     file.write_text(json.dumps([{"colour": colour, "tags": [{"a": 1}]} for colour in COLOURS]))

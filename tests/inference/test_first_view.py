@@ -8,7 +8,7 @@ import pytest
 
 from tests.inference.conftest import Infer
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS = 3_000
 DRAW = random.Random(3)

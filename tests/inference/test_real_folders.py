@@ -39,7 +39,7 @@ def loaded(tables: list[Table]) -> dict[str, list[object]]:
         return {table.name: [*database.query(f'FROM "{table.name}" ORDER BY 1')] for table in tables}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["xlsx", "json", "csv.gz"])
 def test_files_with_the_same_columns_are_one_table_whatever_their_names(tmp_path: Path, suffix: str) -> None:
     folder = tmp_path / "sales"
@@ -192,7 +192,7 @@ def test_sheets_with_different_columns_are_tables_that_can_be_joined(tmp_path: P
     assert {name: len(found) for name, found in loaded(opened.tables).items()} == {"Sales": 4, "Items": 2}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [range(1, 8), range(10, 80, 10), (2, 1, 3, 5, 4, 6, 8), (1, 2, 3, 4, 5, 6, 19)])
 def test_a_key_makes_no_row_a_total(tmp_path: Path, keys: Sequence[int]) -> None:
     floors, counties = ["a", "b", "a", "", "", "c", "b"], ["x", "y", "z", "", "w", "", ""]

@@ -73,7 +73,7 @@ def test_parquet_files_may_have_the_names_of_the_history(tmp_path: Path) -> None
     assert list(table.columns) == ["#id_1", "#From_1", "#to_2", "#TO_1"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_it_says_why(tmp_path: Path) -> None:
     sales = write(tmp_path / "sales.csv", {"city": ["Ulm", "Hof"] * 50, "amount": range(100), "land": ["DE"] * 100})
     text = save_application(open_files(sales), tmp_path).read_text(encoding="utf-8")
@@ -110,7 +110,7 @@ schemas:
     )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_another_application_is_overwritten_only_on_request(tmp_path: Path) -> None:
     sales = open_files(write(tmp_path / "sales.csv", {"city": ["Ulm", "Hof"]}))
     (tmp_path / "application.yml").write_text("app: {name: mine}")

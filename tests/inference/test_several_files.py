@@ -12,14 +12,13 @@ from app_framework.inference import InferredApplication, tables_of_files
 from tests.inference.conftest import Infer, open_files, write
 from tests.inference.sample_files import FLIGHTS
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def references(application: InferredApplication) -> set[str]:
     return {str(each.reference) for each in application.references}
 
 
-@pytest.mark.slow
 def test_all_references_of_the_flights_are_found() -> None:
     """As the sample application declares them. Weather has no key of one column."""
     application = open_files(*FLIGHTS.glob("*.parquet"))
@@ -56,7 +55,6 @@ def test_names_agree_without_prefixes_and_with_the_name_of_the_table(infer: Infe
     }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("own", ["id", "code", "Row ID"])
 def test_own_ids_are_not_joined_even_with_a_duplicate(infer: Infer, own: str) -> None:
     application = infer(
@@ -68,7 +66,6 @@ def test_own_ids_are_not_joined_even_with_a_duplicate(infer: Infer, own: str) ->
     assert joins == [(("order",), "raw_orders")]
 
 
-@pytest.mark.slow
 def test_a_column_that_is_unique_by_chance_is_no_target(infer: Infer) -> None:
     cities = ["Ulm", "Hof", "Kiel"]
     application = infer(
@@ -112,7 +109,6 @@ def test_a_table_that_is_reached_in_two_ways_has_two_names(infer: Infer) -> None
     assert {"Buyer country", "Seller country"} <= set(cube.dimensions)
 
 
-@pytest.mark.slow
 def test_a_few_empty_keys_and_unused_rows_prevent_no_join(infer: Infer) -> None:
     application = infer(
         sales={"customer_id": [1 + row % 38 for row in range(200)], "amount": range(200)},
@@ -125,7 +121,6 @@ def test_a_few_empty_keys_and_unused_rows_prevent_no_join(infer: Infer) -> None:
     }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ids", "reason"),
     [
@@ -143,7 +138,6 @@ def test_a_rejected_join_is_named_with_its_reason(infer: Infer, ids: list[object
     assert f"sales.shop_id -> shops.shop_id {reason}" in summary(application)
 
 
-@pytest.mark.slow
 def test_a_short_table_about_some_rows_does_not_become_the_main_table(infer: Infer) -> None:
     application = infer(
         orders={"order_id": range(100), "amount": range(100)}, returns={"order_id": range(9), "why": ["late"] * 9}
@@ -152,7 +146,6 @@ def test_a_short_table_about_some_rows_does_not_become_the_main_table(infer: Inf
     assert "returns has rows for at most 9 of the 100 rows of orders" in summary(application)
 
 
-@pytest.mark.slow
 def test_a_column_gets_the_name_of_its_table_only_beside_a_twin(infer: Infer) -> None:
     cube = infer(
         sales={"status_id": [1, 2] * 9, "shop_id": [1, 2, 3] * 6, "city": ["Ulm", "Hof"] * 9},

@@ -52,7 +52,7 @@ def test_a_company_login_begins_a_session(node: ApplicationContext) -> None:
         assert client.get("/login/sessions", params={"format": "json"}).json()["groups"] == ["sales"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_somebody_without_a_role_sees_why(node: ApplicationContext) -> None:
     """With 403: the login page would lead them round in a circle."""
     with httpx.Client(base_url=node.addresses["http"], headers=BROWSER) as client:
@@ -167,7 +167,7 @@ def test_the_provider_ends_the_sessions_of_somebody_who_leaves(
         assert statuses == [(401, 200, 200), (401, 200, 200), (200, 200, 200), (200, 303, 401)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_logout_leads_to_the_provider_only_if_it_responds(
     node: ApplicationContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,7 +184,7 @@ def test_a_logout_leads_to_the_provider_only_if_it_responds(
     assert goals[1] == "/login?why=done"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_users_of_the_same_name_do_not_see_each_other(node: ApplicationContext, issuer: str) -> None:
     """One of the application, and one of the provider."""
     httpx.put(f"{issuer}/users/ana", json={"groups": ["sales"]}).raise_for_status()

@@ -135,7 +135,7 @@ def connections_that_end(node: ApplicationContext, token: str) -> Iterator[psyco
         asyncio.run(until(is_closed))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_connections_end_when_their_token_expires(
     node: ApplicationContext, provider: FakeProvider, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -46,7 +46,7 @@ def ask(browser: httpx.Client, token: str) -> httpx.Response:
     return browser.get("/cubes", headers={"authorization": f"Bearer {token}", "accept": "*/*"})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("claims", "reason"),
     [
@@ -77,7 +77,7 @@ def test_a_wrong_id_token_is_refused_with_the_reason(
     assert not is_logged_in(browser)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "says",
     [
@@ -110,7 +110,7 @@ def test_user_info_has_to_be_about_the_same_user(provider: FakeProvider, browser
     assert log_in(browser).json()["name"] == "carl"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("says", "reason"),
     [
@@ -173,7 +173,7 @@ def test_only_access_tokens_open_the_api(
     assert ask(browser, provider.access_token(header, **claims)).status_code == status
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "header", ['["alg"]', '{"alg":"ES256","crit":5}', '{"alg":"none"}', '{"alg":["ES256"]}', "[" * 9000, "\xff"],
     ids=lambda header: header[:24],
@@ -201,7 +201,7 @@ def test_no_header_makes_an_unsigned_token_valid(header: dict[str, Any]) -> None
     assert not token.is_signed_by(keys)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_version_1_token_of_entra_is_refused_with_a_hint(
     tmp_path: Path, provider: FakeProvider, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -214,7 +214,7 @@ def test_a_version_1_token_of_entra_is_refused_with_a_hint(
         assert "requestedAccessTokenVersion" in text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_secret_is_not_sent_over_plain_http(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with fake_provider() as provider, runner(tmp_path, provider).run() as node:
         provider.configuration = {"token_endpoint": "http://login.invalid/token"}
@@ -251,7 +251,7 @@ def test_the_logout_returns_the_id_token(provider: FakeProvider, browser: httpx.
     assert not is_logged_in(browser)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("claims", "status", "still_open"),
     [
@@ -331,7 +331,7 @@ def test_a_role_for_everybody_needs_allowed_domains(
     assert "'@example.com' is not one" in runner(tmp_path, provider, allowed_domains="@example.com").fails().description
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_an_audience_no_token_of_the_provider_opens_the_api(tmp_path: Path, provider: FakeProvider) -> None:
     with runner(tmp_path, provider, audience=None).run() as node, new_browser(node.addresses["http"]) as browser:
         assert [ask(browser, provider.access_token(aud=each)).status_code for each in (API, "shop", None)] == [401] * 3

@@ -70,7 +70,7 @@ def test_a_login_with_the_browser_is_used_until_the_logout(
             connect(url, token=given)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_code_can_be_copied_from_a_browser_on_another_machine(node: ApplicationContext) -> None:
     """As over SSH. Another code is refused, whatever its letters are."""
     url, wrong = node.addresses["http"], "wrong, or older than a minute"
@@ -117,7 +117,7 @@ def test_a_wrong_address_is_said_at_once(tmp_path: Path, monkeypatch: pytest.Mon
     assert opened == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("port", ["", "x", "-1", "65536", "0000080", "9" * 5000, "\u0661"])
 def test_a_form_with_a_wrong_port_is_refused(node: ApplicationContext, port: str) -> None:
     with httpx.Client(base_url=node.addresses["http"], headers=BROWSER) as browser:

@@ -127,7 +127,7 @@ def test_every_link_of_every_page_stays_below_the_prefix(url: str) -> None:
         assert f"{PREFIX}/studio/databases/Links/docs/users/1" in seen
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_af_logs_in_below_the_prefix(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def allow(address: str) -> None:
         with new_browser(url) as browser:

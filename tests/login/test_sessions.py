@@ -28,7 +28,7 @@ from app_framework.testing.virtual_time import until
 from app_framework.web import principal_of
 from tests.login.own_users import BROWSER, runner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
@@ -101,7 +101,6 @@ def test_a_wrong_password_is_said_without_details(node: ApplicationContext, brow
     assert "Invalid username or password." in client.get(answer.headers["location"]).text
 
 
-@pytest.mark.slow
 def test_a_logout_ends_the_session_everywhere(tmp_path: Path, browsers: Browsers) -> None:
     """Also for a copy of the cookie, and after a restart."""
     with runner(tmp_path).run() as node:
@@ -154,7 +153,6 @@ def test_a_node_ends_a_session_whose_record_it_has_not_received_yet(
     assert ben.post("/login/sessions/no such id */end").status_code == 303
 
 
-@pytest.mark.slow
 def test_a_login_and_a_logout_need_no_majority(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, browsers: Browsers
 ) -> None:
@@ -200,7 +198,6 @@ def test_a_changed_or_outdated_cookie_is_no_login(node: ApplicationContext, brow
     assert sessions.principal(f"{name}={cookie}".encode()) is not None
 
 
-@pytest.mark.slow
 def test_a_session_ends_after_its_time(tmp_path: Path, browsers: Browsers) -> None:
     """And leaves the list of open sessions."""
     with runner(tmp_path, **{"security.session": "1s"}).run() as node:
@@ -263,7 +260,6 @@ def node_of_letters(tmp_path_factory: pytest.TempPathFactory, request: pytest.Fi
         yield node.addresses["http"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "password"), LETTERS)
 def test_names_and_passwords_have_any_letters(node_of_letters: str, name: str, password: str) -> None:
     """In the form and in the header of programs, plain or as a hash. A similar password is refused."""
@@ -275,7 +271,6 @@ def test_names_and_passwords_have_any_letters(node_of_letters: str, name: str, p
         assert httpx.get(f"{node_of_letters}/cubes", auth=(name, password)).status_code == 200
 
 
-@pytest.mark.slow
 def test_pages_of_the_application_have_the_same_login(tmp_path: Path, browsers: Browsers) -> None:
     """And their handlers know the user."""
     router = APIRouter()

@@ -101,7 +101,7 @@ def test_the_periods_of_a_change_must_exist(node: ApplicationContext) -> None:
     assert "level 'month' has no member 4" in result["content"][0]["text"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_levels_that_are_too_large_to_list_are_checked(node: ApplicationContext) -> None:
     tickets = {"cube": "tickets", "measures": ["revenue"]}
     assert count(node, {"ticket": 10_400, "code": "T10400"}, BOARD, **tickets) == 10_400
@@ -109,7 +109,7 @@ def test_levels_that_are_too_large_to_list_are_checked(node: ApplicationContext)
     assert "Did you mean: T10400" in count(node, {"code": "T10400 "}, BOARD, **tickets)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_suggestions_come_only_from_what_the_user_may_see(node: ApplicationContext) -> None:
     """A hidden member gets the same response as one that does not exist."""
     assert count(node, {"city": "Newark"}, SWISS) == count(node, {"city": "Boston"}, SWISS).replace("Boston", "Newark")

@@ -16,7 +16,7 @@ from app_framework.mcp.protocol import CAPABILITIES_KEY, NEWEST, VERSION_KEY
 from app_framework.testing import ContextRunner
 from tests.mcp.shop import AUTO, MODEL, ROWS, RULES, ask
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def runner(folder: Any, model: str) -> ContextRunner:
@@ -37,7 +37,6 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationCon
         yield context
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["legacy", "auto"])
 def test_the_official_client_finds_and_calls_the_tools(node: ApplicationContext, mode: str) -> None:
     """In both generations of the protocol. The total counts nobody twice."""

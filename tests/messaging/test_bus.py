@@ -14,7 +14,7 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Inbox:

@@ -21,7 +21,7 @@ from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire
 from tests.messaging.handlers import Held, echo
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_a_service_that_is_given_up_finishes_its_calls(wire: Wire) -> None:
@@ -191,7 +191,6 @@ def test_a_call_that_arrives_during_the_end_is_refused(wire: Wire) -> None:
     wire.run(talk)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("direct", [False, True])
 def test_draining_finishes_a_running_download(wire: Wire, direct: bool) -> None:
     """As the last response of a node that stops, which may be large."""

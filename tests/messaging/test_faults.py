@@ -19,7 +19,7 @@ from app_framework.messaging.memory import BUFFER_BYTES_MAX, MemoryNetwork
 from app_framework.messaging.messenger import Call, Messenger
 from app_framework.testing.virtual_time import run_virtually
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 async def echo(call: Call) -> bytes:
@@ -205,7 +205,6 @@ def test_a_producer_that_falls_silent_is_noticed_after_the_idle_time() -> None:
     run_virtually(day)
 
 
-@pytest.mark.slow
 def test_a_producer_without_data_lives_by_its_beats() -> None:
     async def day() -> None:
         network = MemoryNetwork()

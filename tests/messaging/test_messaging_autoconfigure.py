@@ -39,7 +39,7 @@ from tests.acceptance.trouble import nats_server
 from tests.certificates import Certificates
 from tests.messaging.applications import RUNNER, answer, on_nats
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @asynccontextmanager
@@ -93,7 +93,6 @@ def test_with_nats_a_node_runs_a_server_of_its_own_and_stops_it(tmp_path: Path) 
     asyncio.run(story())
 
 
-@pytest.mark.slow
 def test_port_and_credentials_are_made_once(tmp_path: Path) -> None:
     async def story() -> None:
         async with on_nats(tmp_path).start() as context:
@@ -125,7 +124,6 @@ def test_a_remembered_port_that_somebody_has_taken_is_replaced(tmp_path: Path) -
     asyncio.run(story())
 
 
-@pytest.mark.slow
 def test_a_server_that_ends_is_started_again_where_it_was(tmp_path: Path) -> None:
     """The messenger finds it by itself; meanwhile health says what is wrong."""
 
@@ -183,7 +181,6 @@ def test_a_server_that_ends_again_and_again_is_started_until_it_stays(tmp_path: 
     asyncio.run(story())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "names"),
     [

@@ -23,7 +23,7 @@ from tests.messaging.conftest import Wire
 from tests.messaging.handlers import Held, echo
 from tests.messaging.traces import new_traceparent
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_a_request_gets_a_response(wire: Wire) -> None:

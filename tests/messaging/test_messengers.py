@@ -15,7 +15,7 @@ from app_framework.messaging.messengers import Messengers, UnknownMessengerError
 from app_framework.messaging.subject import check_pattern, check_subject, headers_size, literal_prefix, matches
 from tests.messaging.traces import new_traceparent
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 WORDS = st.text("abc1-", min_size=1, max_size=3)
 SUBJECTS = st.lists(WORDS, min_size=1, max_size=4).map(".".join)
@@ -58,7 +58,6 @@ def test_what_a_pattern_matches_begins_with_its_literal_words(pattern: str, subj
         assert not prefix or f"{subject}.".startswith(f"{prefix}.")
 
 
-@pytest.mark.slow
 @given(st.dictionaries(st.text("ABC-", min_size=1), st.text()))
 def test_headers_are_measured_as_they_are_written(headers: dict[str, str]) -> None:
     wire = "NATS/1.0\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers.items()) + "\r\n"

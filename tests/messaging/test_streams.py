@@ -50,7 +50,7 @@ async def read(messenger: Messenger, subject: str, data: bytes = b"", timeout_s:
     return b"".join([chunk async for chunk in messenger.stream(subject, data, timeout_s=timeout_s)])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @either_way
 def test_a_streamed_response_comes_whole_and_in_order(wire: Wire, direct: bool) -> None:
     """8 MB, many times the window."""
@@ -65,7 +65,7 @@ def test_a_streamed_response_comes_whole_and_in_order(wire: Wire, direct: bool) 
     wire.run(talk, direct=direct)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @either_way
 def test_chunks_of_any_size_may_be_yielded(wire: Wire, direct: bool) -> None:
     """Larger than a message, empty, none at all."""
@@ -263,7 +263,7 @@ def test_a_producer_runs_in_the_trace_and_the_deadline_of_its_caller(wire: Wire,
     wire.run(talk, direct=direct)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @either_way
 @pytest.mark.parametrize("size", [0, 10, 5_000_000])
 def test_a_ticket_is_good_for_one_claim(wire: Wire, direct: bool, size: int) -> None:
@@ -277,7 +277,7 @@ def test_a_ticket_is_good_for_one_claim(wire: Wire, direct: bool, size: int) -> 
     wire.run(talk, direct=direct)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @either_way
 def test_bytes_that_come_little_by_little_can_be_offered(wire: Wire, direct: bool) -> None:
     async def words() -> AsyncIterator[bytes]:
@@ -454,7 +454,7 @@ def test_streams_that_are_read_at_once_are_bounded() -> None:
     asyncio.run(talk())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_direct_connection_that_breaks_is_never_taken_for_the_end() -> None:
     async def talk() -> None:
         direct = DirectStreams()

@@ -19,7 +19,7 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowE
 from app_framework.olap.execution import arrow
 from app_framework.olap.execution.diagnosis import diagnose
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def opened(
@@ -166,7 +166,6 @@ def test_an_overflow_names_the_measure(
         assert len(ask(cube, measures=["n", "most"])) == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("expression", "expected"),
     [
@@ -309,7 +308,6 @@ def test_a_slicing_hierarchy_may_say_its_default_and_refuses_totals(tmp_path: Pa
             ask(cube, measures=["s"], levels=["day"], totals="grand")
 
 
-@pytest.mark.slow
 def test_a_result_that_is_too_large_is_refused_in_both_forms(flights: Cube, database: Database) -> None:
     small = Cube(flights.model, database, rows_max=10)
     with pytest.raises(TooLargeError):

@@ -14,7 +14,7 @@ import pytest
 from app_framework.olap import CellColumn, CellSet, Cube, CubeQuery
 from app_framework.olap.execution import arrow
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = [
     CellColumn("origin", "level", "string"),

@@ -28,10 +28,9 @@ from tests.olap.generated_cube import (
     same,
 )
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(30))
 @given(FACTS, SHOPS, REGIONS, CITIES, st.lists(questions(), min_size=1, max_size=8))
 def test_the_engine_and_the_oracle_agree(

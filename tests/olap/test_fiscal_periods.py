@@ -73,7 +73,7 @@ def test_a_measure_of_a_query_can_have_a_fiscal_period(sales: CubeTester) -> Non
     assert asyncio.run(sales.cube.query(query)).rows == [(count_between(*days),)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("level", "words", "message"),
     [

@@ -11,7 +11,7 @@ import pytest
 from app_framework.olap import Cube, CubeQuery
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def numbers(cube: Cube, *measures: str, **question: object) -> dict[object, object]:
@@ -26,7 +26,6 @@ def test_the_grand_total_is_known(flights: Cube) -> None:
     assert row == (336_776, 8_255, pytest.approx(12.639070, abs=5e-7), 4_043, 350_217_607)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("clock", sample(1, [time.thread_time, time.process_time]))
 def test_a_long_result_does_not_stop_the_event_loop(flights: Cube, clock: Callable[[], float]) -> None:
     """337,000 rows become Python values while other tasks go on, in at least one of three trials.

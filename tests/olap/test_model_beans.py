@@ -32,7 +32,7 @@ def test_beans_and_yaml_refer_to_each_other(tmp_path: Path) -> None:
         assert set(context[Manager].catalogs["Reports"].cubes) == {"items", "sales"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_list_of_tables_gives_a_node_with_query_cubes_its_database() -> None:
     @bean
     def tables() -> list[Table]:
@@ -42,7 +42,7 @@ def test_a_list_of_tables_gives_a_node_with_query_cubes_its_database() -> None:
         assert set(context[Manager].cubes) == {"sales", "world"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_beans_without_effect_are_named(caplog: pytest.LogCaptureFixture) -> None:
     with NODE.yaml(ITEMS).sources(Table("items", columns={"other": "int"}), Catalog("Built", [])).run() as context:
         assert list(context[Database].tables["items"].columns) == ["id", "kind"]
@@ -50,12 +50,12 @@ def test_beans_without_effect_are_named(caplog: pytest.LogCaptureFixture) -> Non
     assert "Return a CatalogDefinition" in caplog.text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_error_in_a_bean_is_explained() -> None:
     assert "there is no cube 'sale'" in str(NODE.sources(SALES, CUBE, CatalogDefinition("All", ["sale"])).fails())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rules_protect_a_file_that_a_bean_loads_again(tmp_path: Path) -> None:
     (file := tmp_path / "sales.csv").write_text("region,amount\nnorth,1\n")
     configured = f"""

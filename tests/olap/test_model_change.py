@@ -24,7 +24,7 @@ from app_framework.olap import (
 )
 from app_framework.olap.errors import UnknownLevelError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SCHEMAS: dict[str, Any] = {
     "Shop": {

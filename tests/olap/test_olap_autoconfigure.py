@@ -19,7 +19,7 @@ from app_framework.testing import ContextRunner, GoldenFiles
 from app_framework.testing.virtual_time import until
 from tests.olap.configured_cube import RUNNER, SALES
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_a_yaml_file_is_enough() -> None:

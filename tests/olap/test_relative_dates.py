@@ -19,7 +19,7 @@ from app_framework.testing import DistributionTestHelper
 from app_framework.verify.proof import prove
 from tests.olap.set_clock import SetClock
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 UNITS: dict[str, relativedelta] = {
     "day": relativedelta(days=1),
@@ -76,7 +76,6 @@ def draw_period(draw: random.Random, today: date, units: list[str]) -> tuple[str
     return words + ago, first, last
 
 
-@pytest.mark.slow
 def test_periods_have_the_days_of_another_calendar() -> None:
     draw = random.Random(1)
     for today in [*EDGES * 200, *DAYS * 3]:
@@ -121,7 +120,6 @@ def ask(cube: Cube, level: str, words: object, **more: Any) -> Any:
     return cube.query_sync(CubeQuery(["n", "low", "high"], where={level: {"relative": words}}, **more))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("level", ["d", "t", "y", "dd", "ed", "w", "weeks", "cy", "cd", "mm", "tm"])
 def test_every_spelling_keeps_the_rows_of_the_days(cube: Cube, level: str) -> None:
     draw, by_months = random.Random(level), level in ("mm", "tm")
@@ -212,7 +210,6 @@ def test_only_levels_in_queries_have_periods_and_not_too_many(cube: Cube) -> Non
         Cube.of(CubeDefinition.of("c", base="sales", dimensions=DIMENSIONS, measures=measures), cube.database)
 
 
-@pytest.mark.slow
 def test_a_query_cube_counts_from_its_clock_or_the_latest_of_all_nodes(distribution: DistributionTestHelper) -> None:
     today = distribution.clock.now().date()
     for name, back in (("a", 5), ("b", 2)):

@@ -43,7 +43,7 @@ def test_short_branches_and_own_rows_repeat_their_node_after_its_children(same_b
     assert [each["name"] for each in same_books.cube.discovery()["measures"]] == [*ALL]  # type: ignore[attr-defined]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("where", "booked"),
     [
@@ -106,7 +106,7 @@ def test_measures_along_time_keep_the_signs(same_books: CubeTester) -> None:
     assert alone.rows == [(2025, 1, 370, None, 370), (2025, 2, 485, 370, 485)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("where", "near"),
     [
@@ -206,7 +206,7 @@ def test_keys_and_parents_may_have_different_types(key: str, parent: str, rows: 
         assert tester.query(["n"], where={"Line": top}).value == 2
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("more", "expected"),
     [
@@ -222,7 +222,7 @@ def test_siblings_are_sorted_before_the_own_rows_of_their_parent(more: Any, expe
         assert [row[0] for row in tester.query(["n"], ["team"]).rows] == expected
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "told"),
     [

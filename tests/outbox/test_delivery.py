@@ -31,7 +31,7 @@ from tests.outbox.shop import (
     wait_until,
 )
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 router = APIRouter()
 
@@ -87,7 +87,6 @@ def test_only_committed_events_exist_and_each_has_its_effect_once(address: str) 
         assert trace in context[InvoicesInThread].trace
 
 
-@pytest.mark.slow
 def test_an_event_is_never_committed_apart_from_its_changes(address: str) -> None:
     async def mix(is_first: bool, messages: Autowired[Messages], session: Autowired[Session]) -> None:
         if is_first:
@@ -104,7 +103,6 @@ def test_an_event_is_never_committed_apart_from_its_changes(address: str) -> Non
     check_invoices(address, address)
 
 
-@pytest.mark.slow
 def test_methods_with_one_name_share_their_order(sqlite: str) -> None:
     heard = []
 
@@ -126,7 +124,6 @@ def test_methods_with_one_name_share_their_order(sqlite: str) -> None:
     assert heard == [OrderPlaced, OrderCancelled]
 
 
-@pytest.mark.slow
 def test_an_attempt_that_was_taken_over_rolls_back(address: str, caplog: pytest.LogCaptureFixture) -> None:
     begun, resumed = threading.Event(), threading.Event()
 
@@ -149,7 +146,6 @@ def test_an_attempt_that_was_taken_over_rolls_back(address: str, caplog: pytest.
     assert "has taken over" in caplog.text
 
 
-@pytest.mark.slow
 def test_events_of_a_script_and_of_a_stopped_node_are_delivered_at_the_next_start(address: str, tmp_path: Path) -> None:
     begun = threading.Event()
 
@@ -174,7 +170,6 @@ def test_events_of_a_script_and_of_a_stopped_node_are_delivered_at_the_next_star
     assert list_billed(address) == [1, 2]
 
 
-@pytest.mark.slow
 def test_a_test_that_is_rolled_back_delivers_while_it_waits(address: str) -> None:
     async def count(session: Autowired[AsyncSession]) -> int:
         return len((await session.execute(invoices.select())).all())
@@ -187,7 +182,6 @@ def test_a_test_that_is_rolled_back_delivers_while_it_waits(address: str) -> Non
     assert list_billed(address) == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(each, marks=pytest.mark.soak) for each in range(1, 8))])
 def test_competing_workers_keep_the_order_of_each_key(address: str, seed: int) -> None:
     chance, running, overlaps = random.Random(seed), set(), []
@@ -216,7 +210,6 @@ def test_competing_workers_keep_the_order_of_each_key(address: str, seed: int) -
     assert not overlaps
 
 
-@pytest.mark.slow
 def test_other_nodes_deliver_the_events_of_a_killed_one(distribution: DistributionTestHelper, address: str) -> None:
     @component
     class Slow:
@@ -235,7 +228,6 @@ def test_other_nodes_deliver_the_events_of_a_killed_one(distribution: Distributi
     check_invoices(address, address)
 
 
-@pytest.mark.slow
 def test_the_span_of_a_listener_belongs_to_the_trace_of_its_publisher(
     sqlite: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -248,7 +240,6 @@ def test_the_span_of_a_listener_belongs_to_the_trace_of_its_publisher(
     assert (publish.parent_id, process.parent_id, process.trace_id) == (request.id, publish.id, request.trace_id)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
 def test_an_earlier_event_that_commits_late_waits_for_the_one_that_has_begun(server: str, driver: str) -> None:
     async def overlap(shop: Autowired[Orders]) -> None:

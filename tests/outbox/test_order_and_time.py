@@ -26,7 +26,7 @@ from tests.outbox.shop import (
     wait_until,
 )
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 YEAR_S = 365 * 86_400
 
@@ -38,7 +38,6 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     return shifted
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
 def test_events_follow_the_changes_of_their_row_and_savepoints_in_plain_sql(server: str, driver: str) -> None:
     async def change(number: int, shop: Autowired[Orders]) -> None:
@@ -60,7 +59,6 @@ def test_events_follow_the_changes_of_their_row_and_savepoints_in_plain_sql(serv
         assert (list_billed(address), query(address, "SELECT number FROM orders")) == ([2, 1], [1])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("around", [nullcontext, rolled_back])
 def test_delayed_events_join_the_end_of_their_key_and_reach_only_durable_listeners(address: str, around) -> None:
     durable, others = [], []
@@ -96,7 +94,6 @@ def test_a_delay_needs_a_time_and_a_durable_listener(sqlite: str) -> None:
             shop[Messages].publish(OrderPlaced(number=1), delay=1)
 
 
-@pytest.mark.slow
 def test_times_from_a_clock_that_was_ahead_hold_nothing_back(address: str) -> None:
     runner = make_runner(address, Invoices)
     with runner.properties({"messaging.durable.deliver": []}).run() as web:
@@ -110,7 +107,6 @@ def test_times_from_a_clock_that_was_ahead_hold_nothing_back(address: str) -> No
         assert (list_billed(address), read_health(worker)["delayed"]) == ([0, 1, 2], 1)
 
 
-@pytest.mark.slow
 def test_a_jump_of_the_clock_ends_no_delay_and_forgets_no_id(
     address: str, machine: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -19,12 +19,11 @@ from app_framework.testing import MessageTester, fresh_database
 from tests.outbox.shop import Invoices, OrderPlaced, create_tables, list_billed, make_runner, query, wait_until
 from tests.sql.pgbouncer import run_pgbouncer
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SHORT_STOP = {"app.lifecycle.timeout-per-phase": "200ms"}
 
 
-@pytest.mark.slow
 def test_a_scheduled_run_that_a_stop_interrupts_is_retried(sqlite: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "LOOK_S", 0.1)
     monkeypatch.setattr(heartbeat, "BEAT_S", 0.1)
@@ -46,7 +45,6 @@ def test_a_scheduled_run_that_a_stop_interrupts_is_retried(sqlite: str, monkeypa
         wait_until(lambda: len(runs) == 2, 30)
 
 
-@pytest.mark.slow
 def test_a_drain_that_is_cut_short_is_named_and_costs_no_attempt(sqlite: str, caplog: pytest.LogCaptureFixture) -> None:
     begun, resumed = [], threading.Event()
 

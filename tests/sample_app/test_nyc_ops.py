@@ -17,7 +17,7 @@ from app_framework.testing import Client, ContextRunner
 from sample_app import demo
 from sample_app.main import app
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
 SAMPLE = ROOT / "sample_app"
@@ -84,7 +84,6 @@ def test_a_measure_is_what_the_engine_says_by_month_and_in_total(
     assert [row[1] for row in answer] == pytest.approx([float(row[1]) for row in expected], rel=1e-9)
 
 
-@pytest.mark.slow
 def test_no_level_loses_a_flight(client: Client) -> None:
     """Flights without a plane, an airport or weather are counted under the missing member."""
     dimensions = client.get("/cubes/flights").json()["dimensions"]

@@ -23,7 +23,7 @@ from app_framework.security.credentials import WORKERS
 from app_framework.security.password import Cost
 from app_framework.testing.virtual_time import until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 CHEAP = Cost(2, 1, 1)
 TOKEN = "0123456789abcdef"
@@ -125,7 +125,6 @@ def test_an_unknown_name_costs_what_a_known_one_does(monkeypatch: pytest.MonkeyP
         assert set(checks) <= costs
 
 
-@pytest.mark.slow
 def test_without_users_a_password_costs_something_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """With tokens only, nobody learns that."""
     with counted(monkeypatch) as checks:

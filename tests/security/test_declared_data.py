@@ -29,7 +29,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 FILES = {
     "orders.csv": "store,customer,revenue,cost,day\ns1,Albers Ltd,10,4,2024-01-17\ns2,Zwetschge,98765,777,2024-02-11\n",
@@ -206,7 +206,6 @@ def test_everything_has_a_declaration(node: ApplicationContext) -> None:
     assert {tool["name"] for tool in TOOLS} == TOOL_DATA.keys()
 
 
-@pytest.mark.slow
 def test_no_route_gets_a_restricted_user_past_a_rule(node: ApplicationContext) -> None:
     closed = node[EndpointRegistry].endpoints.keys() - {"aggregates"}  # which an access rule opens
     endpoints = {("GET", f"/actuator/{name}"): ENDPOINTS[name] for name in closed}
@@ -280,7 +279,6 @@ PRYING = (
 )
 
 
-@pytest.mark.slow
 def test_no_statement_does(node: ApplicationContext) -> None:
     assert READING.keys() == {word for word, use in STATEMENT_DATA.items() if use is DataUse.READS_CUBES}
     address, answers = node.addresses["postgresql"], {}
@@ -311,7 +309,6 @@ def run(connection: psycopg.Connection[Any], statement: str) -> str:
         return str(error)
 
 
-@pytest.mark.slow
 def test_no_tool_does(node: ApplicationContext) -> None:
     periods = {"from": {"year": {"to": 2023}}, "to": {"year": 2024}}
     values = {"level": "city", "text": "Bostn", "measure": "revenue", **periods}
@@ -414,7 +411,6 @@ def test_a_proof_has_the_members_of_levels_over_hidden_columns(node: Application
     assert rows.to_pylist() == [{"Segment.Segment.segment": "other", "revenue": 10}]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("base", "measure", "reached"),
     [

@@ -21,7 +21,7 @@ from app_framework.security import (
 from app_framework.security.access_rules import READS, WEBSOCKET
 from app_framework.security.errors import ROLELESS
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 READER, WRITER, ADMIN = Role
 
@@ -88,7 +88,6 @@ def test_the_table(door: str, needs: object) -> None:
     assert AccessRules().needs(method, f"{path}\n") is needs
 
 
-@pytest.mark.slow
 @given(st.sampled_from(["GET", "POST", "PUT", "DELETE", "PATCH", WEBSOCKET, "BREW"]), st.text(max_size=40))
 def test_every_door_of_the_cluster_needs_an_admin_unless_it_reads(method: str, rest: str) -> None:
     """Whatever stands behind the prefix, but for the nodes' own door."""

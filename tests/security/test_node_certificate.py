@@ -38,7 +38,7 @@ async def sent(sender: TlsFiles | None, receiver: TlsFiles | None) -> bytes:
         await streams.close()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_large_payloads_reach_only_nodes_with_the_same_secret(tmp_path: Path) -> None:
     a = NodeCertificate(tmp_path / "a", ["a.example"], SECRET).files
     b = NodeCertificate(tmp_path / "b", ["fe80::1%eth0", "b_1"], SECRET).files

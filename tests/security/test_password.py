@@ -12,7 +12,7 @@ from hypothesis import given, settings, strategies as st
 from app_framework.security import InvalidHashError, InvalidPasswordError, PasswordHash
 from app_framework.security.password import MEMORY_BYTES_MAX, QUICK, STRONG, Cost, is_hash
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 CHEAP = Cost(2, 1, 1)
 KEYS = st.characters(exclude_characters="\0", exclude_categories=["Cs"])

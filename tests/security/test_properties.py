@@ -11,7 +11,7 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.security.password import QUICK
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 runner = ContextRunner(auto=[SecurityAutoConfiguration])
 

@@ -25,7 +25,7 @@ from app_framework.web import WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 USERS = {"ana": "reader", "wim": "writer", "adm": "admin"}
 PAY = 987654321
@@ -115,7 +115,6 @@ def answers(client: httpx.Client, method: str, path: str) -> Iterator[httpx.Resp
             return  # whatever is asked
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", [None, "ana", "wim"])
 def test_no_route_shows_a_protected_cube(node: ApplicationContext, name: str | None) -> None:
     """Neither to an anonymous user nor to a user without the role, however it is asked for."""
@@ -131,7 +130,6 @@ def test_no_route_shows_a_protected_cube(node: ApplicationContext, name: str | N
         assert client.post("/cubes/salaries/query", json=QUERY).json()["rows"] == [["Zwetschge", PAY]]
 
 
-@pytest.mark.slow
 def test_the_walk_would_find_the_cube(node: ApplicationContext) -> None:
     """An admin is shown it on each route that returns data about cubes: what is asked there asks for it."""
     shown = set()
@@ -234,7 +232,6 @@ SPELLINGS: Mapping[str, Callable[[str], str]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, [None, "ana", "wim"]))
 def test_a_refused_route_is_refused_in_every_spelling(node: ApplicationContext, name: str | None) -> None:
     """A router that takes a path for another one than the rules of access do would respond here."""

@@ -19,7 +19,7 @@ from app_framework.security.rule_owners import NodeRules, Reach
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[2]
 MODEL = """
@@ -60,7 +60,6 @@ def apply_rules(node: ApplicationContext, *texts: str) -> NodeRules:
     return NodeRules(own, lambda rule: Reach.EVERYTHING)
 
 
-@pytest.mark.slow
 def test_no_rule_of_the_manual_opens_an_administrative_change(node: ApplicationContext) -> None:
     pages = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("config/**/*.yml")]
     texts = {text for page in pages for text in re.findall(r"\{path: /.*?\}", page.read_text(encoding="utf-8"))}
@@ -111,7 +110,6 @@ def test_a_later_rule_decides_with_its_groups(node: ApplicationContext) -> None:
     assert (rules.needs(*asked), rules.missing_groups((), *asked)) == (Role.READER, {"ops"})
 
 
-@pytest.mark.slow
 def test_the_start_lists_the_writes_that_stay_open(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / "application.yml").write_text(MODEL)
     with caplog.at_level(logging.INFO), ContextRunner.of(Application("shop")).directory(tmp_path).run() as context:

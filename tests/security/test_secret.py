@@ -13,7 +13,7 @@ from app_framework.security import ClusterSecret, SecretTooShortError
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SECRET = "correct horse battery staple"
 

@@ -184,7 +184,7 @@ def test_a_parameter_with_another_name_is_refused(tmp_path: Path) -> None:
     assert "name the parameter 'session' or 'crm'" in failure.action
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("written", "expected"),
     [
@@ -239,7 +239,7 @@ def test_asyncpg_has_sessions_with_async_only(server: str, tmp_path: Path) -> No
             assert context.all(Session) == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_relative_file_is_in_the_folder_of_the_application(tmp_path: Path) -> None:
     (tmp_path / "application.yml").write_text("sql: {url: 'sqlite:///shop.db'}")
     with runner.directory(tmp_path).run() as context, context[Engine].connect() as connection:
@@ -270,7 +270,7 @@ def test_a_password_can_come_from_the_environment(server: str) -> None:
         assert "secret" not in repr(context[AsyncEngine])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_slow_statements_are_logged_without_their_parameters(
     sqlite_address: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -351,7 +351,7 @@ def test_a_cancellation_waits_for_the_commit(server: str, kind: str) -> None:
         assert (context.call(notes.count()), notes.mails, reached) == (1, ["a note"], [])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_cancelled_statement_gives_its_connection_back(server: str) -> None:
     settings = {"sql.url": server, "sql.pool-size": 1, "server.request-timeout": "300ms"}
     with web.sources(Notes, router).properties(settings).run() as context, Client(context) as client:
@@ -359,7 +359,7 @@ def test_a_cancelled_statement_gives_its_connection_back(server: str) -> None:
         context.call(context[Notes].run("SELECT 1"))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_full_pool_returns_503_and_names_its_limit(server: str) -> None:
     settings = {"sql.url": server, "sql.pool-size": 1, "sql.pool-reserve": 0, "sql.pool-timeout": "100ms"}
     with web.sources(Notes, router).properties(settings).run() as context, Client(context) as client:
@@ -371,7 +371,7 @@ def test_a_full_pool_returns_503_and_names_its_limit(server: str) -> None:
         assert {each.value for each in gauge.samples()} == {0}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_only_the_second_use_costs_a_savepoint(server: str) -> None:
     with web.sources(Notes, router).properties({"sql.url": server}).run() as context:
         seen: list[str] = []
@@ -388,7 +388,7 @@ def test_only_the_second_use_costs_a_savepoint(server: str) -> None:
     assert seen == ["begin", "commit", "begin", "savepoint", "release_savepoint", "commit"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_websocket_has_no_transaction(postgres_address: str) -> None:
     settings = {"sql.url": postgres_address, "server.enabled": True, "server.port": 0}
     with web.sources(Notes, router).properties(settings).run() as context:

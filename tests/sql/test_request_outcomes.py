@@ -35,7 +35,7 @@ from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, exception_handler
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 INSERT = text("INSERT INTO orders VALUES (:name, :parent)")
 BROKEN = "broken off"

@@ -254,7 +254,7 @@ def test_an_async_test_is_rolled_back(context: ApplicationContext, session_addre
     assert take_rows(context) == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_calls_wait_for_all_databases_with_changes(tmp_path: Path) -> None:
     async def work(session: Autowired[AsyncSession], crm: Autowired[AsyncSession]) -> None:
         await session.execute(sa.text("CREATE TABLE first (a)"))
@@ -274,7 +274,7 @@ def test_calls_wait_for_all_databases_with_changes(tmp_path: Path) -> None:
     assert mails == [1]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_task_that_outlives_its_transaction_cannot_write(context: ApplicationContext, session_address: str) -> None:
     async def test() -> None:
         ended = asyncio.Event()

@@ -18,7 +18,7 @@ from app_framework.sql import transaction
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.testing import ContextRunner, rolled_back
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 runner = ContextRunner(auto=[SqlAutoConfiguration])
 NOTES = table("notes", column("id"))
@@ -117,7 +117,6 @@ def test_components_of_the_application_take_precedence(sqlite_address: str) -> N
             assert shared.scalar(select(literal(1))) == 1
 
 
-@pytest.mark.slow
 def test_sqlmodel_is_optional(sqlite_address: str) -> None:
     code = f"""
 import sys

@@ -225,7 +225,7 @@ WRITES: dict[str, Callable[[], Awaitable[object]]] = {
 }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("unit", UNITS)
 @pytest.mark.parametrize("fails", [False, True])
 def test_every_write_shares_the_fate_of_its_unit(
@@ -247,7 +247,7 @@ async def await_result(work: Callable[[], Awaitable[object]]) -> None:
     await work()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("fails", [False, True])
 def test_a_handler_without_async_is_one_transaction(context: ApplicationContext, case: Case, fails: bool) -> None:
     def work() -> None:
@@ -260,7 +260,7 @@ def test_a_handler_without_async_is_one_transaction(context: ApplicationContext,
     assert (succeeds(context, "/blocking"), stored(context)) == (not fails, [] if fails else ["", ""])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("unit", UNITS)
 @pytest.mark.parametrize("writes_first", [False, True])
 def test_no_task_writes_after_a_failure(context: ApplicationContext, case: Case, unit: str, writes_first: bool) -> None:
@@ -282,7 +282,7 @@ def test_no_task_writes_after_a_failure(context: ApplicationContext, case: Case,
     assert (stored(context), case.name in case.notes.mails) == ([], False)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["session", "connection", "threads", "connection in a thread"])
 def test_a_running_statement_does_not_follow_the_rollback(context: ApplicationContext, case: Case, way: str) -> None:
     notes, row = case.notes, {"name": case.name}
@@ -340,7 +340,7 @@ def test_a_task_that_outlives_a_success_has_its_own_transaction(
         assert len(stored(context)) == 2 * number
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("unit", ["/plain", "/injected", "job"])
 @pytest.mark.parametrize("first_writer", ["unit", "task"])
 @pytest.mark.parametrize("task_fails", [False, True])
@@ -384,7 +384,7 @@ def test_a_task_of_a_failed_block_cannot_write_into_its_request(context: Applica
     assert (post(context, "/plain"), stored(context)) == (200, ["request"])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_task_waits_for_a_commit_that_may_fail(context: ApplicationContext, case: Case) -> None:
     async def work() -> None:
         await case.notes.add(case.name)
@@ -427,7 +427,7 @@ def test_a_background_task_that_fails_is_no_failure_of_its_request(context: Appl
     assert stored(context) == ["", ""]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("fails", [False, True])
 def test_a_block_around_a_yield_ends_before_the_response(context: ApplicationContext, case: Case, fails: bool) -> None:
     async def work() -> None:
@@ -438,7 +438,7 @@ def test_a_block_around_a_yield_ends_before_the_response(context: ApplicationCon
     assert (post(context, "/around"), stored(context)) == ((409, []) if fails else (200, [""]))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_request_does_not_inherit_the_failure_of_another(context: ApplicationContext, case: Case) -> None:
     """Servers start a request in the context of the code that has last resumed reading from its connection."""
     left: list[contextvars.Context] = []

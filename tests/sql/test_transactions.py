@@ -332,7 +332,7 @@ def test_a_part_fails_alone_with_its_mails(context: ApplicationContext, client: 
     assert context[Stock].mails == ["tea", "tea-added"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_part_without_a_savepoint_fails_alone_too(context: ApplicationContext, client: Client) -> None:
     client.post("/items/tea").raise_for_status()
     client.post("/first-part/tea").raise_for_status()
@@ -344,7 +344,7 @@ def test_a_new_transaction_stays_committed(context: ApplicationContext, client: 
     assert (names(context), context[Stock].mails) == (["tea-audit"], ["tea-audit"])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_handlers_without_async_use_a_session(context: ApplicationContext, client: Client) -> None:
     client.post("/blocking/tea").raise_for_status()
     assert client.post("/blocking/cup?fails=1").status_code == 500
@@ -361,7 +361,7 @@ def test_a_thread_without_a_request_has_transactions(context: ApplicationContext
     assert shelf.mails == ["tea"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_stream_reads_in_the_transaction_of_its_request(context: ApplicationContext, client: Client) -> None:
     client.post("/items/cup").raise_for_status()
     client.post("/items/tea").raise_for_status()

@@ -173,7 +173,7 @@ def test_a_script_creates_what_it_uses_and_starts_nothing() -> None:
         shop[Orders]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_components_of_a_node_are_refused_with_their_path() -> None:
     with app.open() as shop:
         with pytest.raises(NodeOnlyError, match="announcer -> messenger -> messengers"):
@@ -218,7 +218,7 @@ def test_a_script_has_a_messenger_on_external_servers(settings: dict[str, str], 
         asyncio.run(server.stop())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_blocking_function_keeps_its_thread_unless_that_has_an_event_loop() -> None:
     def write(session: Autowired[Session]) -> threading.Thread:
         session.execute(INSERT, {"item": "tea"})
@@ -232,7 +232,7 @@ def test_a_blocking_function_keeps_its_thread_unless_that_has_an_event_loop() ->
     assert ask() == ["tea", "tea"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_nested_unit_has_its_own_transaction() -> None:
     async def outer(context: Autowired[ApplicationContext], basket: Autowired[Basket]) -> None:
         await context.run(fill, "inner")
@@ -246,7 +246,7 @@ def test_a_nested_unit_has_its_own_transaction() -> None:
     assert ask() == happened == ["inner"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_interrupted_unit_is_rolled_back() -> None:
     async def hang(orders: Autowired[Orders]) -> None:
         await orders.fill("tea")
@@ -264,7 +264,7 @@ def test_an_interrupted_unit_is_rolled_back() -> None:
     assert ask() == ["milk"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_job_uses_the_running_application_or_opens_one() -> None:
     assert str(inspect.signature(fill)).startswith("(item: str)")
     fill("tea")

@@ -187,7 +187,7 @@ def plain_value(value: object) -> object:
     return str(value) if isinstance(value, date) else value
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_aggregate_that_is_not_the_measure_is_refused_with_the_hint(ways: Ways) -> None:
     """Nested or not, the sum of distinct counts is never returned."""
     for text in ("SELECT sum(users) FROM sales", "SELECT sum(x.users) FROM (SELECT users FROM sales) x"):

@@ -143,7 +143,7 @@ def rows_of(table: pa.Table, *, is_sorted: bool) -> list[str]:
     return rows if is_sorted else sorted(rows)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "state", "reason"),
     [
@@ -235,7 +235,7 @@ def test_a_repeated_statement_follows_the_data(tables: Tables) -> None:
     assert tables.ask(text).to_pylist() == [{"flights": before["flights"] + 1, "count": before["count"] + 1}]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_first_groups_do_not_need_the_others(tables: Tables) -> None:
     """The best of a million groups are found, although a result cannot hold them all."""
     cube = tables.cube

@@ -14,7 +14,7 @@ from app_framework.client import Client
 from app_framework.testing import ContextRunner
 from tests.sql_endpoint.differential.servers import AUTO, Connection
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 NOTICE = "These measures are null in single rows: mean. Use MEASURE(…) with GROUP BY."
 ROWS = """store,price,units,sold,paid
@@ -101,7 +101,6 @@ def test_a_date_of_jdbc_is_compared_with_times(address: str, level: str, day: st
         assert connection.execute(f"SELECT count(*) FROM sales WHERE {level} >= %s", [day]).fetchall() == [(count,)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("zone", "days", "last"),
     [

@@ -21,7 +21,7 @@ from app_framework.web.serving.server import bind
 from tests.mcp.shop import MODEL, ROWS, RULES
 from tests.sql_endpoint.starters import AUTO
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SALES, BOARD = "a-token-of-an-assistant-0123456789", "another-token-of-somebody-0123456789"
 BY_REGION = "SELECT region, MEASURE(revenue), count(DISTINCT city) AS cities FROM sales GROUP BY region ORDER BY 1"
@@ -44,7 +44,6 @@ def rows(node: ApplicationContext, sql: str, token: str, arguments: list[Any] | 
         return connection.execute(sql, arguments).fetchall()  # type: ignore[arg-type]
 
 
-@pytest.mark.slow
 def test_everybody_sees_only_what_they_may_read(node: ApplicationContext) -> None:
     """Rows and columns that the cube rules hide do not exist, in the catalogue and in errors either."""
     assert [(region, float(revenue), cities) for region, revenue, cities in rows(node, BY_REGION, BOARD)] == [
@@ -106,7 +105,6 @@ def taken_port(monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
         yield taken
 
 
-@pytest.mark.slow
 def test_a_free_port_is_used_if_the_default_is_taken(
     tmp_path: Path, taken_port: int, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -120,7 +118,6 @@ def test_a_free_port_is_used_if_the_default_is_taken(
     assert f"port 5432 is in use, so the SQL endpoint listens on port {port}" in caplog.text
 
 
-@pytest.mark.slow
 def test_a_configured_port_is_never_replaced(tmp_path: Path, taken_port: int) -> None:
     settings = {"server.port": 0, "sql-endpoint.port": 5432}
     runner = ContextRunner(AUTO).directory(tmp_path).properties(settings)

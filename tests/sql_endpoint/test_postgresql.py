@@ -23,7 +23,7 @@ from tests.sql_endpoint.differential.comparison import (
 from tests.sql_endpoint.differential.fragments import Fragment, Statement, sql
 from tests.sql_endpoint.differential.statements import generate
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TOOL_STATEMENTS = Path(__file__).parent / "catalogue" / "tool_statements.sql"
 TOOLS = dict(re.findall(r"^-- (\w+: .*)\n([^;]*);", TOOL_STATEMENTS.read_text(encoding="utf-8"), re.MULTILINE))
@@ -35,7 +35,6 @@ def comparison() -> Iterator[Comparison]:
         yield started
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "seed"),
     [(60, 1), pytest.param(10_000, 0, marks=pytest.mark.soak, id="fresh seed")],
@@ -55,7 +54,6 @@ def test_tools_read_the_same_catalogue(comparison: Comparison, name: str) -> Non
     assert (outcome.kind, outcome.detail) == (EQUAL, "")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("for_cubes", "for_postgresql", "kind"),
     [
@@ -82,14 +80,12 @@ def test_a_planted_difference_is_found_and_shrunk(
     assert str(comparison.shrink(outcome).statement) == f"SELECT {for_cubes} AS x, count(*) FROM sales"
 
 
-@pytest.mark.slow
 def test_a_division_by_zero_in_a_dropped_row_need_not_fail(comparison: Comparison) -> None:
     text = "SELECT qty FROM (SELECT qty FROM sales GROUP BY 1 HAVING min(qty) > 0) AS t WHERE qty / qty = 1"
     assert comparison.compare(Statement(sql(text))).kind == INVALID
     assert sorted(comparison.endpoint.execute(text).fetchall()) == [(qty,) for qty in range(1, 13)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("factor", ["1.19", "0.7", "1.077"])
 def test_equal_quotients_are_one_group(comparison: Comparison, factor: str) -> None:
     text = f"SELECT price * qty / nullif(price * qty * {factor}, 0), count(*) FROM sales GROUP BY 1"

@@ -22,7 +22,7 @@ from tests.starters import settings_probe
 from tests.starters.installation import ROOT, Installation, Installer
 from tests.starters.settings_probe import CUBE, SAMPLES
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 INCLUDED = {
     "clickhouse": "olap",

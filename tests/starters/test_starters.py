@@ -23,7 +23,7 @@ from app_framework.boot.decorators import AutoConfigurationMarker, marker_of
 from app_framework.boot.starters import auto_configuration_of, with_included
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
 AUTO_CONFIGURATION = "app_framework.auto_configuration"
@@ -134,7 +134,6 @@ def test_the_server_starter_activates_what_its_parts_do() -> None:
     assert server.extras == set(IN_SERVER)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(2, ["server", "sql", *sorted({*NAMES} - {"server", "sql"})]))
 def test_a_starter_builds_into_a_wheel_of_metadata_only(name: str, tmp_path: Path) -> None:
     """Built without isolation, hence without a network; the wheel says what pyproject.toml says."""
@@ -148,7 +147,6 @@ def test_a_starter_builds_into_a_wheel_of_metadata_only(name: str, tmp_path: Pat
     assert entry_points(wheel) == starter(name)["entry-points"]
 
 
-@pytest.mark.slow
 def test_the_framework_builds_into_a_wheel_with_everything_it_serves(tmp_path: Path) -> None:
     """The package with its types, pages and assets; no tests, no data, and the licence."""
     wheel = build(ROOT, tmp_path)

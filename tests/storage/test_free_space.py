@@ -11,7 +11,7 @@ import pytest
 from app_framework.tables.file import TableFile
 from app_framework.tables.partition import Row
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS = 4_000
 TEXT = "x" * 5_000
@@ -43,7 +43,6 @@ def test_a_keyed_table_gives_space_back_after_large_deletions(tmp_path: Path) ->
     assert remove(path) < full / 2
 
 
-@pytest.mark.slow
 def test_a_file_of_an_earlier_version_gives_space_back_at_the_next_start(tmp_path: Path) -> None:
     path = tmp_path / "entries.db"
     full = fill(path)

@@ -22,7 +22,7 @@ from tests.studio.actions.accessibility import RULES
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SALES = """day,product,employee_id,unit_price,quantity,balance
 2024-12-30,Nail,1,2.5,1e2,10.5
@@ -85,7 +85,6 @@ def test_a_measure_switches_between_its_aggregations(client: httpx.Client) -> No
     assert client.get("/cubes/sales").json()["measures"] == inferred
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "written"),
     [("day", "%Y-%m-%d"), ("day", "%Y-%m-01"), ("day", "%Y-01-01"), ("year,month", "%Y,%-m"), ("year", "%Y")],
@@ -120,7 +119,6 @@ def test_a_closing_balance_follows_every_calendar(tmp_path: Path, header: str, w
             assert client.get("/studio/cubes/sales/overview?format=json").json()["overview"]["measures"][0] == "balance"
 
 
-@pytest.mark.slow
 def test_every_field_can_be_renamed_and_hidden(client: httpx.Client) -> None:
     paths = [each["path"] for each in client.get(MODEL).json()["fields"] if each["caption"] != "Rows"]
     correct(client, CLOSING, *({"path": path, "caption": f"{path} #", "visible": False} for path in paths))
@@ -131,7 +129,6 @@ def test_every_field_can_be_renamed_and_hidden(client: httpx.Client) -> None:
         assert "belongs to a hidden field" in answer.text, column
 
 
-@pytest.mark.slow
 def test_a_refused_correction_changes_nothing(client: httpx.Client) -> None:
     before, price = client.get(MODEL).json(), ["measures", "avg_unit_price"]
     define = REVENUE | {"Size": {"ranges": "quantity", "width": 10}}

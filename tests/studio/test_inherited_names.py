@@ -10,7 +10,7 @@ import pytest
 
 from tests.studio.scripts import Evaluate, run_scripts
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODULES = [f"pivot/model/{name}" for name in ("derived", "fields", "filter", "layout")]
 MODULES += [f"pivot/{name}" for name in ("query/flat_query", "query/queries", "drill/cell", "tree/field")]

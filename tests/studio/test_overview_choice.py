@@ -13,7 +13,7 @@ from app_framework.studio.periods.coverage import Coverage
 from app_framework.testing import ContextRunner
 from tests.studio.shop import AUTO
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODEL = """
 server: {port: 0}
@@ -66,7 +66,6 @@ def test_lists_of_cubes_do_not_describe_each_cube(runner: ContextRunner, monkeyp
         assert client.get("/studio/cubes").headers["location"] == "/studio/cubes/orders/overview"
 
 
-@pytest.mark.slow
 def test_browsers_on_other_machines_get_the_chart_library_compressed(runner: ContextRunner) -> None:
     with runner.properties({"server.allowed-hosts": ["shop.example"]}).run() as context:
         address = f"{context.addresses['http']}/assets/plotly.min.js"

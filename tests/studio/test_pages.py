@@ -35,7 +35,7 @@ def client(node: ApplicationContext) -> Iterator[Client]:
         yield client
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_start_page_leads_to_the_pivot_of_each_cube(client: Client) -> None:
     """And `/studio/cubes` to the first one."""
     assert 'href="/studio/cubes/sales/overview"' in client.get("/studio").text
@@ -45,7 +45,7 @@ def test_the_start_page_leads_to_the_pivot_of_each_cube(client: Client) -> None:
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_the_starter_the_start_page_leads_to_the_description(tmp_path: Path) -> None:
     """The web alone has no pivot."""
     (tmp_path / "sales.csv").write_text(ROWS)
@@ -57,7 +57,7 @@ def test_without_the_starter_the_start_page_leads_to_the_description(tmp_path: P
         assert client.get("/studio/cubes").status_code == 404
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_page_creates_the_database_of_views_again_after_it_was_deleted(tmp_path: Path) -> None:
     """The record of a deleted database stays for a while."""
     auto = [*AUTO, DocumentsAutoConfiguration]
@@ -74,7 +74,7 @@ def test_the_page_creates_the_database_of_views_again_after_it_was_deleted(tmp_p
         assert not has_views()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_first_writer_shares_a_view_on_a_secured_node(tmp_path: Path) -> None:
     """The page creates the database for it, which otherwise needs an admin."""
     runner = ContextRunner([*AUTO, DocumentsAutoConfiguration]).directory(tmp_path)
@@ -87,7 +87,7 @@ def test_the_first_writer_shares_a_view_on_a_secured_node(tmp_path: Path) -> Non
         assert reader.get("/databases/Studio/docs/views/sales/Mine").json()["Name"] == "Mine"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_views_with_one_copy_get_more(tmp_path: Path) -> None:
     """The supervisor of the cluster places them as soon as there are other nodes."""
     runner = ContextRunner([*AUTO, DocumentsAutoConfiguration]).directory(tmp_path)
@@ -132,7 +132,7 @@ def test_the_twin_has_a_layout_that_becomes_queries(client: Client) -> None:
     assert client.post(twin["export"], json=twin["layout"]).text.startswith("city,lines,")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_page_runs_nothing_that_is_not_ours(client: Client) -> None:
     """Scripts and styles only from this node, none in the page itself, and every link works."""
     page = client.get("/studio/cubes/sales")
@@ -143,7 +143,7 @@ def test_the_page_runs_nothing_that_is_not_ours(client: Client) -> None:
     assert {link: client.get(link).status_code for link in links} == dict.fromkeys(links, 200)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_page_is_small(client: Client) -> None:
     """With all files that its table waits for, at most 198 kB. Vectors and branches need 7, labels 5."""
     page = client.get("/studio/cubes/sales")
@@ -195,7 +195,7 @@ def test_a_layout_with_an_error_is_a_problem(client: Client) -> None:
     assert client.post("/studio/cubes/sales/queries", json=[1]).status_code == 400
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_name_in_the_model_is_no_markup(tmp_path: Path) -> None:
     """A caption with a tag in it is text on the page."""
     (tmp_path / "sales.csv").write_text(ROWS)

@@ -72,7 +72,7 @@ def test_constant_sales_change_only_with_the_lengths_of_months(js: Evaluate, cub
             assert (None if told["reason"] else told["now"] - told["before"]) == rows[""][2], case
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("days", "rows"),
     [("last week", ""), ("last 4 weeks", "date"), ("last quarter", "date_by_week"), (None, "date_by_week")],
@@ -82,7 +82,7 @@ def test_weeks_go_back_by_52_weeks_instead_of_a_year(js: Evaluate, days: str | N
     assert {cells[at] for cells in table["rows"].values() for at in (2, 6)} - {None} == {364}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("cube", "rows"), [("sales", "date_by_week"), ("weeks", "week_year week")])
 def test_the_weeks_of_a_quarter_meet_weeks(js: Evaluate, cube: str, rows: str) -> None:
     table = compare(js, cube, rows, "last quarter")
@@ -106,7 +106,7 @@ def test_an_incomplete_month_is_marked_and_meets_the_same_days(js: Evaluate, cub
     assert compare(js, cube, "", "this month")["rows"] == {"": [1_000, 1_000, 0, 0]}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cube", "rows", "days", "where", "marked"),
     [
@@ -127,7 +127,7 @@ def test_a_sum_over_several_years_is_not_incomplete(
     assert any(note.startswith("Incomplete") for note in table["notes"]) == bool(marked)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_filters_by_time_move_with_the_comparison(js: Evaluate) -> None:
     table = compare(js, "sales", "date_by_month", None, where={"date": {"from": "2025-02-01", "to": "2025-03-15"}})
     assert [table["rows"][month][:2] for month in ("2025-02-01", "2025-03-01")] == [[2_800, 3_100], [1_500, 1_500]]
@@ -137,14 +137,14 @@ def test_filters_by_time_move_with_the_comparison(js: Evaluate) -> None:
     assert compare(js, "sales", "", None, where={"date_by_week": "2025-06-09"})["rows"][""] == [200, 200, 0, 0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_table_without_times_says_where_its_data_ends(js: Evaluate) -> None:
     assert f"Data ends on {LAST}." in compare(js, "sales", "region", None, where={"year": 2025})["notes"]
     assert "Today is not over." in compare(js, "sales", "region", "today", zone="Pacific/Honolulu")["notes"]
     assert "Today is not over." not in compare(js, "sales", "region", "yesterday")["notes"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_row_for_each_month_stands_for_its_whole_month(js: Evaluate) -> None:
     table = compare(js, "rents", "date_by_month", "this year")
     assert (table["rows"][""], table["marked"]) == ([400, 400, 0, 0], [])
@@ -152,7 +152,7 @@ def test_a_row_for_each_month_stands_for_its_whole_month(js: Evaluate) -> None:
     assert compare(js, "rents", "date", None)["rows"]["2025-04-30"] == [100, 100, 0, 0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_date_of_months_widens_fixed_days_and_marks_the_present_month(js: Evaluate) -> None:
     assert compare(js, "months", "", {"from": "2025-01-15", "to": "2025-01-20"})["rows"][""] == [3_100, 3_100, 0, 0]
     table = compare(js, "months", "year month", "this quarter")
@@ -186,7 +186,7 @@ def test_fiscal_periods_are_compared_by_the_calendar_of_the_cube(
     assert compare(js, cube, rows, days, kind)["rows"][row][:2] == [100 * each for each in lengths]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_incomplete_fiscal_periods_are_marked(js: Evaluate) -> None:
     assert compare(js, "retail", "year period", None, None)["marked"] == ["2023", "2023/1", "2025", "2025/5"]
     assert compare(js, "fiscal", "year quarter", "last fiscal year", None)["marked"] == []
@@ -206,7 +206,7 @@ def test_a_time_has_likely_partners(url: str, cube: str, members: dict[str, obje
     assert [[*each.values()] for each in plan["partners"]] == partners
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_plan_follows_the_commits_of_its_branch(js: Evaluate, url: str) -> None:
     httpx.post(f"{url}/database/branches", json={"name": "less"}, timeout=60).raise_for_status()
     assert compare(js, "sales", "", "this month", branch="less")["rows"][""] == [1_000, 1_000, 0, 0]
@@ -215,7 +215,7 @@ def test_a_plan_follows_the_commits_of_its_branch(js: Evaluate, url: str) -> Non
     assert compare(js, "sales", "", "this month", branch="less")["rows"][""] == [900, 900, 0, 0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "message"),
     [

@@ -13,7 +13,7 @@ from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from tests.studio.shop import AUTO, MODEL, ROWS
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 DISTRIBUTED = """
 distribution:
@@ -71,7 +71,6 @@ def test_the_cube_that_people_see_first_is_that_of_all_nodes(node: ApplicationCo
         assert first.headers["location"] == "/studio/cubes/world/overview"
 
 
-@pytest.mark.slow
 def test_a_page_is_there_while_no_node_responds(node: ApplicationContext) -> None:
     """A query cube that is stopped has nothing to show, and that is no failure of the page."""
     with Client(node) as client:
@@ -80,7 +79,6 @@ def test_a_page_is_there_while_no_node_responds(node: ApplicationContext) -> Non
             assert client.get(path).status_code == 200, path
 
 
-@pytest.mark.slow
 def test_a_query_cube_whose_nodes_have_not_joined_says_whom_it_waits_for(tmp_path: Path) -> None:
     """The page and the start page name the nodes; there is nothing to pivot yet."""
     cubes = "world: {applications: {shop: {distributing-levels: [city], required-nodes: [oslo, bari]}}}"

@@ -14,7 +14,7 @@ import pytest
 from app_framework.olap.model.aggregation import AGGREGATIONS, describe_aggregations
 from tests.studio.scripts import Evaluate, ScriptError, run_scripts
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODULES = [f"pivot/model/{name}" for name in ("derived", "fields", "filter", "format", "formula", "layout")]
 MODULES += [*(f"pivot/query/{name}" for name in ("flat_query", "grid", "queries", "scope")), "charts/time_axis"]
@@ -115,7 +115,6 @@ def test_only_linear_formulas_of_sums_add_up(js: Evaluate, formula: str, adds_up
     assert bool(with_layout(js, 'cube.fields.get("own").additive', define={"own": {"formula": formula}})) == adds_up
 
 
-@pytest.mark.slow
 def test_the_page_reads_formulas_with_the_aggregations_of_the_node() -> None:
     norm = replace(AGGREGATIONS["avg"], name="norm")
     cube = {**CUBE, "open_columns": [{"path": ["shops", "area"], "family": "integer"}]}

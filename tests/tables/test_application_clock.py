@@ -10,7 +10,7 @@ from app_framework import Clock
 from app_framework.testing import Client, ContextRunner
 from tests.tables.declared_table import YAML
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 BEGIN = datetime(2031, 5, 6, tzinfo=UTC)
 

@@ -88,7 +88,7 @@ def test_a_key_may_end_with_a_slash(tmp_path: Path) -> None:
     run_virtually(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_conflicts_are_merged_by_a_strategy(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "ab", **AVAILABLE) as nodes:

@@ -15,7 +15,7 @@ from app_framework.tables.record import TableSettings
 from app_framework.testing.virtual_time import LoopClock
 from tests.tables.hive import Hive, hive, simulate
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 KINDS: list[dict[str, Any]] = [{"partitions": 8}, {"on_split": "available"}, {"policy": "consensus", "partitions": 2}]
 kinds = pytest.mark.parametrize("kind", KINDS, ids=["owned", "available", "consensus"])
@@ -40,7 +40,6 @@ def files(nodes: Hive) -> list[str]:
     return sorted(str(each.relative_to(nodes.folder)) for each in nodes.folder.glob("**/*prices*"))
 
 
-@pytest.mark.slow
 @kinds
 def test_a_deleted_table_is_gone_everywhere_and_a_new_one_is_empty(tmp_path: Path, kind: dict[str, Any]) -> None:
     async def main() -> None:
@@ -67,7 +66,6 @@ def test_a_deleted_table_is_gone_everywhere_and_a_new_one_is_empty(tmp_path: Pat
     simulate(main)
 
 
-@pytest.mark.slow
 @kinds
 @pytest.mark.parametrize("is_used_again", [False, True])
 def test_a_node_that_was_away_does_not_bring_a_deleted_table_back(

@@ -142,7 +142,7 @@ def test_tables_without_owners_are_followed_too(tmp_path: Path, settings: dict[s
     asyncio.run(main())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_table_in_the_consensus_store_is_copied_again_only_if_it_has_changed(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "a", partitions=4, storage="disk", policy="consensus") as nodes:

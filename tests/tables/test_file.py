@@ -69,7 +69,7 @@ def test_the_end_of_a_partition_is_that_of_its_last_change_after_a_start(tmp_pat
     file.close()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("recent_max", [5, 5_000])
 def test_the_log_has_exactly_the_committed_changes_after_a_start(tmp_path: Path, recent_max: int) -> None:
     chance, path, end = random.Random(recent_max), tmp_path / "entries.db", 0

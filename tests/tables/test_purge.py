@@ -57,7 +57,7 @@ def test_a_purge_needs_the_permission_of_the_configuration(tmp_path: Path) -> No
     run_virtually(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_purge_fails_while_a_node_is_away_and_removes_nothing(tmp_path: Path) -> None:
     """It is not a success on some nodes."""
 
@@ -76,7 +76,7 @@ def test_a_purge_fails_while_a_node_is_away_and_removes_nothing(tmp_path: Path) 
     run_virtually(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_purge_is_finished_by_another_one_after_a_node_has_died_in_the_middle(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "abc", partitions=8, copies=1, purgeable=PURGEABLE) as nodes:

@@ -9,7 +9,7 @@ import pytest
 
 from tests.tables.hive import Hive, hive, simulate
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 async def fill_and_rest(nodes: Hive) -> list[str]:
@@ -42,7 +42,6 @@ def test_idle_partitions_send_nothing_and_respond_without_a_delay(tmp_path: Path
     simulate(main)
 
 
-@pytest.mark.slow
 def test_a_dead_node_is_replaced_without_any_request(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path) as nodes:
@@ -53,7 +52,6 @@ def test_a_dead_node_is_replaced_without_any_request(tmp_path: Path) -> None:
     simulate(main)
 
 
-@pytest.mark.slow
 def test_a_lost_page_wakes_the_follower_before_it_counts_as_dead(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path) as nodes:

@@ -16,7 +16,7 @@ from app_framework.tables.summary import summary_of
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import Hive, do, hive, value
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 async def ask(nodes: Hive, node: str, stream: str, **fields: object) -> object:
@@ -70,7 +70,6 @@ def test_each_node_lists_its_own_entries_and_the_cluster_all(tmp_path: Path) -> 
     run_virtually(main)
 
 
-@pytest.mark.slow
 def test_a_list_of_the_cluster_is_complete_or_names_what_is_missing_while_owners_change(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, partitions=16) as nodes:
@@ -149,7 +148,6 @@ def test_settings_of_a_joiner_do_not_change_an_existing_table(tmp_path: Path) ->
     run_virtually(main)
 
 
-@pytest.mark.slow
 def test_the_summary_has_every_partition_once_with_its_copies(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "abc") as nodes:

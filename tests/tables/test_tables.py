@@ -24,7 +24,7 @@ from tests.tables.hive import Hive, do, hive, simulate, value
 from tests.tables.simulation import QUIET_S, TableSimulation
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_entry_that_one_node_takes_is_read_on_another(tmp_path: Path) -> None:
     """And the keys are spread evenly within seconds."""
 
@@ -127,7 +127,7 @@ def test_a_node_with_the_only_complete_copy_does_not_stop_before_another_one_has
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_other_nodes_go_on_without_one_whose_disk_is_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         async with hive(tmp_path) as nodes:
@@ -180,7 +180,7 @@ def test_operations_outlast_an_owner_that_does_not_respond(tmp_path: Path) -> No
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_copies_the_keys_of_a_dead_node_are_unavailable_and_not_missing(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, copies=1, partitions=8) as nodes:
@@ -317,7 +317,7 @@ def test_a_node_that_is_added_gets_its_share_without_a_failed_read(tmp_path: Pat
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_operations_return_what_they_replaced_and_refuse_what_does_not_fit(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "ab", partitions=4) as nodes:
@@ -487,7 +487,7 @@ def test_histories_are_right_with_hand_overs(tmp_path: Path, seed: int) -> None:
     assert not HandOvers(seed, tmp_path, nodes=("ABC", "AB")[seed % 2], snapshots=seed % 3 == 0).run()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [5276, 5844])
 def test_histories_are_right_on_days_that_were_once_wrong(tmp_path: Path, seed: int) -> None:
     assert not TableSimulation(seed, tmp_path, nodes=("ABC", "AB")[seed % 2]).run()

@@ -22,7 +22,7 @@ from app_framework.tables.errors import (
 from tests.tables.hive import do, hive, simulate, value
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_numbers_keep_their_digits_and_large_values_reach_another_node(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "ab", partitions=2) as nodes:
@@ -40,7 +40,7 @@ def test_numbers_keep_their_digits_and_large_values_reach_another_node(tmp_path:
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stored", "other", "equal"),
     [
@@ -67,7 +67,7 @@ def test_true_is_not_one_where_a_value_is_expected(
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_request_that_is_sent_again_is_done_once(tmp_path: Path) -> None:
     """Also after the owner of the partition has died."""
 
@@ -111,7 +111,7 @@ def test_values_fit_into_typed_columns_exactly(tmp_path: Path) -> None:
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_expired_entries_that_nobody_reads_are_removed(tmp_path: Path) -> None:
     """Also in lists, and an update without an expiry lasts for ever."""
 
@@ -157,7 +157,7 @@ def test_a_refused_operation_removes_an_expired_entry_for_good(tmp_path: Path) -
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_entries_are_found_by_tag_on_all_nodes_and_a_missing_node_is_named(tmp_path: Path) -> None:
     async def main() -> None:
         async with hive(tmp_path, "abc", copies=1) as nodes:

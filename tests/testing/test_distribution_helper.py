@@ -21,7 +21,7 @@ from app_framework.testing import (
 )
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 NORTH: list[dict[str, object]] = [
     {"region": "Oslo", "product": "tea", "revenue": 3},
@@ -183,7 +183,6 @@ def test_a_query_node_that_starts_again_knows_which_nodes_are_required(
     assert world.query(["count"]).value == 5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["delay", "duplicate", "reorder"])
 def test_a_bad_network_changes_no_number(distribution: DistributionTestHelper, world: QueryNode, fault: str) -> None:
     getattr(distribution, fault)("a", 0.3)
@@ -283,7 +282,6 @@ def test_a_query_cube_may_stand_beside_data(distribution: DistributionTestHelper
     assert world.query(["count"]).value == 5
 
 
-@pytest.mark.slow
 def test_the_same_seed_does_the_same(spare_engines: EnginePool) -> None:
     """Message by message, delays and losses included."""
 
@@ -331,7 +329,6 @@ def test_there_is_one_thread_and_no_socket(monkeypatch: pytest.MonkeyPatch) -> N
         assert {*threading.enumerate()} <= before
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("duration_s", sample(1, [600, 3_600]))
 def test_hours_go_by_at_once(distribution: DistributionTestHelper, world: QueryNode, duration_s: int) -> None:
     distribution.advance(duration_s)
@@ -340,7 +337,6 @@ def test_hours_go_by_at_once(distribution: DistributionTestHelper, world: QueryN
     assert (world.asked.names, world.asked.round_trips) == ({"a", "b"}, 1)
 
 
-@pytest.mark.slow
 def test_a_failed_test_shows_seed_and_transcript(pytester: pytest.Pytester) -> None:
     """What is needed to see it again."""
     pytester.makepyfile(

@@ -20,7 +20,7 @@ from app_framework.testing.strategies import (
 )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=5)
 @given(st.data())
 def test_a_split_keeps_what_belongs_together(data: st.DataObject) -> None:
@@ -34,7 +34,7 @@ def test_a_split_keeps_what_belongs_together(data: st.DataObject) -> None:
     assert {repr(row) for row in found} == {repr(row) for part in copied for row in part}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=5)
 @given(st.data())
 def test_a_question_that_was_drawn_can_be_asked(data: st.DataObject) -> None:

@@ -77,7 +77,7 @@ def test_a_program_that_waits_for_nothing_says_who_waits(monkeypatch: pytest.Mon
         run_virtually(stall)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_until_waits_for_a_condition_and_not_for_ever() -> None:
     async def wait() -> float:
         loop = asyncio.get_running_loop()

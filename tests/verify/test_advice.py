@@ -46,7 +46,7 @@ def advice(measures: Mapping[str, object]) -> str:
         return "\n".join(verify(tester.cube, questions_max=1).advice)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_doubtful_model_gets_advice() -> None:
     found = advice(SOLD | DOUBTFUL)
     assert [expected for expected in ADVICE if expected not in found] == []

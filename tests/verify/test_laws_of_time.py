@@ -22,7 +22,7 @@ from tests.engines.sample import AUTO
 from tests.examples import examples, sample
 from tests.verify.calendars import ALONG_TIME, BY_DATE, CALENDARS, DAYS, SPELLINGS, Spelling
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 QueryDocument = dict[str, Any]
 Numbers = dict[frozenset[tuple[str, object]], tuple[object, ...]]
@@ -81,14 +81,12 @@ def ask(cube: Any, question: QueryDocument, without: str = "") -> Numbers:
     return read_numbers(cube.ask(CubeQuery.parse(question)).cells, question, without)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(4, OTHERS))
 def test_another_spelling_changes_no_number(cubes: Cubes, name: str) -> None:
     for question in draw_questions(name, 4):
         assert ask(cubes(name), question) == ask(cubes(PLAINEST[SPELLINGS[name].calendar]), question), question
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(2, TABLES_FIRST))
 @pytest.mark.parametrize(("levels", "decided"), [(["date"], "weekday"), (["year", "date"], "period")], ids=str)
 def test_a_level_that_the_others_decide_changes_no_number(
@@ -99,7 +97,6 @@ def test_a_level_that_the_others_decide_changes_no_number(
         assert ask(cubes(name), more, without=decided) == ask(cubes(name), question), more
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_the_order_of_members_and_levels_changes_no_number(cubes: Cubes, name: str) -> None:
     with SPELLINGS[name].open(order={"descending": True}) as descending:
@@ -110,7 +107,6 @@ def test_the_order_of_members_and_levels_changes_no_number(cubes: Cubes, name: s
             assert ask(descending, turned) == ask(cubes(name), question), question
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(2, TABLES_FIRST))
 def test_a_cell_has_the_same_number_when_filters_select_it(cubes: Cubes, name: str) -> None:
     """The sales have no 29 February, the only day that a year earlier is not a single day."""
@@ -122,7 +118,6 @@ def test_a_cell_has_the_same_number_when_filters_select_it(cubes: Cubes, name: s
             assert ask(cubes(name), selected) == {frozenset(): numbers}, (question, cell)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_aggregates_change_no_number(cubes: Cubes, name: str) -> None:
     with SPELLINGS[name].open() as aggregated:
@@ -132,7 +127,6 @@ def test_aggregates_change_no_number(cubes: Cubes, name: str) -> None:
             assert ask(aggregated, question) == ask(cubes(name), question), question
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_two_nodes_have_the_numbers_of_one_cube(cubes: Cubes, name: str, spare_engines: EnginePool) -> None:
     """Each shop has days on which only the other one sells."""
@@ -141,7 +135,6 @@ def test_two_nodes_have_the_numbers_of_one_cube(cubes: Cubes, name: str, spare_e
             assert ask(world, question) == ask(cubes(name), question), question
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "levels",
     [
@@ -221,7 +214,6 @@ def test_a_running_total_along_weekdays_begins_on_monday(cubes: Cubes) -> None:
     assert monday[1] == monday[2]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sample(1, TABLES_FIRST))
 def test_a_verification_checks_every_measure_of_every_spelling(cubes: Cubes, name: str) -> None:
     report = verify(cubes(name), seconds=500, questions_max=examples(8))

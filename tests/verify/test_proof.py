@@ -19,7 +19,7 @@ from app_framework.verify.proof import NoProofError, Proof
 from tests.examples import sample
 from tests.verify.calendars import ALONG_TIME, SPELLINGS
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def run(proof: Proof, folder: Path, monkeypatch: pytest.MonkeyPatch) -> object:
@@ -51,7 +51,6 @@ NUMBERS: list[tuple[dict[str, object], dict[str, object]]] = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("query", "cell"), NUMBERS)
 def test_stock_duckdb_computes_the_same_number(
     shop: Cube, query: dict[str, object], cell: dict[str, object], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -75,7 +74,6 @@ def test_only_the_rows_that_count_are_in_the_file(shop: Cube) -> None:
     assert prove(shop, query, {"shop": 1}).rows == prove(shop, query, {"shop": 1}).value
 
 
-@pytest.mark.slow
 def test_rows_that_a_user_may_not_see_are_not_in_the_file(
     shop: Cube, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -109,7 +107,6 @@ def test_names_of_a_query_stay_names_in_the_statement(
     assert run(proof, tmp_path, monkeypatch) == proof.value
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("measure", "shop", "value"),
     [("v", "b", None), ("v", "c\nd", 4), ("v", "rows.parquet", 8), ("rows", "a", 1), ("ROWS #2", "a", 2)],
@@ -129,7 +126,6 @@ def test_unusual_names_and_members_are_proved(
     assert run(proof, tmp_path, monkeypatch) == proof.value == value
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("week", ["date_trunc('week', day)", "date_trunc('week', day)::date", "weekofyear(day)"])
 def test_a_running_total_is_proved_however_its_week_is_written(week: str) -> None:
     with CubeTester.of(
@@ -142,7 +138,6 @@ def test_a_running_total_is_proved_however_its_week_is_written(week: str) -> Non
         assert prove(tester.cube, CubeQuery(measures=["so_far"], levels=["week"]), {"week": last}).value == 14
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("measures", sample(1, [["stock_last_year", "balance", "to_date"], ALONG_TIME]), ids=len)
 def test_the_proof_of_a_measure_along_time_has_its_calendar(
     measures: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -159,7 +154,6 @@ def test_the_proof_of_a_measure_along_time_has_its_calendar(
             assert "calendar.parquet" in proof.calendars
 
 
-@pytest.mark.slow
 def test_a_period_after_the_last_row_is_proved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     query = CubeQuery(measures=["last_year"], levels=["year", "period"], all_members=["year", "period"])
     with SPELLINGS["weeks in a table"].open() as tester:

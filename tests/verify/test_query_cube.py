@@ -72,7 +72,7 @@ def test_a_node_that_is_left_out_is_found(world: QueryNode, monkeypatch: pytest.
         verify(world, seed=2, questions_max=25)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_number_of_a_query_cube_is_proved_with_the_rows_of_all_nodes(world: QueryNode) -> None:
     """A share reads the rows of all of them."""
     query = CubeQuery(measures=["part"], levels=["region"], define={"part": {"share": "units"}})

@@ -71,7 +71,7 @@ def test_a_total_has_the_value_of_the_last_day_in_time(above: str, word: str, co
         assert verify(tester, questions_max=4).answers
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "levels", [["month", "date", "hour"], ["weekday", "date", "hour"], ["month", "year", "day", "hour"]], ids=str
 )

@@ -6,7 +6,7 @@ import pytest
 
 from app_framework.testing import Client, ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ALL = {"management.endpoints.web.exposure.include": "*"}
 
@@ -38,7 +38,6 @@ def test_refused_readiness_is_503(web: ContextRunner) -> None:
         assert client.get("/actuator/health/liveness").status_code == 200
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "path", ["beans", "conditions", "env", "env/server.docs", "metrics", "mappings", "loggers", "startup"]
 )

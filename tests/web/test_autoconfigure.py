@@ -11,7 +11,7 @@ from app_framework.boot import ApplicationContext, Events, bean
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp, WebServer
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 HEAVY = ("duckdb", "fastapi", "jinja2", "orjson", "pyarrow", "starlette", "uvicorn")
 
@@ -23,7 +23,6 @@ def test_a_node_without_its_libraries_runs_without_web(web: ContextRunner) -> No
         assert "on_module(fastapi) did not find the module" in context.conditions["web"].reason
 
 
-@pytest.mark.slow
 def test_the_auto_configuration_is_light_to_import() -> None:
     """Whoever reads all starters must not pay for those that are off."""
     code = f"import sys, app_framework.web.autoconfigure; print([name for name in {HEAVY} if name in sys.modules])"

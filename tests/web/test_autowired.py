@@ -15,7 +15,7 @@ from app_framework.boot import ConfigProperties, Field, Lazy, Named, bean, compo
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web import Autowired, WebApp, autowired_types
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Greeter:

@@ -13,7 +13,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web import Direct, Later, Routes, WebApp
 from app_framework.web.routing import LaterRoutes
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODEL = """
 database: {tables: {sales: {columns: {city: string}}}}

@@ -16,7 +16,7 @@ from app_framework.errors import UserError
 from app_framework.testing import ContextRunner
 from app_framework.web import Autowired, exception_handler
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class StockError(Exception):

@@ -23,7 +23,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODEL = """
 database:
@@ -176,7 +176,6 @@ OTHER_BODIES: list[tuple[str, object, str]] = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("path", "body", "told"), OTHER_BODIES)
 def test_every_part_of_other_bodies_has_a_limit(client: Client, path: str, body: object, told: str) -> None:
     assert told in refusal(client.post(path, json=body))["detail"]
@@ -190,7 +189,6 @@ def test_no_body_is_left_out(client: Client) -> None:
     assert [path for path in documented if not any(re.fullmatch(path, each) for each in tried)] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("media_type", "body", "told"),
     [
@@ -242,7 +240,6 @@ def viewed() -> pa.Table:
 PARQUET, ARROW = "application/vnd.apache.parquet", "application/vnd.apache.arrow.stream"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("media_type", "make"),
     [
@@ -291,7 +288,6 @@ def test_of_many_problems_the_first_are_reported(client: Client) -> None:
     assert problem["errors"][0]["near"] == ["lines"]
 
 
-@pytest.mark.slow
 def test_rejected_rows_are_bounded_as_refused_ones(client: Client) -> None:
     """Each row has other unknown columns, and all of them are retained for whoever looks for the reason."""
     rows = [{"id": i, f"n{i}": 1} for i in range(11_000)]
@@ -299,7 +295,6 @@ def test_rejected_rows_are_bounded_as_refused_ones(client: Client) -> None:
     assert (answer.status_code, answer.json()["rejected"]) == (200, 11_000)
 
 
-@pytest.mark.slow
 def test_signs_inside_of_a_text_are_not_values(client: Client) -> None:
     row = {"id": 77, "item": '\\",[{ü' * 300_000}
     for media_type, body in (("application/json", [row]), ("application/json", row), ("application/x-ndjson", row)):

@@ -16,7 +16,7 @@ from app_framework.errors import FrameworkError, ServiceUnavailableError, UserEr
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.problems import CODES, problem_of
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 STATUSES = {
     400: "INVALID_REQUEST INVALID_QUERY UNKNOWN_MEASURE UNKNOWN_LEVEL UNKNOWN_BRANCH INVALID_ROWS",

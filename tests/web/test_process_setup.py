@@ -60,7 +60,7 @@ def request_ids(path: str, settings: str = "") -> list[str]:
         return client.get(path).headers.get_list("X-Request-ID")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [logging.StreamHandler, ColouredHandler])
 def test_an_own_console_handler_replaces_ours(kind: type[Any], capsys: pytest.CaptureFixture[str]) -> None:
     handler = kind(sys.stdout)
@@ -75,7 +75,7 @@ def test_an_own_console_handler_replaces_ours(kind: type[Any], capsys: pytest.Ca
     assert (printed.err, handler in logging.getLogger().handlers) == ("", True)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "lines"), [("/pay", 1), ("/pay?early", 2)])
 def test_an_own_request_id_is_the_only_one(path: str, lines: int, capsys: pytest.CaptureFixture[str]) -> None:
     assert request_ids(path) == ["own"]

@@ -26,7 +26,7 @@ from app_framework.security.properties import SecurityProperties
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web import WebApp, principal_of
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TOKEN = "0123456789abcdef0123"
 ADMIN, ANA, BOB = ("admin", "admin's password"), ("ana", "ana's password"), ("bob", "bob's pässword")
@@ -216,7 +216,6 @@ def test_health_is_open_and_shows_more_to_whom_it_may(node: ApplicationContext) 
         assert client.get("/actuator/health", auth=("ana", "wrong")).status_code == 401
 
 
-@pytest.mark.slow
 def test_the_other_endpoints_are_for_admins(node: ApplicationContext, secured: ContextRunner) -> None:
     """All but health and info, wherever the actuator is."""
 
@@ -492,7 +491,6 @@ def test_nothing_of_security_stays_behind(secured: ContextRunner) -> None:
     assert not checking()
 
 
-@pytest.mark.slow
 def test_no_output_of_the_node_holds_a_secret(
     secured_listening: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:

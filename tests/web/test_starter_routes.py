@@ -33,7 +33,7 @@ def node_with(routes, **security):
     return ContextRunner(auto=[WebAutoConfiguration, NotesAutoConfiguration]).properties(settings)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("router", [notes, Later(lambda: notes, ("/notes",))], ids=["loaded", "later"])
 def test_its_rules_apply_unless_the_application_overrides_them(router, caplog):
     rules = [AccessRule("/notes/search", Role.READER, frozenset({"POST"})), AccessRule("/notes/**", Role.ADMIN)]

@@ -15,7 +15,7 @@ from app_framework.database import Database
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MB = 1 << 20
 V2 = "30 23 0:26 / /sys/fs/cgroup ro,nosuid,nodev,noexec,relatime - cgroup2 cgroup rw,nsdelegate,memory_recursiveprot"
@@ -102,7 +102,6 @@ def test_the_file_system_of_a_folder_is_that_of_the_nearest_mount(tmp_path: Path
     assert file_system(tmp_path, tmp_path / "without proc") == ""
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has affinities")
 def test_a_process_that_may_use_one_processor_has_one_thread_for_queries() -> None:
     """DuckDB itself does not look at the affinity."""

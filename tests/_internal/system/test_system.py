@@ -36,7 +36,7 @@ os.kill(os.getpid(), 9)
 """
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", ["/bin/sh", "/missing"])
 def test_a_child_ends_with_its_killed_parent(shell: str) -> None:
     """The output ends when the child, which has inherited it, does."""

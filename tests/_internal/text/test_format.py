@@ -15,7 +15,7 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.model.expressions import FormatError, NumberFormat, read_format
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pattern", "value", "text"),
     [
@@ -31,7 +31,7 @@ def test_a_number_is_written_by_its_pattern(pattern: str, value: object, text: s
     assert NumberFormat.parse(pattern).write(value) == text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @given(st.integers(-(10**34), 10**34), st.integers(0, 4))
 @example(-1234567890123456789012345678901234, 4)
 def test_as_whole_numbers_say(ten_thousandths: int, scale: int) -> None:

@@ -38,7 +38,7 @@ from app_framework.boot.management.properties import EndpointsByIdProperties
 from app_framework.boot.management.watchdog import Watchdog
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ALL = ContextRunner().properties({"management.endpoints.web.exposure.include": ["*"], "app.name": "demo"})
 DETAILS = ALL.properties({"management.endpoint.health.show-details": "always"})

@@ -114,7 +114,7 @@ def test_an_autowired_attribute_is_not_injected(source: type) -> None:
     assert "`def __init__(self, pool: Pool)`" in warning
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sources", [[Calling], [CallingThroughHelper], [pool, calling], [Pools, calling_another_class]]
 )

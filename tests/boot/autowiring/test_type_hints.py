@@ -88,7 +88,7 @@ def test_the_table_is_read() -> None:
     assert len(INJECTED) + len(REFUSED) == len(CELLS)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 def test_parameters_receive_what_the_table_says(
     way: str, shop: types.ModuleType, caplog: pytest.LogCaptureFixture

@@ -10,7 +10,7 @@ from app_framework.boot.config.external import EnvFile
 from tests.boot.config.conftest import ConfigFolder
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "value"),
     [
@@ -79,7 +79,7 @@ def test_a_file_cannot_be_named_in_yaml(folder: ConfigFolder) -> None:
     assert problem.startswith("application.yml:1:7: app.env-file has no effect in a file")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_long_file_is_read_in_one_pass() -> None:
     """Counting the lines again for each variable, or looking for a comment after each space, took minutes."""
     file = EnvFile(".env")

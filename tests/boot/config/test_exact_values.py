@@ -22,7 +22,7 @@ class Prices(ConfigProperties, prefix="prices"):
 PRICES = ContextRunner(sources=[Prices])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [LONG, "0.10", "1E-400", "1E+400", "7"])
 def test_a_decimal_has_the_digits_that_were_written(text: str) -> None:
     for runner in (
@@ -41,7 +41,7 @@ def test_bytes_may_look_like_numbers_or_be_no_text() -> None:
     assert PRICES.properties({"prices.magic": b"\x89PNG"}).prepare().environment.bind(Prices).magic == b"\x89PNG"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_actuator_shows_bytes_that_are_no_text_in_base64() -> None:
     settings = {
         "server.enabled": False,

@@ -12,7 +12,7 @@ from app_framework.boot.config.properties import ConfigProperties, Field
 from tests.boot.config.conftest import ConfigFolder
 from tests.boot.config.models import HealthProperties, ManagementProperties, RecursiveProperties
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("key", ["connect-timeout", "connect_timeout", "connectTimeout"])

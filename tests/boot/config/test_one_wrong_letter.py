@@ -77,7 +77,7 @@ def test_the_text_itself_is_right() -> None:
     assert problems(TEXT, dict.fromkeys(VARIABLES, "1")) == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=examples(40))
 @given(slips(KEYS))
 @example(("users", "user"))  # also a key of Spring Security
@@ -94,7 +94,7 @@ def test_a_slip_in_a_key_is_placed_and_put_right(slip: tuple[str, str]) -> None:
     assert any(near.rpartition(".")[2] == right for near in problem.near)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=examples(30))
 @given(slips(VARIABLES, LETTERS.upper()))
 def test_a_slip_in_a_variable_is_an_error(slip: tuple[str, str]) -> None:

@@ -17,7 +17,7 @@ def value(folder: ConfigFolder, written: str, **options: object) -> object:
     return environment.get("database.path")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("written", "meant"),
     [
@@ -152,7 +152,7 @@ def test_random_texts_differ_from_each_other_but_not_from_themselves(folder: Con
     assert len({*first}) == 3
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_expansion_is_bounded(folder: ConfigFolder, monkeypatch: pytest.MonkeyPatch) -> None:
     """Ten doublings of a text, and of a list, end in a problem."""
     monkeypatch.setattr(placeholders, "_COPIED_MAX", 20_000)  # as many as are allowed take seconds
@@ -164,7 +164,7 @@ def test_expansion_is_bounded(folder: ConfigFolder, monkeypatch: pytest.MonkeyPa
     assert any("more than 20,000 values" in problem for problem in folder.problems(inline=text, models=[]))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_long_text_is_read_in_one_pass() -> None:
     """Copying it for each of its characters took minutes."""
     text = "{'a': 1} $ " * 80_000

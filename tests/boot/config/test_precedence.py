@@ -15,7 +15,7 @@ from app_framework.boot.origin import Origin
 from tests.boot.config.conftest import ConfigFolder
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 LADDER = [
     "defaults of a starter",
@@ -183,7 +183,6 @@ def tree(values: Mapping[str, object]) -> ConfigValue:
     return from_python(values, Origin("test"))
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(40))
 @given(maps, maps, maps)
 def test_merging_is_associative_where_kinds_agree(a: dict[str, Any], b: dict[str, Any], c: dict[str, Any]) -> None:

@@ -18,7 +18,7 @@ from tests.boot.config.models import (
     RecursiveProperties,
 )
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 PLACEHOLDER = {"type": "string", "pattern": r"^.*\$\{.*\}.*$"}
 

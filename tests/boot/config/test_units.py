@@ -17,7 +17,7 @@ from app_framework.boot.config.properties import (
     parse_size,
 )
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(

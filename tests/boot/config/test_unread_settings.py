@@ -7,7 +7,7 @@ import pytest
 from app_framework.testing import ContextRunner
 from tests.boot.projects import Project
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MAIN = """
 class Shop(ConfigProperties, prefix="shop"):

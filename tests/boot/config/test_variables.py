@@ -15,7 +15,7 @@ from app_framework.boot.origin import Origin
 from tests.boot.config.conftest import MODELS, ConfigFolder
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(
@@ -231,7 +231,6 @@ def test_edit_distance_is_symmetric_and_zero_only_for_equals(one: str, other: st
     assert (edit_distance(one, other, 9) == 0) == (one == other)
 
 
-@pytest.mark.slow
 @given(st.from_regex(r"[a-z][a-z0-9]{0,4}(-[a-z][a-z0-9]{0,4}){0,3}", fullmatch=True))
 def test_canonical_names_are_fixed_points(name: str) -> None:
     """Kebab-case stays, and snake_case comes back to it."""

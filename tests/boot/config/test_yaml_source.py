@@ -26,7 +26,7 @@ def complaint(text: str, **limits: int) -> str:
     return str(problem)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("written", "meant"),
     [
@@ -194,7 +194,7 @@ def test_a_syntax_error_never_shows_a_secret(text: str) -> None:
     assert "hunter2" not in f"{problem} {problem.snippet} {problem.action}"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=examples(40))
 @given(st.recursive(
     st.none() | st.booleans() | st.integers(-10**6, 10**6) | st.text(st.characters(codec="ascii", categories=["L"])),
@@ -211,7 +211,7 @@ def test_a_document_may_be_empty(text: str) -> None:
     assert read(text).documents[-1].plain() == {}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_many_keys_without_a_value_are_read_in_one_pass() -> None:
     """Splitting the text again for each of them took minutes."""
     assert len(read("\n".join(f"k{number}:" for number in range(20_000))).documents[0].children) == 20_000

@@ -97,7 +97,7 @@ def log(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
     return caplog
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_type_arguments_pass_through_bases_and_into_inherited_constructors() -> None:
     class Stored(Repository[list[T]]): ...
 
@@ -292,7 +292,7 @@ def test_beans_may_be_static_cached_or_in_a_component() -> None:
     assert received(list[str], User, Static, Plain, cached) == ["below", "above", "Static", "plain", "cached"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_exact_match_wins_over_one_that_is_derived(log: pytest.LogCaptureFixture) -> None:
     exact: Repository[User] = Repository()
     primary = component(primary=True)(type("Primary", (Users,), {}))
@@ -317,7 +317,7 @@ def test_items_come_before_a_bean_that_is_the_list(log: pytest.LogCaptureFixture
     assert received(list[str], *words, name="blocked") == ["mallory"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_ordinary_defaults_stay_without_a_warning(log: pytest.LogCaptureFixture) -> None:
     values = [returning(str, "hello", "greeting"), returning(int, 80, "port"), returning(dict, {"a": 1}, "settings")]
     for hint in (tuple[str, ...], float | int, Any, dict[str, float], dict[str, Any] | None, Callable[[], Vat] | None):
@@ -390,7 +390,7 @@ def test_conditions_and_overrides_match_like_parameters() -> None:
         assert context.overridden == {"users", "url", "numbers"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_bean_that_returns_none_is_absent(log: pytest.LogCaptureFixture) -> None:
     nothing = returning(Tax | None, None, "nothing")
     assert received(list[Tax], nothing) == []

@@ -27,7 +27,7 @@ from app_framework.boot import (
 )
 from app_framework.testing import ContextRunner, GoldenFiles
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Messenger:

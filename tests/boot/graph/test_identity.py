@@ -13,7 +13,7 @@ from app_framework._internal.clock import Clock
 from app_framework.boot import ConfigProperties, Health, HealthIndicator
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def settings_of(prefix: str) -> type[ConfigProperties]:

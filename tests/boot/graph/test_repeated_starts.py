@@ -12,7 +12,7 @@ from app_framework.boot import ConfigProperties, ConfigurationError, auto_config
 from app_framework.boot.graph.sources import read_beans
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 if TYPE_CHECKING:
     from decimal import Decimal

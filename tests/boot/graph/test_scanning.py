@@ -14,7 +14,7 @@ from app_framework.errors import UserError
 from app_framework.testing import Client, ContextRunner
 from tests.boot.projects import Project
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MAIN = {"main.py": 'app = Application("shop", scan="shop")'}
 AF = Path(sys.executable).with_name("af")

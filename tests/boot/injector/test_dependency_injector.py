@@ -142,7 +142,7 @@ def test_a_script_looks_up_an_asynchronous_provider() -> None:
     assert closed == ["connection"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_each_request_calls_the_factory_or_its_override() -> None:
     router, numbers = APIRouter(), itertools.count(1)
     services = declare(connection=providers.Factory(Connection, providers.Callable(lambda: next(numbers))))()
@@ -300,7 +300,7 @@ def find_wired(connection: Connection = Closing[Provide["wired"]]) -> Connection
     return connection
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_container_class_leaves_the_wiring_of_an_instance(caplog: pytest.LogCaptureFixture) -> None:
     wiring = containers.WiringConfiguration(modules=[__name__])
     services = declare(wiring_config=wiring, wired=providers.Singleton(Connection))

@@ -28,7 +28,7 @@ def read_warnings(condition: Condition, properties: dict[str, object] | None = N
     return ContextRunner(sources=[Features, Check]).properties(properties or {}).prepare().wiring.warnings
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("condition", "told"),
     [
@@ -49,7 +49,7 @@ def test_a_doubtful_condition_is_named(condition: Condition, told: str) -> None:
     assert read_warnings(condition, {"app.ignore-warnings": [warning.split('"')[-2]]}) == ()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "condition",
     [

@@ -61,7 +61,7 @@ FORGOTTEN = {
 }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FORGOTTEN)
 def test_what_is_forgotten_is_named_and_can_be_silenced(project: Project, name: str) -> None:
     project.write(FORGOTTEN[name])
@@ -190,7 +190,7 @@ CORRECT = {
 }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CORRECT)
 def test_a_correct_application_gets_no_warning(project: Project, case: str) -> None:
     project.write(CORRECT[case])

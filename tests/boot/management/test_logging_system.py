@@ -290,7 +290,7 @@ def test_two_applications_in_one_process_get_their_own_records(capsys: pytest.Ca
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "runner",
     [

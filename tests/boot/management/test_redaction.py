@@ -13,7 +13,7 @@ from app_framework.boot import ConfigProperties, SecretStr
 from app_framework.boot.management.redaction import Redactor, known_secrets
 from app_framework.testing import ContextRunner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class KeyProperties(ConfigProperties, prefix="key"):

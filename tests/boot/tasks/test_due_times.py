@@ -12,7 +12,7 @@ from app_framework._internal.clock import RetentionClock
 from app_framework.boot.tasks.schedule import CalendarTimes, DueTimes, IntervalTimes, Schedule
 from app_framework.boot.tasks.scheduler import SLEEP_MAX_S
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 HOUR_S = 3_600
 

@@ -64,7 +64,7 @@ def test_a_schedule_that_cannot_be_is_refused_where_it_is_written(given: dict[st
         scheduled(**given)  # type: ignore[arg-type]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["Europe/Vienna", "America/New_York", "Australia/Lord_Howe", "America/Havana"])
 @pytest.mark.parametrize("cron", ["30 2 * * *", "*/7 0-3 * * *", "15 */2 * * *", "45 30 1,2 * * *"])
 def test_each_local_time_is_due_once_wherever_the_node_starts(cron: str, zone: str) -> None:
@@ -203,7 +203,7 @@ def test_a_task_goes_on_after_the_clock_was_set_back() -> None:
         assert again.wait(60)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_nightly_run_that_lasts_into_the_repeated_hour_is_not_repeated() -> None:
     async def two_nights() -> list[str]:
         clock, events, begun = LoopClock(epoch=datetime(2026, 10, 25, tzinfo=UTC)), Events(), []

@@ -201,7 +201,7 @@ def test_a_cancelled_task_whose_cleanup_fails_does_not_restart() -> None:
     asyncio.run(check())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_number_of_failed_tasks_is_bounded() -> None:
     async def fail() -> None:
         raise ValueError

@@ -65,7 +65,7 @@ def test_status_shows_members_and_health(af: Af, url: str, cluster: FakeCluster)
     assert [each["_id"] for each in view["nodes"]] == ["node1", "node2"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_exit_code_says_how_the_cluster_is(af: Af, url: str, cluster: FakeCluster) -> None:
     """0 healthy, 2 no quorum, 3 unreachable; 1 is degraded."""
     assert af("cluster", "status", "--url", url).exit_code == 0
@@ -100,14 +100,14 @@ def test_the_node_to_ask_may_come_from_the_environment(af: Af, url: str) -> None
     assert af("cluster", "status", env={"AF_URL": url}).exit_code == 0
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_that_is_written_comes_before_the_one_of_the_environment(af: Af, url: str) -> None:
     """In either spelling."""
     for option in ("--url", "--daemon"):
         assert af("cluster", "status", option, url, env={"AF_URL": NOBODY}).exit_code == 0
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_members_are_changed(af: Af, url: str, cluster: FakeCluster) -> None:
     """Each change says what was done to which node."""
     done = af("cluster", "register", SECOND, "--url", url)
@@ -163,7 +163,7 @@ def test_recovery_asks_for_the_clusters_id(af: Af, folder: Path, recovered: Reco
     assert len(recovered) == 2
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "configuration",
     ['database: {path: "${cluster.node.name}.duckdb"}', 'cluster: {secret: "${UNSET_SECRET}"}', "cluster: [", "x: 1"],
@@ -209,7 +209,7 @@ def test_the_shell_is_told_what_to_do_on_standard_input(af: Af, url: str) -> Non
     assert printed[4].startswith("healthy: Both nodes are active.")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_shell_shows_what_the_node_and_the_client_show(af: Af, url: str, cluster: FakeCluster) -> None:
     """`federated nodes` is `GET /api/cluster`'s nodes."""
     grow(cluster)

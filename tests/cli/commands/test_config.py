@@ -32,7 +32,7 @@ def shop(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_check_names_what_was_read_and_says_ok(af: Af, shop: Path, golden: GoldenFiles) -> None:
     done = af("config", "check", "--profile", "prod")
     assert done.exit_code == 0
@@ -116,7 +116,7 @@ def test_a_secret_is_masked_wherever_a_placeholder_put_it(
         assert CANARY not in done.stdout
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["explain", "show"])
 def test_a_key_that_nobody_knows_gets_a_suggestion(af: Af, shop: Path, command: str) -> None:
     done = af("config", command, "server.prot")

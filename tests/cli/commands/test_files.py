@@ -81,7 +81,7 @@ def test_what_is_ambiguous_is_reported_with_the_setting_that_decides(af: Af, sal
     assert "decimal" in af("files", "sales.csv", "--set", "decimals=,").stderr
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_configuration_of_nested_json_is_read(af: Af, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The types of objects and lists of texts have no name in a model, so each load decides them."""
     monkeypatch.chdir(tmp_path)

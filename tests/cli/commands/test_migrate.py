@@ -72,7 +72,7 @@ def test_a_database_with_tables_is_taken_over(project: Af, folder: Path) -> None
     assert project("migrate", "check").exit_code == 0
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_another_database_is_named(project: Af) -> None:
     done = project("migrate", "--database", "crm")
     assert done.exit_code == 1
@@ -99,7 +99,7 @@ def test_drops_are_announced_and_no_file_is_overwritten(project: Af, folder: Pat
     assert len(list((folder / "migrations").glob("*.py"))) == 2
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_two_heads_are_merged(project: Af, folder: Path) -> None:
     assert "nothing to merge" in project("migrate", "merge").stderr
     (folder / "migrations").mkdir()

@@ -61,7 +61,7 @@ def server(af: Af, installed: Callable[..., Path]) -> Af:
     return af
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_it_says_what_it_wrote_and_the_next_commands(server: Af, folder: Path, golden: GoldenFiles) -> None:
     done = server("new", "corner-shop")
     assert done.exit_code == 0
@@ -78,7 +78,7 @@ def test_editors_can_complete_the_file_from_the_first_minute(server: Af, folder:
     assert "server" in json.loads(schema.read_text())["properties"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_the_starters_the_project_is_made_and_says_what_is_missing(
     af: Af, folder: Path, installed: Callable[..., Path]
 ) -> None:
@@ -120,7 +120,7 @@ def test_every_name_is_that_of_the_application(server: Af, folder: Path, name: s
     assert json.loads(shown.stdout)["app.name"]["value"] == name
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "package"),
     [("corner-shop", "corner_shop"), *((each, f"{each}_app") for each in ("yaml", "json", "class", "main", "data"))],
@@ -239,7 +239,7 @@ def sections() -> set[str]:
     return set(re.findall(r"^\| `([a-z]+)", reference, re.MULTILINE))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted({"web", "null", *sections()}))
 def test_a_starter_cannot_have_the_name_of_a_section_that_exists(af: Af, folder: Path, name: str) -> None:
     done = af("new", "--starter", name)
@@ -264,7 +264,7 @@ def test_a_name_that_will_not_do_gets_a_suggestion(af: Af, folder: Path, name: s
     assert f"Did you mean: {meant}\n" in done.stderr if meant else "Choose a name such as" in done.stderr
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_folder_that_holds_something_is_left_alone(af: Af, folder: Path) -> None:
     """An empty one will do."""
     (folder / "shop").mkdir()

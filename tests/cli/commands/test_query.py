@@ -97,7 +97,7 @@ def test_bytes_are_not_poured_on_a_terminal(af: Af, url: str, monkeypatch: pytes
     assert (done.exit_code, "cannot be written to a terminal" in done.stderr) == (1, True)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrong", "told"),
     [
@@ -155,7 +155,7 @@ def test_the_cubes_of_a_node_are_listed(af: Af, url: str, golden: GoldenFiles) -
     )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "completed"),
     [
@@ -203,7 +203,7 @@ def test_where_no_node_responds_the_exit_code_is_3(af: Af) -> None:
     assert (done.exit_code, "nothing is listening there" in done.stderr) == (3, True)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_who_asks_is_said_as_in_other_commands(af: Af, shop: Path) -> None:
     """By a token of the environment; without, the node refuses and the action says what helps."""
     secured = {
@@ -218,7 +218,7 @@ def test_who_asks_is_said_as_in_other_commands(af: Af, shop: Path) -> None:
         assert af(*question, env={"AF_TOKEN": "t0ken-t0ken-t0ken-t0ken"}).stdout.split() == ["lines", "3"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_decimals_are_compared_as_they_are_written(af: Af) -> None:
     """Also those that a double would change."""
     with ContextRunner(AUTO).yaml(decimals.MODEL).properties({"server.port": 0}).run() as context:

@@ -29,7 +29,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.client.documents.network import Network
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 JOHN, DOE = {"Name": "John"}, {"Name": "Doe"}
 
@@ -98,7 +98,6 @@ def test_a_later_run_knows_the_other_nodes(
     assert set(json.loads(file.read_text())["members"]) == {nodes["a"].url, nodes["b"].url}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("how", ["down", "frozen"])
 def test_users_do_not_notice_that_the_preferred_node_fails(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode], how: str
@@ -172,7 +171,6 @@ def test_when_all_nodes_are_down_one_error_has_the_reason_of_each(
     assert load(store) == {"n": 1}
 
 
-@pytest.mark.slow
 def test_the_only_node_that_is_slow_gets_all_the_time(
     connect: Connect, network: Network, nodes: dict[str, DocumentNode]
 ) -> None:
@@ -305,7 +303,6 @@ def test_following_continues_at_another_node(
     assert ("GET", nodes["b"].url, "/databases/Spade/changes") in network.requests
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a", "c"])
 def test_a_conflict_is_raised_with_its_versions_and_resolved_by_a_write(
     connect: Connect, nodes: DocumentCluster, name: str
@@ -325,7 +322,6 @@ def test_a_conflict_is_raised_with_its_versions_and_resolved_by_a_write(
             assert session.load(id_) == {"Name": "John Doe"}
 
 
-@pytest.mark.slow
 def test_credentials_are_sent_and_their_absence_is_explained(tmp_path: Path) -> None:
     """Those of the argument, and those in the URL."""
     properties = {

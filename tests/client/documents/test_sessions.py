@@ -16,7 +16,7 @@ from app_framework.client import ConcurrencyError, DocumentExistsError, Document
 from app_framework.client.documents.errors import DocumentTypeError, SessionError
 from tests.documents.http.document_nodes import DocumentNode, document_nodes
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @dataclass
@@ -296,7 +296,6 @@ def test_every_id_leads_to_its_own_document(store: DocumentStore) -> None:
         assert session.load_many(ids) == {id_: {"n": id_} for id_ in ids}
 
 
-@pytest.mark.slow
 def test_a_condition_of_a_deletion_ends_with_it(store: DocumentStore) -> None:
     """The document was created again in the same session, so the condition says nothing about the new one."""
     with store.session() as session:

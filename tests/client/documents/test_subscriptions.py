@@ -67,7 +67,7 @@ def test_a_loop_processes_each_document_once(store: DocumentStore, nodes: Docume
     }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_batch_that_failed_comes_again(store: DocumentStore) -> None:
     """Nothing is acknowledged before the loop asks for the next batch."""
 
@@ -82,7 +82,7 @@ def test_a_batch_that_failed_comes_again(store: DocumentStore) -> None:
     assert [order.id for order in again] == ["orders/2"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_coroutines_wait_for_new_documents(store: DocumentStore) -> None:
     """With `only_new`, the present ones are left out."""
 

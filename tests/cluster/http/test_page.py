@@ -35,7 +35,7 @@ def shown(node: Node) -> dict[str, str]:
     return {name: " ".join(re.sub(r"<[^>]+>", "", text).split()) for name, text in found}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_page_shows_state_term_leader_and_members(three: list[Node]) -> None:
     """Every node shows the same members, and its own state."""
     facts = shown(three[1])
@@ -46,7 +46,7 @@ def test_the_page_shows_state_term_leader_and_members(three: list[Node]) -> None
     assert page.headers["content-security-policy"] == CONTENT_SECURITY_POLICY
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_twin_has_the_same_facts(three: list[Node]) -> None:
     """As `GET /api/cluster`, with the decisions and the responding node."""
     http = three[1].http
@@ -57,7 +57,7 @@ def test_the_twin_has_the_same_facts(three: list[Node]) -> None:
     assert twin["ready"] is True
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_death_and_a_new_leader_are_seen(cluster: FakeCluster, three: list[Node]) -> None:
     cluster.kill("node1")
     facts = shown(three[2])
@@ -76,7 +76,7 @@ def test_a_lost_majority_is_said_in_plain_words(cluster: FakeCluster, three: lis
     assert "recovers automatically" in facts["verdict"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_removed_node_says_how_to_come_back(three: list[Node]) -> None:
     three[0].http.post("/api/cluster/deregister", json={"url": URLS[2]})
     assert "node3 is not a member of a cluster. Register its URL" in shown(three[2])["verdict"]
@@ -88,7 +88,7 @@ def test_a_node_without_a_cluster_says_how_to_get_one(web: ContextRunner) -> Non
         assert client.get("/studio/cluster?format=json").json()["health"] == "none"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_start_page_leads_to_the_cluster(three: list[Node]) -> None:
     """With how it is."""
     page = three[0].http.get("/studio").text
@@ -96,7 +96,7 @@ def test_the_start_page_leads_to_the_cluster(three: list[Node]) -> None:
     assert "All 3 nodes are active" in page
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_reasons_are_escaped(cluster: FakeCluster, three: list[Node]) -> None:
     cluster.decide("promote", "node2", "<script>alert(1)</script>")
     page = three[0].http.get("/studio/cluster").text

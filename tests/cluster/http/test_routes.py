@@ -12,7 +12,7 @@ from app_framework.testing import Client, ContextRunner
 from tests.cluster.fake_cluster import FakeCluster
 from tests.cluster.nodes_in_process import URLS, Node, running
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -74,7 +74,6 @@ def test_a_follower_forwards_unless_it_is_told_not_to(three: list[Node]) -> None
     assert three[2].http.get("/api/cluster").json()["state"] == "PASSIVE"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("node", ["node3", URLS[2], "127.0.0.1:8082"])
 def test_a_node_is_stopped_by_id_and_by_url(three: list[Node], node: str) -> None:
     answer = three[1].http.post("/api/cluster/stop", json={"node": node}).json()

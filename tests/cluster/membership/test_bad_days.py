@@ -116,7 +116,7 @@ def test_a_founder_without_room_gives_up_the_lead_says_why_and_takes_it_again(tm
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_that_cannot_write_its_folder_follows_all_the_same(tmp_path: Path) -> None:
     """It hears of every change; the copy of the metadata follows when the folder can be written again."""
 
@@ -189,7 +189,7 @@ def test_clocks_that_are_off_change_nothing(minutes: int, tmp_path: Path) -> Non
 # -- calls that nobody should send -------------------------------------------------------------------------------------
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "call",
     [

@@ -14,7 +14,7 @@ from app_framework.testing.virtual_time import run_virtually
 from tests.cluster.nodes import World, refused, world
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def run(folder: Path, scenario: Callable[[World], Awaitable[None]]) -> None:
@@ -31,7 +31,6 @@ def leads(nodes: World) -> list[tuple[int, str, str]]:
     return [(each.term, each.node, each.reason) for each in reversed(decisions) if each.command == "lead"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("away", "cut_s"), sample(3, [("b", 12.1), ("c", 12.6), ("c", 3.0), ("b", 3.0), ("b", 12.6), ("c", 12.1)])
 )
@@ -55,7 +54,6 @@ def test_a_follower_that_returns_leaves_the_lead_to_the_living_leader(away: str,
     run(tmp_path, scenario)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("follower", ["b", "c"])
 def test_a_leader_that_one_follower_cannot_reach_goes_on(follower: str, tmp_path: Path) -> None:
     """It renews its lease, which that follower sees. Otherwise the two would take the lead from each other for ever."""
@@ -71,7 +69,6 @@ def test_a_leader_that_one_follower_cannot_reach_goes_on(follower: str, tmp_path
     run(tmp_path, scenario)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("away_s", sample(2, [12.4, 21.0, 5.0, 9.0]))
 def test_a_leader_that_could_not_renew_because_no_server_responded_leads_again(away_s: float, tmp_path: Path) -> None:
     """The voting servers elect for some seconds. Nobody could have renewed a lease then."""
@@ -141,7 +138,6 @@ def test_a_port_that_is_closed_for_messages_is_named(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("restarts", [False, True])
 def test_whoever_has_the_only_copy_names_the_recovery(restarts: bool, tmp_path: Path) -> None:
     """The founder of two nodes lost its disk, and runs again with an empty folder."""
@@ -187,7 +183,6 @@ def test_one_new_disk_of_three_needs_a_deregistration(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.slow
 def test_a_majority_of_new_disks_needs_a_recovery(tmp_path: Path) -> None:
     """One of them does not, because another node can bring the majority back."""
 

@@ -15,7 +15,7 @@ from app_framework.testing.virtual_time import run_virtually
 from tests.cluster.nodes import World, world
 from tests.running_folder import copy_running_folder
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TRIO = ("a", "b", "c")
 
@@ -28,7 +28,6 @@ def run(folder: Path, scenario: Callable[[World], Awaitable[None]]) -> None:
     run_virtually(within)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("delays_s", [(0, 0, 0), (9, 0, 0), (0, 3, 30), (40, 20, 0)])
 def test_of_three_new_nodes_exactly_one_founds_the_cluster(tmp_path: Path, delays_s: tuple[int, ...]) -> None:
     """In whatever order they start; nobody founds one before all of them respond."""

@@ -30,7 +30,7 @@ def statuses(view: ClusterView) -> dict[str, str]:
     return {node.id: node.status for node in view.nodes}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("survivor", ["a", "b"], ids=["leader", "follower"])
 def test_who_survives_two_of_three_says_so(survivor: str, tmp_path: Path) -> None:
     """Also the leader itself, whose lease would last longer."""
@@ -55,7 +55,7 @@ def test_who_survives_two_of_three_says_so(survivor: str, tmp_path: Path) -> Non
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_dead_leader_is_shown_before_there_is_another(tmp_path: Path) -> None:
     """A majority is there, so the cluster is degraded and not without a quorum."""
 

@@ -61,7 +61,7 @@ def test_a_node_gets_its_tag_with_the_first_content_of_its_cluster(tmp_path: Pat
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_three_nodes_show_the_same_documents_and_one_leader(tmp_path: Path) -> None:
     """Joined by peers: the third machine moves the metadata to voters, and one of them may die."""
 
@@ -75,7 +75,7 @@ def test_three_nodes_show_the_same_documents_and_one_leader(tmp_path: Path) -> N
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_nodes_that_run_alone_are_registered_by_url(tmp_path: Path) -> None:
     """A node that founded a cluster of its own drops that to join, one that waits joins too."""
 
@@ -92,7 +92,7 @@ def test_nodes_that_run_alone_are_registered_by_url(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_follower_forwards_to_the_leader_or_names_it(tmp_path: Path) -> None:
     """Only the leader decides, any node can be asked."""
 
@@ -131,7 +131,7 @@ def test_a_killed_leader_is_followed_by_exactly_one_in_a_later_term(tmp_path: Pa
     run(tmp_path, scenario, seed)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_without_a_majority_nothing_is_decided_and_it_goes_on_by_itself(tmp_path: Path) -> None:
     """NO_QUORUM in words, and back when one node is back."""
 
@@ -169,7 +169,7 @@ def test_the_minority_side_with_the_old_leader_decides_nothing(tmp_path: Path) -
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_deregistered_node_is_passive_and_the_others_go_on(tmp_path: Path) -> None:
     """Gone everywhere, its operations refused, and the rest keeps a witness beside the leader."""
 
@@ -191,7 +191,7 @@ def test_a_deregistered_node_is_passive_and_the_others_go_on(tmp_path: Path) -> 
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_leader_itself_can_be_deregistered(tmp_path: Path) -> None:
     """It gives the lead to another voter in the same write."""
 
@@ -206,7 +206,7 @@ def test_the_leader_itself_can_be_deregistered(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_deregistered_node_can_be_registered_again(tmp_path: Path) -> None:
     """With a new tag."""
 
@@ -221,7 +221,7 @@ def test_a_deregistered_node_can_be_registered_again(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_is_stopped_by_url_and_by_id(tmp_path: Path) -> None:
     """It gets the signal, it is INACTIVE everywhere, it stays a member; an unknown one is refused."""
 
@@ -237,7 +237,7 @@ def test_a_node_is_stopped_by_url_and_by_id(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_all_are_killed_and_come_back_with_members_and_a_later_term(tmp_path: Path) -> None:
     """The voters' store is what the servers kept; here it is the process's."""
 
@@ -252,7 +252,7 @@ def test_all_are_killed_and_come_back_with_members_and_a_later_term(tmp_path: Pa
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_lone_node_and_a_pair_come_back_from_their_folders(tmp_path: Path) -> None:
     """The founder's SQLite is the truth of two; the term never goes back."""
 
@@ -272,7 +272,7 @@ def test_a_lone_node_and_a_pair_come_back_from_their_folders(tmp_path: Path) -> 
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_same_node_registered_twice_and_two_at_once(tmp_path: Path) -> None:
     """One document each."""
 
@@ -289,7 +289,7 @@ def test_the_same_node_registered_twice_and_two_at_once(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_every_command_is_an_entry_and_every_node_reads_the_decisions(tmp_path: Path) -> None:
     """With type, who decided, in which term, and why."""
 
@@ -333,7 +333,7 @@ def test_a_node_that_wants_another_cluster_is_refused(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("secret", [None, "not the secret of that cluster"])
 def test_a_node_without_the_clusters_secret_is_refused(tmp_path: Path, secret: str | None) -> None:
     """On both sides the words say what to give."""
@@ -441,7 +441,7 @@ def test_watchers_never_vote_and_later_nodes_watch_until_they_are_needed(tmp_pat
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_two_nodes_and_a_witness_survive_the_death_of_either(tmp_path: Path) -> None:
     """The witness votes and never leads."""
 
@@ -457,7 +457,7 @@ def test_two_nodes_and_a_witness_survive_the_death_of_either(tmp_path: Path) -> 
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_graceful_stop_hands_over_without_a_pause(tmp_path: Path) -> None:
     """The successor is named in the write that gives the lead back."""
 
@@ -473,7 +473,7 @@ def test_a_graceful_stop_hands_over_without_a_pause(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_of_two_voters_that_take_the_lead_at_once_the_second_follows_the_first(tmp_path: Path) -> None:
     """What it finds when it comes to write is not what it saw when it decided to."""
 
@@ -567,7 +567,7 @@ def test_a_member_that_joins_before_the_founder_is_announced_is_told_how_to_reac
     run(tmp_path, scenario)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_whose_invitation_fails_continues_to_join(tmp_path: Path) -> None:
     """It has peers of its own, which may respond later."""
 

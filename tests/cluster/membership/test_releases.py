@@ -32,7 +32,7 @@ def lacking(agent: ClusterAgent, feature: Feature) -> set[str]:
     return {*agent.session.releases.lacking(feature)}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_that_has_just_started_knows_the_release_of_one_that_is_away(tmp_path: Path) -> None:
     """Witnesses do not count among the nodes that lack a feature, because they get no work."""
 

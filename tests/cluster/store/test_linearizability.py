@@ -11,7 +11,7 @@ from hypothesis import given, settings, strategies as st
 from tests.cluster.linearizability import NEVER, Operation, Read, Value, Write, explained
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SEEDS = st.integers(0, 10**9)
 

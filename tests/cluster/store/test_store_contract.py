@@ -20,7 +20,7 @@ from app_framework.cluster.errors import (
 from app_framework.cluster.store.interface import VALUE_BYTES_MAX, Change, ConsensusStore, Entry
 from tests.cluster.stores import JetStreamKind, LocalKind, NatsCluster, RemoteKind, StoreKind, first, run, won
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 RACES = 60
 WRITERS = 6
@@ -286,7 +286,6 @@ def test_a_watch_of_a_prefix_is_told_nothing_else(kind: StoreKind) -> None:
     run(kind, use)
 
 
-@pytest.mark.slow
 def test_many_changes_come_once_and_in_order(kind: StoreKind) -> None:
     """More than fit into one batch of anything, while they are being written."""
 
@@ -301,7 +300,6 @@ def test_many_changes_come_once_and_in_order(kind: StoreKind) -> None:
     run(kind, use)
 
 
-@pytest.mark.slow
 def test_many_entries_of_a_prefix_come_without_the_others(kind: StoreKind) -> None:
     """Servers need a second and more to filter a thousand messages by several subjects, so they send all of them."""
 
@@ -389,7 +387,6 @@ def test_reads_do_not_disturb_each_other(kind: StoreKind) -> None:
     run(kind, use)
 
 
-@pytest.mark.slow
 def test_of_several_writers_with_one_revision_one_wins(kind: StoreKind) -> None:
     """In every one of many races, over two connections."""
 

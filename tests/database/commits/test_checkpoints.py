@@ -13,7 +13,7 @@ from app_framework.database import Database, DatabaseLimits, Insert
 from app_framework.database.commits import checkpoints
 from tests.database.commits.keyed_rows import KEYED
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_a_checkpoint_follows_a_number_of_transactions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -44,7 +44,6 @@ def test_a_log_is_replayed_only_once(tmp_path: Path) -> None:
         assert database.query("SELECT id FROM keyed") == [(1,)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_idle", [True, False])
 def test_a_checkpoint_that_a_reader_prevented_is_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_idle: bool

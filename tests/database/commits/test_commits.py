@@ -30,7 +30,7 @@ from app_framework.database import (
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.versions.history import DataView
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ORDERS = Table("orders", columns={"id": "bigint", "city": "text", "price": "decimal(8,2)", "day": "date"}, key=["id"])
 LINES = Table("lines", columns={"order_id": "bigint", "n": "int"})

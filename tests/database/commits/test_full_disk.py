@@ -50,7 +50,7 @@ def fill(database: Database) -> int:
     return acknowledged
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_commit_names_the_full_disk_and_the_rest_goes_on(database: Database) -> None:
     """Reads, versions and branches stay; with room again commits work, and the file has all that was acknowledged."""
     database.commit([Insert("sales", [])])

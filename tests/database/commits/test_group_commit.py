@@ -140,7 +140,7 @@ def test_a_branch_is_created_between_the_commits_around_it(database: Database) -
     assert before.result().version == branch.result().base == after.result().version - 1
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_hundreds_of_commits_can_wait(database: Database, statements: list[str]) -> None:
     with busy_writer(database):
         waiting = [database.submit_commit([put(key, "new")]) for key in range(256)]

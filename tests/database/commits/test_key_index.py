@@ -68,7 +68,7 @@ def read_totals(database: Database) -> Row:
     return database.query("SELECT count(*), sum(amount) FROM sales")[0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", [each if each in ("text", "composite") else pytest.param(each, marks=pytest.mark.slow) for each in KEYS]
 )
@@ -88,7 +88,7 @@ def test_rows_are_replaced_and_deleted_by_every_type_of_key(tmp_path: Path, kind
         assert read_totals(database) == (ROWS - 3, 6)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_change_sees_the_rows_of_earlier_changes_in_its_commit(tmp_path: Path) -> None:
     with open_sales(tmp_path, ["i"]) as database:
         upsert(database, 1)
@@ -188,7 +188,7 @@ def test_the_index_takes_at_most_16_bytes_a_row_and_shrinks_with_its_table(tmp_p
         assert count_entries(database) == 100_000
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_new_rows_are_indexed_too(tmp_path: Path) -> None:
     with open_sales(tmp_path, ["i"]) as database:
         upsert(database, 1)

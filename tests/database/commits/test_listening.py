@@ -10,7 +10,7 @@ import pytest
 
 from app_framework.database import CommitNews, Condition, Database, Delete, Insert, InvalidRowsError, Table
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TABLES = [Table("a", columns={"x": "int"}), Table("b", columns={"x": "int"}, key="x")]
 PATIENCE_S = 30.0

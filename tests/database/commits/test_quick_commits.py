@@ -28,7 +28,7 @@ from app_framework.database.model.values import ValueRefusedError, column_reader
 from tests.database.commits.keyed_rows import KEYED, rows_at
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 PLAIN = Table("plain", columns={"n": "int", "x": "text"})
 KEPT = 3
@@ -181,7 +181,6 @@ class Model:
             assert rows_at(self.database, None, "keyed", "b") == sorted(self.branch[1].items())
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(10), deadline=None)
 @given(STEPS)
 def test_whatever_went_before_every_version_and_branch_is_what_it_was(steps: list[tuple[str, object]]) -> None:
@@ -217,7 +216,6 @@ def test_versions_and_rows_are_there_again_with_the_next_life_of_a_file(tmp_path
         assert database.query('SELECT * EXCLUDE ("#from", "#to", "#id") FROM _app_framework."#keyed"') == [(2, "x")]
 
 
-@pytest.mark.slow
 def test_rows_keep_the_order_that_they_came_in() -> None:
     """Also where several threads put them in, of columns as of dicts, with a key and without."""
     numbers = list(range(300_000))

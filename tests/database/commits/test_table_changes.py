@@ -12,7 +12,7 @@ from app_framework.database import Condition, Database, Delete, EngineError, Ins
 from app_framework.database.versions.history import LastChanges
 from app_framework.errors import ServiceUnavailableError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -14,7 +14,7 @@ from app_framework.database.model.datatype import BIGINT
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing.virtual_time import run_virtually
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

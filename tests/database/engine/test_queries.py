@@ -26,7 +26,7 @@ from app_framework.database import (
 from app_framework.database.database import core_of
 from app_framework.errors import ServiceUnavailableError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -223,7 +223,6 @@ def test_closing_stops_rows_that_another_engine_still_reads_and_frees_the_file(t
         assert again.query("SELECT 1") == [(1,)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("step", ["registers", "queries"])
 def test_closing_frees_the_file_at_any_moment_of_another_thread(step: str, tmp_path: Path) -> None:
     source = pa.table({"id": [1]})

@@ -9,7 +9,7 @@ import pytest
 from app_framework.database import Database, DataType, ExpressionError, ExpressionParser, Table
 from app_framework.database.expressions.parser import Name, UnresolvedNameError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {"a": "bigint", "s": "smallint", "price": "decimal(15,2)", "day": "date", "name": "varchar", "ü": "double"}
 
@@ -137,7 +137,6 @@ def test_a_column_with_the_name_of_a_keyword_is_named(parser: ExpressionParser, 
     assert str(caught.value).startswith(told)
 
 
-@pytest.mark.slow
 def test_every_keyword_can_be_the_name_of_a_column(database: Database, parser: ExpressionParser) -> None:
     """Whatever the engine makes of it without quotes, the expression is read or the column is named."""
     keywords = {str(word) for (word,) in database.query("SELECT DISTINCT keyword_name FROM duckdb_keywords()")}

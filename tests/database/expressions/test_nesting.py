@@ -29,7 +29,7 @@ def test_an_array_can_be_scaled_many_times(cube: CubeTester) -> None:
     assert [*cube.query(["x"], define=nest("4 * ($) / 2", 7, "a")).rows[0][0]] == [128, 256]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("form", "depth", "bound"),
     [

@@ -170,7 +170,7 @@ def test_a_name_does_not_decide_whether_a_file_of_a_bucket_is_compressed(bucket:
         assert database.query("FROM t") == [(7,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("written", ["csv", "json", "parquet"])
 def test_the_null_partition_is_a_missing_value(written: str, tmp_path: Path) -> None:
     with duckdb.connect() as connection:

@@ -173,7 +173,7 @@ def test_bad_rows_refuse_the_batch_with_number_and_column(client: Client, contex
     assert context[Database].version == before
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content_type", "body", "told"),
     [
@@ -196,7 +196,7 @@ def test_each_format_says_what_is_wrong_in_it(content_type: str, body: bytes, to
         assert sentence in problem
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content_type", "body", "told"),
     [
@@ -238,7 +238,7 @@ def test_a_body_is_read_as_people_save_files(
     assert str(context[Database].query("SELECT id, item, price FROM sales")) == "[(1, 'tea', Decimal('3.50'))]"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content_type", "body"),
     [(CSV, "day,hours\n03/04/2024,7\n"), ("application/json", '{"items": [{"day": "03/04/2024", "hours": 7}]}')],
@@ -259,7 +259,7 @@ def test_another_encoding_is_named_by_the_content_type(client: Client, context: 
     assert context[Database].query("SELECT item FROM sales") == [("Málaga",)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["gzip", "zstd"])
 @pytest.mark.parametrize("content_type", [CSV, NDJSON, PARQUET])
 def test_a_body_may_be_compressed(encoding: str, content_type: str, client: Client) -> None:
@@ -271,7 +271,7 @@ def test_a_body_may_be_compressed(encoding: str, content_type: str, client: Clie
     assert "server.max-body-size" in problems(send(b" " * 3_000_000), "TOO_LARGE", 413)[0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("content_type", [CSV, NDJSON, XLSX])
 def test_a_compressed_file_in_a_compressed_body_keeps_the_limit(content_type: str, client: Client) -> None:
     def send(content: bytes) -> Any:
@@ -300,7 +300,7 @@ def test_a_body_that_is_too_large_is_413(client: Client) -> None:
     assert "server.max-body-size" in problems(post(client, b" " * 3_000_000), "TOO_LARGE", 413)[0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_body_that_is_no_longer_small_goes_through_a_file(client: Client) -> None:
     lines = "".join(f"{n},{'x' * 20}\n" for n in range(60_000))
     assert post(client, f"id,item\n{lines}", CSV).json()["rows"] == 60_000
@@ -319,7 +319,7 @@ def test_bad_rows_are_left_out_when_asked(client: Client, context: ApplicationCo
     assert problems(post(client, b"[]", query="?on-error=maybe"), "INVALID_REQUEST")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_are_deleted_by_the_filters_of_a_query(client: Client, context: ApplicationContext) -> None:
     rows = [{"id": n, "item": item, "day": f"2025-01-0{n}"} for n, item in enumerate(["tea", "cup", None, "teapot"], 1)]
     filters: list[tuple[dict[str, Any], list[int]]] = [
@@ -337,7 +337,7 @@ def test_rows_are_deleted_by_the_filters_of_a_query(client: Client, context: App
         assert [row[0] for row in context[Database].query("SELECT id FROM sales ORDER BY id")] == left
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "code", "told"),
     [
@@ -372,7 +372,7 @@ def test_writing_needs_a_writer() -> None:
     assert doors.needs("GET", "/database/branches") is Role.READER
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_branch_is_made_changed_asked_and_taken_over(client: Client, context: ApplicationContext) -> None:
     """Master is as it was until the fast-forward."""
     base = post(client, b'[{"id": 1, "price": 1}]').json()["version"]
@@ -405,7 +405,7 @@ def test_a_branch_is_made_changed_asked_and_taken_over(client: Client, context: 
     assert client.delete("/database/branches/what-if").json()["code"] == "UNKNOWN_BRANCH"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "code", "status"),
     [
@@ -495,7 +495,7 @@ def test_a_workbook_with_malformed_xml_is_refused(part: str, client: Client) -> 
     assert (answer.status_code, "the spreadsheet cannot be read" in answer.text) == (400, True)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_workbook_that_states_an_impossible_size_is_not_too_large(client: Client) -> None:
     body = bytearray(BODIES[XLSX])
     body[body.index(b"PK\1\2") + 27] = 127

@@ -12,7 +12,7 @@ from pyarrow import parquet
 from app_framework.database import Database, ModelError, Source, Table
 from tests.database.lakes.lake_tables import Iceberg, assert_equal, configure, load, make_rows
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def add_delete_file(lake: Iceberg, rows: pa.Table, **more: object) -> None:
@@ -36,7 +36,6 @@ def add_delete_file(lake: Iceberg, rows: pa.Table, **more: object) -> None:
             snapshot.append_data_file(file)
 
 
-@pytest.mark.slow
 def test_position_deletes_remove_rows_of_a_followed_table(tmp_path: Path) -> None:
     lake = Iceberg(tmp_path)
     lake.append(make_rows(0, 4, 8))
@@ -61,7 +60,6 @@ def test_equality_deletes_are_refused_by_name(tmp_path: Path) -> None:
         load(parquet=lake.path / "data/*/*.parquet")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["name", "id"])
 def test_mapped_columns_have_their_current_names(mode: str, tmp_path: Path) -> None:
     """The file was written before `a` and `b` exchanged their names, and before `c` was dropped and added again."""

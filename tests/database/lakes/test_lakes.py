@@ -98,7 +98,7 @@ def test_its_parquet_files_load_until_rows_are_deleted(
     assert load(**{lake.kind: lake.path}, where="city > 'A' AND id < 6") == [0, 4, 5]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_table_is_recognised_when_it_is_opened(lake: Lake) -> None:
     for folder in (lake.path, lake.path.parent):
         (table,) = tables_of_files([str(folder)])

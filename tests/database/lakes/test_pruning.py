@@ -18,7 +18,7 @@ from app_framework.database import Database, ModelError, Source, Table
 from tests.database.lakes.lake_tables import Delta, Iceberg, Lake, configure, lake, load, make_rows, wait_for  # noqa: F401
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MOMENTS = [datetime(2025, 3, 30, tzinfo=UTC) + timedelta(microseconds=n) for n in (-1, 0, 400, 900, 3_600_000_000)]
 TIMES = [
@@ -71,7 +71,6 @@ def write_lake(kind: str, folder: Path, draw: Random, partitions: list[str]) -> 
     return folder / "shop/mixed"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["delta", "iceberg"])
 @pytest.mark.parametrize("seed", sample(1, range(12)))
 def test_generated_conditions_keep_the_rows_that_duckdb_keeps(
@@ -89,7 +88,6 @@ def test_generated_conditions_keep_the_rows_that_duckdb_keeps(
     assert "reads all files" not in caplog.text
 
 
-@pytest.mark.slow
 def test_other_files_are_not_opened(lake: Lake) -> None:
     for file in lake.path.rglob("*.parquet"):
         file.unlink()
@@ -108,7 +106,6 @@ def test_other_files_are_not_opened(lake: Lake) -> None:
         assert database.query("SELECT id FROM t") == [(20,)]
 
 
-@pytest.mark.slow
 def test_a_followed_table_reads_only_new_selected_files(lake: Lake, tmp_path: Path) -> None:
     if isinstance(lake, Delta):
         lake.table.alter.set_table_properties({"delta.enableDeletionVectors": "true"})

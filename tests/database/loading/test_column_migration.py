@@ -101,7 +101,7 @@ def pick(changes, position):
     return {f"c{number}": change[position] for number, change in enumerate(changes)}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_wider_types_keep_all_values(start):
     with start(id="int", **pick(WIDER, 0)) as database:
         write(database, id=1, **pick(WIDER, 2))
@@ -152,7 +152,7 @@ def test_an_unwritten_table_reads_a_new_type_from_its_files(start, tmp_path):
         assert read(database) == [(1, "01070")]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_other_types_are_refused_even_if_only_a_branch_has_values(start):
     with start(id="int", **pick(LOSSY, 0)) as database:
         database.create_branch("plan").result()
@@ -162,7 +162,7 @@ def test_other_types_are_refused_even_if_only_a_branch_has_values(start):
     assert [problem.path[-1] for problem in raised.value.problems] == [*pick(LOSSY, 0)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_refused_start_changes_no_column(start, caplog):
     with start(id="int", day="date") as database:
         write(database, id=1, day="9999-12-31")

@@ -26,7 +26,7 @@ def opened(folder: Path, reload: str = "never", **table: object) -> Database:
     return Database.open(folder / "shop.duckdb", tables=[Table("sales", source, **table)])  # type: ignore[arg-type]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_start_that_is_refused_does_not_keep_what_it_has_loaded(tmp_path: Path) -> None:
     """The file was saved without its header's last name; the mended one is read at the next start."""
     (tmp_path / "application.yml").write_text(MODEL)
@@ -40,7 +40,7 @@ def test_a_start_that_is_refused_does_not_keep_what_it_has_loaded(tmp_path: Path
         (tmp_path / "sales.csv").write_text("id,city\n2,Wien\n")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_that_are_committed_before_the_start_is_complete_stay(tmp_path: Path) -> None:
     (tmp_path / "sales.csv").write_text("id\n1\n")
     tables = [Table("sales", Source.of(csv=tmp_path / "sales.csv"))]
@@ -70,7 +70,7 @@ def test_a_commit_fails_if_the_next_start_would_replace_its_rows(
         assert database.query("FROM sales ORDER BY id") == [(1,), (3,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_files_that_have_changed_and_are_not_loaded_again_are_named(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -25,7 +25,7 @@ def opened(folder: Path, written: str, **settings: object) -> Database:
     return Database.open(tables=[Table("t", source)])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("written", "settings"),
     [
@@ -44,7 +44,7 @@ def test_a_setting_that_changes_nothing_is_reported_in_the_log(
     assert f"a.{written}" in caplog.text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("written", "settings"),
     [("parquet", {"null_values": ("-",)}), ("json", {"skip_totals": True}), ("json", {"range": "A1:B2"})],

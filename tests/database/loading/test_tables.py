@@ -55,7 +55,7 @@ def test_json_decimals_keep_every_digit_when_declared(tmp_path: Path) -> None:
         assert [str(x) for x in database.query("SELECT * FROM t")[0]] == ["12345678901234567.89", "1234567890123.45"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_source_keeps_the_rows_that_its_condition_is_true_for(tmp_path: Path) -> None:
     """So that each of several nodes holds its part of the same files; null is not true."""
     file = write(tmp_path / "a.csv", "place,n\nEWR,1\nJFK,2\nEWR,3\n,4\n")
@@ -67,7 +67,7 @@ def test_a_source_keeps_the_rows_that_its_condition_is_true_for(tmp_path: Path) 
         assert database.query("SELECT place, n FROM t") == [("JFK", 2)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("where", "code", "text", "near"),
     [
@@ -113,7 +113,7 @@ def test_a_table_without_a_source_starts_empty_with_its_columns() -> None:
         assert [str(column.type) for column in database.tables["t"].columns.values()] == ["int64", "string"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["csv", "json", "parquet", "xlsx"])
 def test_a_file_of_another_user_is_named(tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     secret, opened = write(tmp_path / f"secret.{kind}", "a"), Path.open
@@ -185,7 +185,7 @@ def test_what_a_later_start_does_with_changed_files(tmp_path: Path, reload: str,
         assert database.query("SELECT count(*) FROM t") == [(expected,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_if_changed_keeps_the_table_and_its_version_while_the_files_stay(tmp_path: Path) -> None:
     file = write(tmp_path / "a.csv", "x\n1\n")
     table = Table("t", Source.of(csv=file, reload="if-changed"))
@@ -195,7 +195,7 @@ def test_if_changed_keeps_the_table_and_its_version_while_the_files_stay(tmp_pat
         assert second.version == version
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_stored_table_needs_its_files_no_more(tmp_path: Path) -> None:
     """What was loaded stays, also when the source has gone."""
     file = write(tmp_path / "a.csv", "x\n1\n")
@@ -214,7 +214,7 @@ def test_a_stored_table_of_another_type_is_refused(tmp_path: Path) -> None:
     assert (problem.code, problem.where) == ("TABLE_DIFFERS", "database.tables.t.columns.x")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_refused_model_changes_nothing(tmp_path: Path) -> None:
     """Loading is one commit: the table that was fine is not loaded either."""
     file = write(tmp_path / "a.csv", "x\n1\n")
@@ -247,7 +247,7 @@ def test_a_file_that_is_no_database_is_refused(tmp_path: Path) -> None:
         Database.open(write(tmp_path / "t.duckdb", "hello" * 1000))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_locked_file_names_the_process_that_has_it(tmp_path: Path) -> None:
     """One process at a time may open a database file."""
     import subprocess
@@ -266,7 +266,7 @@ def test_a_locked_file_names_the_process_that_has_it(tmp_path: Path) -> None:
         other.communicate()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_two_databases_of_one_process_do_not_share_a_file(tmp_path: Path) -> None:
     """The second is refused, whatever it calls the file, as it would be in a process of its own; then it is free."""
     path = tmp_path / "t.duckdb"
@@ -317,7 +317,7 @@ def test_sql_reaches_no_file_once_the_tables_are_loaded(tmp_path: Path) -> None:
         database.query(f"SELECT * FROM read_csv('{file}')")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_type_can_be_written_in_several_ways(tmp_path: Path) -> None:
     types = {
         "ENUM('r','g')": "ENUM('r', 'g')",
@@ -364,7 +364,7 @@ def test_decimals_of_several_files_keep_their_digits(tmp_path: Path) -> None:
     assert (problem.code, "out of range" in problem.message) == ("SOURCE_UNREADABLE", True)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_changed_enum_type_is_reported_with_its_members(tmp_path: Path) -> None:
     path = tmp_path / "t.duckdb"
     with Database.open(path, tables=[Table("t", columns={"x": "ENUM('r')"})]) as database:

@@ -7,7 +7,7 @@ import pytest
 from app_framework.database import Database, Insert, InvalidRowsError, ModelError, Reference, Source, Table
 from app_framework.database.model.schema import ReferenceSyntaxError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def keyed(name: str, /, **columns: str) -> Table:

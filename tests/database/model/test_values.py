@@ -75,7 +75,7 @@ def stored(database: Database, kind: str, *values: object, texts: bool = False, 
     return [value for (value,) in database.query(f"SELECT {select} FROM {TABLES[kind]}")]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "sent", "kept"), GOOD)
 def test_a_value_that_fits_comes_back_equal(database: Database, kind: str, sent: object, kept: object) -> None:
     assert stored(database, kind, sent, None) == [kept, None]
@@ -94,7 +94,7 @@ def test_a_value_that_would_change_is_refused(kind: str, sent: object) -> None:
         value_reader(DataType.of_engine(kind.upper()))(sent)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "text", "kept"), TEXTS)
 def test_texts_are_read_as_the_column_says(database: Database, kind: str, text: str, kept: object) -> None:
     """As CSV has them; an empty one is null."""

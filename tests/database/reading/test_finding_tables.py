@@ -28,7 +28,7 @@ def read(
         return str(error)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "names", "first"),
     [
@@ -120,7 +120,7 @@ def test_rows_that_only_look_like_titles_and_sums_are_data(reader: FileReader, t
     assert len(found[1]) == 3
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("above", ["", "Sales of the year\n\n"])
 @pytest.mark.parametrize(
     ("blank", "settings"), [("-;-", {}), ("NA;", {}), (" ; ", {}), ("x;x", {"null_values": ("x",)}), ("\t;", {})]

@@ -16,7 +16,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.reading.description import describe_file
 from app_framework.database.reading.file_table import FileReader
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 LATE = 1_050
 """So many rows are more than those from which types are guessed first."""
@@ -74,7 +74,6 @@ def test_the_same_rows_in_other_dialects_are_the_same_rows(
     assert read(reader, tmp_path, content) == [(1, "Graz"), (2, "Wien")]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("values", "expected"),
     [
@@ -123,7 +122,6 @@ def test_the_decimal_sign_is_recognised_where_only_one_is_possible(
     assert read(reader, tmp_path, content) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "columns", "sentence"),
     [
@@ -305,7 +303,6 @@ def test_a_column_of_such_words_only_stays_as_it_is(tmp_path: Path) -> None:
     assert rows(tmp_path, "a,b\nNA,1\n-,2\n", null_words=True) == [("NA", 1), ("-", 2)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("text", ["-0", "007", "+1", "1.0", "1e3", " 12 ", "0x1F", "9223372036854775808", "1_000", ""])
 def test_one_value_late_in_the_file_decides_like_an_early_one(reader: FileReader, tmp_path: Path, text: str) -> None:
     """All rows are checked by the engine, the first ones by Python."""
@@ -314,13 +311,11 @@ def test_one_value_late_in_the_file_decides_like_an_early_one(reader: FileReader
     assert early == late[::-1]
 
 
-@pytest.mark.slow
 def test_a_long_text_is_read_whole(tmp_path: Path) -> None:
     text = "a line of text\n" * 200_000
     assert rows(tmp_path, f'id,note\n1,x\n2,"{text}"\n') == [(1, "x"), (2, text)]
 
 
-@pytest.mark.slow
 def test_many_columns_are_read_like_few(tmp_path: Path) -> None:
     """Their values are checked with other queries. The last row has the values that decide."""
     early = ["1", "1.5", "2024-12-31", "31.12.2024", "x", "true", "", '"1,200"', "7", "10:30"]

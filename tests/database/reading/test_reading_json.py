@@ -55,7 +55,7 @@ def test_objects_are_rows_in_every_shape(rows: Read, content: str | bytes) -> No
     assert rows(content) == [(1, "Graz"), (2, "Wien")]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "second", "expected"),
     [

@@ -29,7 +29,7 @@ from app_framework.database.parsing.spreadsheet import write_sheet
 from app_framework.database.reading import small_file
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 zstd = import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
 Sale = tuple[int, str, Decimal, date, str, bool, str | None]
@@ -188,7 +188,6 @@ def test_a_source_reads_every_file_as_the_same_rows(loaded: Database, name: str)
     assert loaded.query(f'FROM "{name}" ORDER BY id') == SALES
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "small"), sample(len(FILES) + 5, [*((name, True) for name in FILES), *((name, False) for name in FILES)])
 )
@@ -253,7 +252,6 @@ def test_a_range_means_the_cells_of_the_sheet(cells: str, expected: list[list[ob
     assert found == [[str(int(cell)) if isinstance(cell, float) else cell for cell in row] for row in expected]
 
 
-@pytest.mark.slow
 def test_a_reader_that_opens_during_the_close_leaves_no_folder(tmp_path: Path, monkeypatch) -> None:
     (folders := tmp_path / "temporary").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(folders))

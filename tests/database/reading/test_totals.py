@@ -57,7 +57,7 @@ def report(draw: random.Random, regions: int) -> tuple[str, int]:
     return text, len(every)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "regions"), sample(3, [*((seed, 3) for seed in range(40)), (1, 200)]))
 def test_a_report_is_refused_until_its_totals_are_left_out(
     reader: FileReader, tmp_path: Path, seed: int, regions: int
@@ -131,7 +131,7 @@ def test_formulas_and_tables_show_totals_in_any_language(reader: FileReader, tmp
     assert read(reader, tmp_path / "a.xlsx", skip_totals=True) == (3, [])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "cause"),
     [("city,n\nUlm,5\nHof,6\nSum,11\nKiel,2\nBonn,7\n", "skip-totals"), (",city,n\n0,Ulm,5\n1,Hof,6\n", "no name")],

@@ -89,7 +89,7 @@ def new_formulas(book: Workbook) -> None:
     sheet.write_formula("C3", "=B3*2")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fill", "settings", "expected"),
     [
@@ -218,7 +218,7 @@ def test_the_largest_workbook_is_stated(tmp_path: Path, monkeypatch: pytest.Monk
     assert rows(path) == ["the workbook has more than 1,000 bytes when it is unpacked"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_file_under_the_name_of_another_format_is_refused_with_the_right_one(tmp_path: Path) -> None:
     with Workbook(tmp_path / "sales.csv") as book:
         write(book, "Data", TABLE)

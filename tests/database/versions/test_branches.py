@@ -25,7 +25,7 @@ from app_framework.database import (
 from tests.database.versions.stock import LOG, STOCK, opened, rows
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_what_is_written_to_a_branch_is_seen_there_only() -> None:
@@ -146,7 +146,6 @@ def test_wrong_names_and_too_many_branches_are_refused() -> None:
             database.create_branch("b", 1).result()
 
 
-@pytest.mark.slow
 def test_branches_outlast_a_new_table_and_a_reload(tmp_path: Path) -> None:
     file, csv = tmp_path / "d.duckdb", tmp_path / "t.csv"
     csv.write_text("n\n1\n")
@@ -239,7 +238,6 @@ class Model:
             assert rows(self.database, name, "log") == [(n,) for n in sorted(log)]
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(5), deadline=None)
 @given(steps=STEPS)
 def test_every_branch_is_what_was_made_of_it(steps: list[tuple[Any, ...]]) -> None:

@@ -64,7 +64,7 @@ def test_a_failed_upgrade_leaves_the_file_to_the_previous_release(tmp_path: Path
     assert format_of(file) == FORMAT
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_newer_file_is_refused_and_not_changed(tmp_path: Path) -> None:
     file = tmp_path / "app.duckdb"
     Database.open(file, tables=TABLES).close()
@@ -78,7 +78,7 @@ def test_a_newer_file_is_refused_and_not_changed(tmp_path: Path) -> None:
     assert file.read_bytes() == before
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_further_column_does_not_hinder_commits(tmp_path: Path) -> None:
     """Later versions may add some without a new format."""
     file = tmp_path / "app.duckdb"

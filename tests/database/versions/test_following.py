@@ -44,7 +44,7 @@ def test_histories_with_restarts_and_copies_agree_with_a_model(seed: int, tmp_pa
                 assert read_copy(path).branches == {"live": database.branches["live"].version}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_without_a_key_are_hidden_one_by_one_and_columns_can_be_added(tmp_path: Path) -> None:
     with opened(tmp_path / "a.duckdb") as database:
         database.commit([Insert("log", [{"n": 1}, {"n": 2}])])

@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import Condition, Database, Delete, Insert, InvalidRowsError, Receipt, Source, Table
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SALES = Table("sales", columns={"n": "int"})
 MONDAY = Receipt("files", "monday.csv", "d1", size=7, changed_ns=1)

@@ -15,7 +15,7 @@ from app_framework.database.engine.duckdb import Engine
 from app_framework.database.model.changes import Condition
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 NOTES = Table("notes", columns={"shop": "bigint"})
 
@@ -51,7 +51,6 @@ def test_keys_are_checked_again_only_if_they_or_the_rows_are_new(tmp_path: Path,
         Database.open(file, tables=[write_sales(tmp_path, 6, "range // 2")])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("branch", ["master", "frozen", "following"])
 @pytest.mark.parametrize("rows", [3_000, 300_000])
 def test_the_first_row_takes_little_log_and_memory(tmp_path: Path, branch: str, rows: int) -> None:
@@ -66,7 +65,6 @@ def test_the_first_row_takes_little_log_and_memory(tmp_path: Path, branch: str, 
         assert int(str(unwritten)) < 3_000_000
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first_id", [0, 1_000], ids=["replaced", "new"])
 def test_a_commit_of_one_row_takes_at_most_nine_statements(
     tmp_path: Path, statements: list[str], first_id: int

@@ -18,7 +18,7 @@ def reasons(answer):
     return {(each["node"], each["reason"]) for each in answer.missing}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_misplaced_row_adds_a_warning_only_to_the_results_that_need_it(distribution, shop):
     a, _, world = shop
     a.add("sales", [sale(4, "south", 100), sale(5, "east", 1000)])
@@ -32,7 +32,7 @@ def test_a_misplaced_row_adds_a_warning_only_to_the_results_that_need_it(distrib
     )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_query_cube_can_refuse_instead_of_marking(distribution, shop):
     strict = distribution.query_node("strict", REGIONS, on_incomplete="refuse")
     open_shop(distribution, "c", sale(4, "west"), measures={"amount": {"max": "amount"}}, check=False)
@@ -66,7 +66,7 @@ def test_a_correction_on_one_node_is_refused_also_if_filters_leave_that_node_out
     assert (world.query(["euros"]).value, world.query(["euros"]).partial) == (43, False)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_newer_rate_on_one_node_is_marked_once_another_one_needs_it(shop):
     a, b, world = shop
     a.add("rates", rate(3, since=5))
@@ -98,7 +98,7 @@ def test_shops_with_their_own_orders_keep_their_results(order, local, limit, is_
         assert world.discovery().get("unchecked_tables") == (None if limit else ["orders"])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_commit_with_too_many_members_is_not_hidden():
     with DistributionTestHelper(limits=DistributionLimits(members_max=2)) as helper:
         a, world = open_shop(helper, "a", sale(1, "north")), helper.query_node("world", REGIONS)
@@ -115,7 +115,7 @@ def test_members_and_defaults_respect_masks(distribution):
     assert (world.members("region"), world.members("day"), world.query(["amount"]).value) == (("east",), (2,), 2)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_only_the_replicas_with_a_version_or_a_branch_serve_it(distribution):
     a, _ = (open_shop(distribution, name, sale(1, "north"), sale(2, "south")) for name in "ab")
     world, before = distribution.query_node("world", REGIONS, data_overlap=True), {"a": a.version}
@@ -145,7 +145,7 @@ def test_the_tables_of_a_node_that_is_refused_since_its_restart_are_compared(dis
         assert not each.query(["amount"], where={"region": "west"}).partial
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_partial_result_also_names_the_new_members_of_a_node_that_it_leaves_out(distribution, shop):
     a, _, world = shop
     a.add("sales", [sale(3, "south", 10), sale(5, "east")])

@@ -159,7 +159,7 @@ def test_the_texts_of_refusals(outline: PublishedModel, stock: PublishedModel, g
     golden("refusals.txt", "\n".join(told))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(
     groups=st.lists(st.frozensets(st.integers(0, 40), max_size=4), max_size=4),

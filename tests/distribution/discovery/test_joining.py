@@ -36,7 +36,7 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
     return distribution.query_node("world", {"app": ["region"]})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_member_that_is_held_already_keeps_a_data_cube_out(
     distribution: DistributionTestHelper, world: QueryNode, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -53,7 +53,7 @@ def test_a_member_that_is_held_already_keeps_a_data_cube_out(
     assert c.refusal == told[0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_it_is_let_in_when_it_fits(distribution: DistributionTestHelper, a: DataNode, world: QueryNode) -> None:
     """Because its rows changed, or because the other one has left."""
     c = distribution.data_node("c", {"sales": [{"region": "Oslo", "revenue": 100}]}, check=False)
@@ -68,7 +68,7 @@ def test_it_is_let_in_when_it_fits(distribution: DistributionTestHelper, a: Data
     assert (c.distributed.refusals, d.distributed.refusals) == ({}, {})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_commit_that_does_not_fit_hides_only_its_misplaced_rows(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -89,7 +89,7 @@ def test_a_commit_that_does_not_fit_hides_only_its_misplaced_rows(
     assert world.query(["revenue.sum"]).value == 15 + sum(range(b.database.limits.versions_kept))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_members_may_change_places(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -131,7 +131,7 @@ def test_many_leaves_and_returns_leave_nothing_behind(
     assert left_over() == before
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_query_cube_that_stops_and_starts_leaves_nothing_behind(
     distribution: DistributionTestHelper, world: QueryNode
 ) -> None:
@@ -153,7 +153,7 @@ def test_a_query_cube_that_stops_and_starts_leaves_nothing_behind(
     assert left_over() == before
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_query_cube_that_is_stopped_answers_nothing(distribution: DistributionTestHelper, world: QueryNode) -> None:
     """Until it is started, over restarts too; the data cubes stay in."""
     world.stop_distribution()
@@ -174,7 +174,7 @@ def test_an_application_without_distributing_level_has_one_data_cube(distributio
     assert world.query(["revenue.sum"]).value == 8
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_cubes_of_other_clusters_and_applications_are_not_seen(
     distribution: DistributionTestHelper, world: QueryNode
 ) -> None:
@@ -186,7 +186,7 @@ def test_cubes_of_other_clusters_and_applications_are_not_seen(
     assert sorted(world.nodes) == ["a", "b"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_two_cubes_of_one_node_are_two_data_cubes(distribution: DistributionTestHelper) -> None:
     """Of one node, under one query cube with two applications."""
     distribution.data_node("a", {"sales": OSLO})
@@ -281,7 +281,7 @@ def test_a_record_that_cannot_be_read_does_not_end_the_watch(
     assert a.masks == {"region.region.region": ("Oslo",)}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_cubes_that_are_stopped_while_they_are_closed_open_as_stopped(
     distribution: DistributionTestHelper, a: DataNode
 ) -> None:

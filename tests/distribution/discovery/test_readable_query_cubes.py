@@ -126,7 +126,7 @@ def test_data_cubes_with_rules_answer_only_query_cubes_with_rules(
     assert world._wait(world.cube.query(CubeQuery(["n.sum"]))).rows == [(1,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_rule_about_a_level_that_an_application_lacks_shows_nothing(distribution: DistributionTestHelper) -> None:
     distribution.data_node("a", {"sales": [{"region": "N", "n": 1}]}, application="sales", cube="sales")
     distribution.data_node("b", {"costs": [{"kind": "rent", "m": 7}]}, application="costs", cube="costs")
@@ -171,7 +171,7 @@ def test_names_that_show_the_same_as_hidden_ones_are_hidden(distribution: Distri
         assert [dimension["name"] for dimension in described["dimensions"]] == ["Shop"]  # type: ignore[attr-defined]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_no_result_reveals_whether_a_hidden_member_exists(distribution: DistributionTestHelper) -> None:
     """Neither by the nodes that were asked, nor by their versions, nor while a node is away."""
     a = distribution.data_node("a", {"sales": [{"region": "N", "kind": "x", "n": 1}]})

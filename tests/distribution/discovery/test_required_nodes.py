@@ -32,7 +32,7 @@ def refusal(world: QueryNode, *measures: str) -> DataNodeUnavailableError:
     return error
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_nothing_is_answered_before_all_have_joined(distribution: DistributionTestHelper) -> None:
     """The refusal names those that are missing, and no measure is called unknown."""
     world = world_of(distribution)
@@ -57,7 +57,7 @@ def test_nothing_is_answered_before_all_have_joined(distribution: DistributionTe
     }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_that_does_not_fit_has_not_joined(distribution: DistributionTestHelper) -> None:
     """It runs, and the error says that it was refused."""
     world = world_of(distribution)
@@ -69,7 +69,7 @@ def test_a_node_that_does_not_fit_has_not_joined(distribution: DistributionTestH
     assert world.query(["revenue.sum"]).value == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_that_was_stopped_on_purpose_is_not_waited_for(distribution: DistributionTestHelper) -> None:
     """Not after a restart of the query node either; once it takes part again it is needed."""
     world = world_of(distribution)

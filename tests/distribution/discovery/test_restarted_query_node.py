@@ -23,7 +23,7 @@ def _node(distribution: DistributionTestHelper, name: str, application: str, row
     )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_measure_of_several_applications_needs_those_that_are_not_heard_of(
     distribution: DistributionTestHelper,
 ) -> None:
@@ -45,7 +45,7 @@ def test_a_measure_of_several_applications_needs_those_that_are_not_heard_of(
     assert world.query(measures=["lines"]).value == 3
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_default_member_is_the_first_of_all_nodes(distribution: DistributionTestHelper) -> None:
     """A slicing hierarchy that is not named stands at the first member of all, and a dead node may have it."""
     _node(distribution, "a", "app", [{"region": "N", "slice": 1, "amount": 1}])
@@ -79,7 +79,7 @@ def test_values_repeat_at_the_members_of_all_nodes(distribution: DistributionTes
     assert world.query(measures=["plans"]).value == 7
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_a_dead_node_held_in_an_older_version_is_not_what_it_holds_now(
     distribution: DistributionTestHelper,
 ) -> None:
@@ -100,7 +100,7 @@ def test_what_a_dead_node_held_in_an_older_version_is_not_what_it_holds_now(
         distribution.restart(world)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_branch_of_a_node_that_is_not_heard_of_is_not_unknown(distribution: DistributionTestHelper) -> None:
     """And what it holds there is not what it holds on master."""
     a = _node(distribution, "a", "app", [{"region": "N", "amount": 1}])

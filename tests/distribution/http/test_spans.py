@@ -35,7 +35,7 @@ def test_the_query_is_a_child_of_the_callers_span(tmp_path: Path, monkeypatch: p
     assert [span.parent_id for span in recorded.of_kind("CLIENT")] == [question.id] * 2
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_query_is_within_the_span_of_its_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where FastAPI reports its requests."""
     recorded = recorded_spans(monkeypatch)

@@ -22,7 +22,7 @@ from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from tests.olap.access.ruled_shop import AUTO, as_user
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 Nodes = dict[str, ApplicationContext]
 
@@ -107,7 +107,6 @@ def test_a_file_is_divided_among_the_owners(eve: httpx.Client) -> None:
     assert (done["rows"], answer["rows"], answer["partial"]) == (2, [["a", 11], ["b", 22]], False)
 
 
-@pytest.mark.slow
 def test_a_client_reads_its_writes(client: Client) -> None:
     world = client.cubes["world"]
     assert world.insert("rates", [{"currency": "USD", "rate": 3}]).versions.keys() == {"a", "b"}
@@ -121,7 +120,6 @@ def test_a_client_reads_its_writes(client: Client) -> None:
     assert (world.delete("sales", {"amount": 100}).rows, world.query("amount").rows) == (2, ((3,),))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("user", "status"), [("nobody", 401), ("zoe", 403), ("ana", 403), ("max", 403), ("ben", 200)])
 @pytest.mark.usefixtures("eve")
 def test_a_write_needs_the_rights_of_the_table_on_both_nodes(nodes: Nodes, user: str, status: int) -> None:
@@ -132,7 +130,6 @@ def test_a_write_needs_the_rights_of_the_table_on_both_nodes(nodes: Nodes, user:
     assert (inserted.status_code, deleted.status_code) == (status, status), inserted.text
 
 
-@pytest.mark.slow
 def test_every_reader_is_warned_of_a_misplaced_row(nodes: Nodes, eve: httpx.Client, client: Client) -> None:
     with as_user(nodes["a"], "eve") as direct:
         query = {**AMOUNT, "min-version": direct.post("/database/tables/sales/rows", json=SALE).json()["versions"]}
@@ -159,7 +156,6 @@ def test_every_reader_is_warned_of_a_misplaced_row(nodes: Nodes, eve: httpx.Clie
         assert "misplaced" not in ana.get("/actuator/health").text
 
 
-@pytest.mark.slow
 def test_followers_and_caches_get_a_warning_although_the_numbers_stay(
     nodes: Nodes, eve: httpx.Client, client: Client
 ) -> None:
@@ -172,7 +168,6 @@ def test_followers_and_caches_get_a_warning_although_the_numbers_stay(
     assert eve.get(QUERY, params=AMOUNT, headers={"If-None-Match": tag}).json()["partial"]
 
 
-@pytest.mark.slow
 def test_the_nodes_share_a_scan_among_the_queries_of_a_batch(eve: httpx.Client) -> None:
     batch = [{"cube": "world", **AMOUNT, "levels": [level]} for level in ("region", "currency", "unknown")]
     by_region, by_currency, wrong = eve.post("/cubes/query", json=batch).json()

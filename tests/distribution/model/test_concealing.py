@@ -20,7 +20,7 @@ from app_framework.olap.errors import (
 from app_framework.olap.partial import PartialCell, PartialCuboid, PartialQuery
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS: list[dict[str, object]] = [
     {"region": "Oslo", "customer": "ada", "revenue": 3},

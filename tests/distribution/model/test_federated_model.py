@@ -15,7 +15,7 @@ from app_framework.olap.planner.plan import plan_query
 from app_framework.testing import GoldenFiles
 from tests.distribution.published import SALES, a_cube
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 STOCK = CubeDefinition.of(
     "stock",

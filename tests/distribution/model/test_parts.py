@@ -15,7 +15,7 @@ from tests.distribution.configured_node import ROOMS
 from tests.distribution.model.subscriptions import TOKENS, Business, log_in
 from tests.olap.access.ruled_shop import AUTO
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 INVOICE = {"id": 99, "account": 1, "day": "2025-01-01", "amount": 1, "plan": "team"}
 
 
@@ -215,7 +215,6 @@ MISTAKES = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("change", "message"), MISTAKES)
 def test_the_start_refuses_a_mistake(tmp_path, change, message):
     failure = prepare(tmp_path, change).fails()

@@ -14,7 +14,7 @@ from app_framework.distribution.errors import InvalidContributionError
 from app_framework.olap import Cube, CubeDefinition
 from tests.distribution.published import SALES, a_cube
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

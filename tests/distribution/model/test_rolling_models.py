@@ -76,7 +76,7 @@ def world(distribution: DistributionTestHelper, nodes: list[DataNode]) -> QueryN
     return distribution.query_node("world", {"app": ["country"]}, measures=own)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_new_measures_are_refused_by_name_until_all_nodes_have_them(
     distribution: DistributionTestHelper, nodes: list[DataNode], world: QueryNode
 ) -> None:
@@ -100,7 +100,7 @@ def test_new_measures_are_refused_by_name_until_all_nodes_have_them(
     assert world.query(["place"], ["country"]).table == {"a": 3, "b": 2, "c": 1}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_three_nodes_with_three_models_answer_what_they_share(
     distribution: DistributionTestHelper, nodes: list[DataNode], world: QueryNode
 ) -> None:
@@ -137,7 +137,7 @@ def test_a_changed_definition_stops_only_its_own_name(distribution: Distribution
     assert world.query(["twice"]).value == 24
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_data_cube_that_joins_with_another_definition_is_refused(distribution: DistributionTestHelper) -> None:
     """Others go on without it, and its new measures are no reason."""
     node_of(distribution, "a")
@@ -199,7 +199,7 @@ def test_a_slicing_hierarchy_that_only_one_data_cube_has_is_refused(distribution
     assert "hierarchy 'Channel.Channel': 'b/sales' has channel: string, slicing" in b.refusal
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_nothing_reveals_what_another_node_conceals(distribution: DistributionTestHelper) -> None:
     """Neither the refusal nor the differences, wherever else the name is missing."""
     node_of(distribution, "a", {**MEASURES, "peak": {"max": "units"}}, concealed_measures=["peak"])

@@ -100,7 +100,7 @@ def test_lookups_and_python_measures_follow_the_merge(distribution, is_own):
         assert "needs a table or a Python function" in str(distribution.query_node("far", REGIONS).error(**query))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_lookup_that_any_node_conceals_stays_absent(distribution):
     for name, concealed in (("a", []), ("b", ["rate"])):
         open_shop(

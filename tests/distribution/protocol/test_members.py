@@ -22,7 +22,7 @@ from app_framework.olap.partial.query import PartialCuboid, PartialQuery
 from tests.distribution.published import a_contribution, an_outline, paths_of
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS: list[dict[str, object]] = [
     {

@@ -16,7 +16,7 @@ from app_framework.distribution.serving.data_cube_service import AdmissionReport
 from app_framework.testing import GoldenFiles
 from tests.distribution.published import a_cube
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SENT: dict[type[Announcement | CubeRecord | RequirementRecord | QueryCubeRecord | RowsQuery], str] = {
     Announcement: """{"node": "b", "cube": "sales", "application": "app", "turn": 1, "takes_part": true,

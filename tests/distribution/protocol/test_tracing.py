@@ -13,7 +13,7 @@ from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 from tests.messaging.recorded_spans import RecordedSpan, RecordedSpans, recorded_spans
 from tests.messaging.traces import new_traceparent
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 OSLO: list[dict[str, object]] = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 BARI: list[dict[str, object]] = [{"region": "Bari", "revenue": 7}]

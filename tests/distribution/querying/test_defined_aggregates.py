@@ -11,7 +11,7 @@ from app_framework.olap import QueryError
 from app_framework.olap.partial import PartialCell, PartialCuboid, PartialQuery
 from app_framework.testing import DistributionTestHelper, QueryNode
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SALES: list[dict[str, object]] = [
     {"item": "tea", "shop": "N", "units": 3, "price": 2, "cost": 1},
@@ -59,7 +59,6 @@ def test_a_node_keeps_formulas_from_the_columns_of_hidden_fields(distribution: D
     assert "belongs to a hidden field" in str(error)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("argument", "words"),
     [

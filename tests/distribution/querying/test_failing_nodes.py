@@ -20,7 +20,7 @@ from app_framework.olap import Drillthrough
 from app_framework.olap.partial import PartialAnswer
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 OSLO: list[dict[str, object]] = [{"region": "Oslo", "revenue": 3}, {"region": "Turku", "revenue": 5}]
 BARI: list[dict[str, object]] = [{"region": "Bari", "revenue": 7}]
@@ -291,7 +291,6 @@ def test_another_application_is_a_leave_of_the_one_before(distribution: Distribu
     assert sorted(world.nodes) == ["b"]
 
 
-@pytest.mark.slow
 def test_what_is_too_large_to_travel_is_refused_before_it_has(spare_engines: EnginePool) -> None:
     """By the one who asked, whatever the data node sends."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(bytes_max=300_000)) as distribution:

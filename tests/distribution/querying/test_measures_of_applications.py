@@ -55,13 +55,13 @@ def test_a_result_has_the_cells_of_the_applications_that_its_measures_are_built_
         assert [row[:5] for row in found] == [*alone, (3, None, 50, None, None)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_formula_reads_running_totals_in_months_without_rows_of_their_own(both: QueryNode) -> None:
     assert both.query(["left"], ["month"]).rows == [(1, None), (2, 59), (3, 57)]
     assert both.query(["sold_so_far", "left"], ["month"]).rows == [(1, 30, None), (2, 60, 59), (3, 60, 57)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("more", [[], ["back"]])
 def test_a_running_total_of_an_earlier_count_begins_with_0(both: QueryNode, more: list[str]) -> None:
     found = both.query(["earlier_so_far", *more], ["month"]).rows
@@ -82,7 +82,7 @@ def dated(distribution: DistributionTestHelper) -> QueryNode:
     return distribution.query_node("both", {"sold": [], "back": []}, measures=own)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("levels", [[], ["date"]])
 def test_a_total_after_the_last_sale_does_not_end_on_the_days_of_returns(dated: QueryNode, levels: list[str]) -> None:
     query: dict[str, Any] = {"levels": levels, "totals": "grand", "where": {"date": {"from": "2024-01-03"}}}
@@ -90,7 +90,7 @@ def test_a_total_after_the_last_sale_does_not_end_on_the_days_of_returns(dated: 
     assert together == alone
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("more", [[], ["back"]])
 def test_a_day_with_only_returns_is_no_sibling_of_a_running_mean_of_sales(dated: QueryNode, more: list[str]) -> None:
     answer = dated.query(["days", *more], ["year", "month", "date"], where={"date": {"from": "2024-01-02"}})

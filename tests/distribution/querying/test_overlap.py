@@ -35,7 +35,7 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
     return overlapping(distribution)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_both_hold_is_counted_once(world: QueryNode) -> None:
     """By whoever has the lower number; each says which members it serves."""
     assert world.query(["revenue.sum"], ["region"]).table == {"Bari": 7, "Oslo": 3, "Turku": 5}
@@ -45,7 +45,7 @@ def test_what_both_hold_is_counted_once(world: QueryNode) -> None:
     assert world.query(["revenue.sum"], where={"region": "Turku"}).versions.keys() == {"a"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_equal_replicas_take_turns(distribution: DistributionTestHelper) -> None:
     """Neither has more to do than the other."""
     for name in "ab":
@@ -55,7 +55,7 @@ def test_equal_replicas_take_turns(distribution: DistributionTestHelper) -> None
     assert asked in (["a", "b", "a", "b"], ["b", "a", "b", "a"])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_whoever_is_busy_is_spared(distribution: DistributionTestHelper) -> None:
     """The next query goes where fewer are under way."""
     for name in "ab":
@@ -92,7 +92,7 @@ def test_rows_are_those_of_one_holder_too(distribution: DistributionTestHelper, 
     assert world.drillthrough({"region": "Turku"}, ["revenue"]).rows == [(5,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_masked_members_are_missed_by_no_query(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
@@ -110,7 +110,7 @@ def test_masked_members_are_missed_by_no_query(
     assert world.query(["revenue.sum"], ["region"]).table == {"Bari": 7, "Oslo": 3, "Turku": 5}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_masks_hold_over_restarts_of_either_side(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
@@ -123,7 +123,7 @@ def test_masks_hold_over_restarts_of_either_side(
     assert world.query(["revenue.sum"], where={"region": "Turku"}).versions.keys() == {"b"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_roll_over_is_one_call(distribution: DistributionTestHelper, world: QueryNode, a: DataNode) -> None:
     """There is no moment in which both are masked, or neither is."""
     a.mask("region", ["Oslo"])
@@ -150,7 +150,7 @@ def test_a_mask_that_not_everybody_knows_says_so(spare_engines: EnginePool) -> N
         assert a.mask("region", ["Oslo"]).complete
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_nobody_else_holds_is_hidden(distribution: DistributionTestHelper, world: QueryNode, a: DataNode) -> None:
     """A mask is no failure."""
     a.mask("region", ["Oslo"])
@@ -160,7 +160,7 @@ def test_what_nobody_else_holds_is_hidden(distribution: DistributionTestHelper, 
     assert world.query(["revenue.sum"], where={"region": "Oslo"}).value == 3
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_mask_that_hides_nothing_says_so(distribution: DistributionTestHelper) -> None:
     """Rows are found by members of distributing levels only; of another level they would go on being counted."""
     rows = [{"region": "Oslo", "item": "tea", "revenue": 3}]

@@ -57,7 +57,7 @@ def nodes():
         yield a, helper.query_node("world", {"app": ["node"]})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ASCENDING)
 def test_rows_are_sorted_before_the_limit_with_null_and_nan_last(nodes, name):
     for node, rows in zip(nodes, (ROWS[:20], ROWS), strict=True):

@@ -13,7 +13,7 @@ import pytest
 from app_framework.testing import DistributionTestHelper, JoinRefusedError
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MOMENT = datetime(2024, 6, 1, 12, tzinfo=timezone(timedelta(hours=5)))
 FIRST = datetime(2024, 1, 1, tzinfo=UTC)
@@ -27,7 +27,6 @@ MEMBERS: dict[str, tuple[list[object], list[object]]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", MEMBERS)
 def test_each_member_is_asked_of_who_holds_it(distribution: DistributionTestHelper, kind: str) -> None:
     """Also not-a-number, which is no value that it is compared with, and a moment written in another zone."""
@@ -77,7 +76,6 @@ WIDTHS: dict[tuple[str, str], tuple[list[Any], list[Any]]] = {
 """Pairs of types whose values can be equal, with members of both."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pair", "applications"),
     sample(len(WIDTHS) + 2, [*((pair, "xy") for pair in WIDTHS), *((pair, "xx") for pair in WIDTHS)]),

@@ -34,7 +34,7 @@ def world(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> Que
     return distribution.query_node("world", {"app": ["desk"]})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_branch_of_one_is_read_beside_master_of_the_other(world: QueryNode) -> None:
     """The numbers of the scenario."""
     scenario = world.query(["held.sum"], ["currency"], branch="scenario")
@@ -44,7 +44,7 @@ def test_a_branch_of_one_is_read_beside_master_of_the_other(world: QueryNode) ->
     assert world.members("currency", branch="scenario") == ("BTC", "CHF", "EUR", "GBP", "JPY", "USD")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_branch_that_nobody_has_is_unknown(world: QueryNode) -> None:
     """With near matches among those that there are."""
     error = world.error(["held.sum"], branch="scenarios")
@@ -52,14 +52,14 @@ def test_a_branch_that_nobody_has_is_unknown(world: QueryNode) -> None:
     assert error.problems[0].near == ("scenario",)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_branch_of_which_one_node_is_rid_is_its_master(a: DataNode, world: QueryNode) -> None:
     """A branch ends on the query cube when it ends on the last data cube."""
     a.delete_branch("scenario")
     assert isinstance(world.error(["held.sum"], branch="scenario"), UnknownBranchError)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_distributing_members_of_a_branch_are_its_own(a: DataNode, world: QueryNode) -> None:
     """What only the branch holds is asked of it, and what it lacks is not."""
     a.add("positions", money("c", EUR=100), branch="scenario")
@@ -69,7 +69,7 @@ def test_distributing_members_of_a_branch_are_its_own(a: DataNode, world: QueryN
     assert world.query(["count"], where={"desk": "a"}, branch="scenario").versions == {}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_two_hold_on_a_branch_is_refused_there(a: DataNode, world: QueryNode) -> None:
     """Master answers still."""
     a.add("positions", money("b", EUR=100), branch="scenario")
@@ -79,7 +79,7 @@ def test_what_two_hold_on_a_branch_is_refused_there(a: DataNode, world: QueryNod
     assert world.query(["held.sum"]).value == 34
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_versions_can_be_asked_for_again(a: DataNode, b: DataNode, world: QueryNode) -> None:
     """Per node; members that were moved since are found where they were."""
     before = world.query(["held.sum"], ["currency"])
@@ -94,7 +94,7 @@ def test_versions_can_be_asked_for_again(a: DataNode, b: DataNode, world: QueryN
     assert list(world._node.living.wait(world.cube.drillthrough(rows))) == [(2,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_versions_in_which_two_hold_the_same_are_refused(a: DataNode, b: DataNode, world: QueryNode) -> None:
     """What has moved since would be counted twice."""
     before = a.version
@@ -118,7 +118,7 @@ def test_a_plain_number_is_no_version_of_several_nodes(a: DataNode, world: Query
     assert isinstance(world.error(["held.sum"], version={"a": 1}), UnknownVersionError)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_commit_is_seen_whole_or_not_at_all(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
@@ -134,7 +134,7 @@ def test_a_commit_is_seen_whole_or_not_at_all(
     assert world.query(["held.sum"]).value == 11_034
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_version_that_is_gone_is_waited_for(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:

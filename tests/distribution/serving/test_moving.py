@@ -51,7 +51,7 @@ def refusal(world: QueryNode, **where: str) -> str:
     return str(error)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_are_copied_then_masked(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -69,7 +69,7 @@ def test_rows_are_copied_then_masked(
     assert total(world) == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_are_masked_then_copied(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -82,7 +82,7 @@ def test_rows_are_masked_then_copied(
         assert total(world) == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_no_moment_without_the_rows_when_the_commit_is_not_known_yet(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -114,7 +114,7 @@ def test_one_mask_after_the_other(
     assert world.plan(["count"]).members("a") == {"region": ("Oslo", "Pisa", "Rome")}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_one_commit_after_the_other(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -127,7 +127,7 @@ def test_one_commit_after_the_other(
     assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_masked_member_is_taken_over_while_another_one_is_copied(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -141,7 +141,7 @@ def test_a_masked_member_is_taken_over_while_another_one_is_copied(
     assert total(world) == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_member_moves_back(distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode) -> None:
     """Its rows are still there. They count again when the other node masks its own."""
     add(distribution, a, Rome=4)
@@ -154,7 +154,7 @@ def test_a_member_moves_back(distribution: DistributionTestHelper, a: DataNode, 
     assert world.query(["revenue.sum"], where={"region": "Rome"}).versions == {"b": b.version}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_two_nodes_exchange_members_by_rolling_over(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -169,7 +169,7 @@ def test_two_nodes_exchange_members_by_rolling_over(
     assert total(world) == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_are_divided_by_two_levels(distribution: DistributionTestHelper, a: DataNode, b: DataNode) -> None:
     """They have moved when the members of both are masked."""
     world = distribution.query_node("world", {"app": ["region", "item"]})
@@ -180,7 +180,7 @@ def test_rows_are_divided_by_two_levels(distribution: DistributionTestHelper, a:
     assert (total(world), a.refusal) == (15, None)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_masked_country_gives_up_its_cities(distribution: DistributionTestHelper) -> None:
     """Both levels divide the rows, and one mask is enough."""
     geo = {"geo": {"levels": {"country": "country", "city": "city"}}}
@@ -195,7 +195,7 @@ def test_a_masked_country_gives_up_its_cities(distribution: DistributionTestHelp
     assert world.query(["count"], where={"geo.city": "Rome"}).value == 1
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_new_node_restarts_during_the_move(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -208,7 +208,7 @@ def test_the_new_node_restarts_during_the_move(
     assert total(world) == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_move_to_a_node_that_has_never_been_admitted(
     distribution: DistributionTestHelper, b: DataNode, world: QueryNode
 ) -> None:
@@ -220,7 +220,7 @@ def test_rows_move_to_a_node_that_has_never_been_admitted(
     assert world.query(["revenue.sum"]).versions.keys() == {"a", "b", "c"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_refused_node_does_not_keep_others_from_deleting(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
@@ -231,7 +231,7 @@ def test_a_refused_node_does_not_keep_others_from_deleting(
     assert total(world) == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_query_node_that_starts_during_the_move(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -247,7 +247,7 @@ def test_a_query_node_that_starts_during_the_move(
     assert (total(late), total(world)) == (15, 15)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_refused_node_does_not_take_the_place_of_a_required_one(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:
@@ -264,7 +264,7 @@ def test_a_refused_node_does_not_take_the_place_of_a_required_one(
     assert total(world) == 15
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_masked_members_of_a_dead_node_are_not_needed(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -277,7 +277,7 @@ def test_masked_members_of_a_dead_node_are_not_needed(
     assert "node 'b' for region Bari, Pisa," in refusal(world)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_versions_and_branches_from_before_the_move_are_refused(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -313,7 +313,7 @@ def test_a_branch_from_the_middle_of_a_move_is_marked_if_the_copy_lacks_rows(
     assert not world.query(["revenue.sum"], branch="plan", where={"region": "Bari"}).partial
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_continuous_queries_hear_of_masks(b: DataNode, world: QueryNode) -> None:
     """No commit causes these changes."""
     with world.cube.listen() as listener:
@@ -323,7 +323,7 @@ def test_continuous_queries_hear_of_masks(b: DataNode, world: QueryNode) -> None
         assert [each.branch for each in listener.take()] == ["master"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_newest_masks_are_confirmed_only_when_they_are_used(spare_engines: EnginePool) -> None:
     """A commit that does not fit keeps them out, so the query node still requests the rows."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(mask_s=3)) as distribution:
@@ -339,7 +339,7 @@ def test_the_newest_masks_are_confirmed_only_when_they_are_used(spare_engines: E
         assert total(world) == 102
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_masked_members_may_be_among_those_that_cannot_be_read(spare_engines: EnginePool) -> None:
     """Then the earlier masks stay in use, until the members of the other node are known."""
     with DistributionTestHelper(engines=spare_engines, limits=DistributionLimits(members_max=3)) as distribution:

@@ -21,7 +21,7 @@ from app_framework.olap.execution.deletion import delete_where
 from app_framework.olap.partial import PartialExecutor
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TABLES = [
     Table("sales", columns={"item": "varchar", "city": "varchar", "n": "bigint"}),
@@ -126,7 +126,6 @@ def test_rows_that_come_are_all_that_is_read(held: Held, monkeypatch: pytest.Mon
     assert ("Bari",) in members(held.publisher.current)["City.City"]
 
 
-@pytest.mark.slow
 def test_only_the_difference_travels(held: Held) -> None:
     """To who knows an earlier version that is remembered; all of it to anybody else."""
     held.commit(Insert("sales", [{"item": f"i{n % 4}", "city": f"city {n}", "n": 1} for n in range(500)]))

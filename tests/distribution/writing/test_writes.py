@@ -23,7 +23,7 @@ def shop(distribution):
     return a, b, distribution.query_node("world", REGIONS)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_facts_reach_their_owner_and_corrections_every_holder(shop):
     a, b, world = shop
     done = world.add("sales", [sale(3, "south", Decimal("2.5")), sale(4, "north", 10), sale(5, None, 100)], node=a)

@@ -93,7 +93,7 @@ def test_a_protected_database_is_protected_wherever_it_is_named(clients: dict[st
     assert admin.post("/cubes/pay/query", json=query).status_code == 200
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_backups_are_for_administrators(clients: dict[str, httpx.Client]) -> None:
     """They have everything, whatever other rules protect."""
     for method, path in (

@@ -27,7 +27,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]
         yield nodes
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_attachment_is_replicated_with_its_document(nodes: DocumentCluster) -> None:
     a, b = nodes["a"].http, nodes["b"].http
     a.put("/databases/Spade/docs/users/1", json={"Name": "Ada", "@metadata": {"team": "engines"}})
@@ -85,7 +85,7 @@ def test_a_part_can_be_read(nodes: DocumentCluster, photo: str, header: str, sta
     assert (answer.status_code, answer.content) == (status, LARGE[first:end])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_both_attachments_of_a_conflict_stay(nodes: DocumentCluster) -> None:
     a = nodes["a"].http
     a.put("/databases/Spade/docs/users/3", json={"Name": "Edsger"})
@@ -101,7 +101,7 @@ def test_both_attachments_of_a_conflict_stay(nodes: DocumentCluster) -> None:
     assert [a.get(f"/databases/Spade/attachments/{name}.txt?id=users/3").text for name in "ab"] == ["a", "b"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_content_goes_when_nothing_refers_to_it(tmp_path: Path, nodes: DocumentCluster) -> None:
     http = nodes["a"].http
     http.put("/databases/Spade/docs/notes/1", json={})

@@ -30,7 +30,7 @@ def client(tmp_path: Path) -> Iterator[httpx.Client]:
         yield client
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_value_is_written_with_the_index_that_was_read(client: httpx.Client) -> None:
     """R-compare-exchange: the second of two writers is refused, and gets the present value."""
     assert client.get(f"{VALUES}/names/ada").status_code == 404

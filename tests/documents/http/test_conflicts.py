@@ -29,7 +29,7 @@ def versions_of(answer: Any) -> list[tuple[str | None, Any, bool]]:
     return [(each["node"], each["document"], "ancestor" in each) for each in answer["versions"]]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_conflict_is_shown_with_all_versions_and_resolved_by_a_write(nodes: DocumentCluster) -> None:
     """The common ancestor is the third version."""
     http = nodes["a"].http
@@ -84,7 +84,7 @@ def test_a_read_of_a_conflict_lets_other_requests_go_on(
     nodes["a"].http.delete(path, headers={"X-Wait-Replicas": "1"}).raise_for_status()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_cache_gets_the_content_of_another_strategy(nodes: DocumentCluster) -> None:
     """The change vector, which is the ETag, stays the same."""
     http, path = nodes["a"].http, "/databases/Latest/docs/notes/1"
@@ -124,7 +124,7 @@ def test_a_strategy_is_tried_without_changing_anything(nodes: DocumentCluster) -
     assert nodes["a"].http.get("/databases/Manual/docs/carts/1").json()["Items"][0]["N"] == 2
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_new_strategy_resolves_stored_conflicts(nodes: DocumentCluster) -> None:
     """Settings change on every node through the leader."""
     nodes.conflict("Manual", "notes/1", {"text": "first"}, {"text": "second"})
@@ -187,7 +187,7 @@ def test_the_studio_says_when_it_shows_only_the_newest_revisions(nodes: Document
     assert counts[:21] == [*map(str, range(1, 21)), "newest 20"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["Manual", "Latest"])
 def test_equal_changes_are_no_conflict(nodes: DocumentCluster, database: str) -> None:
     """Their vectors are merged, and nothing is written for it."""
@@ -200,7 +200,7 @@ def test_equal_changes_are_no_conflict(nodes: DocumentCluster, database: str) ->
     assert ends == [node.databases[database].file.end for node in nodes.values()]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_deletions_on_both_nodes_are_no_conflict(nodes: DocumentCluster) -> None:
     nodes["a"].http.put("/databases/Manual/docs/gone/1", json={}, headers={"X-Wait-Replicas": "1"})
     nodes.conflict("Manual", "gone/1", None, None)
@@ -208,7 +208,7 @@ def test_deletions_on_both_nodes_are_no_conflict(nodes: DocumentCluster) -> None
     assert nodes["a"].http.get("/databases/Manual/conflicts").json() == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_deletion_and_a_change_follow_the_strategy(nodes: DocumentCluster) -> None:
     for database in ("Manual", "Latest"):
         nodes["a"].http.put(f"/databases/{database}/docs/half/1", json={"n": 1}, headers={"X-Wait-Replicas": "1"})

@@ -20,7 +20,7 @@ from app_framework.documents.storage.database_file import Page, new_log_id
 from app_framework.web import ServerProperties
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 DOCS = "/databases/Spade/docs"
 
@@ -81,7 +81,6 @@ def test_a_client_that_has_the_newest_version_gets_304(http: httpx.Client) -> No
     assert http.get(f"{DOCS}/tags/1", headers={"If-None-Match": tag}).status_code == 200
 
 
-@pytest.mark.slow
 def test_the_tag_of_a_database_that_had_thousands_of_files_fits_into_a_header(tmp_path: Path) -> None:
     with document_nodes(tmp_path, "a") as nodes:
         nodes.create("Old", "a")
@@ -201,7 +200,6 @@ def test_limits_are_checked_before_the_work(http: httpx.Client) -> None:
         assert (code_of(refused), refused.json()["errors"][0]["field"]) == ((400, "INVALID_REQUEST"), name)
 
 
-@pytest.mark.slow
 def test_a_document_may_be_larger_than_other_bodies(nodes: DocumentCluster) -> None:
     """Documents have a limit of their own, also when another node forwards them."""
     large = {"a": "x" * 2_000_000}
@@ -316,7 +314,6 @@ def test_streams_of_changes_that_begin_together_keep_to_their_limit(
         assert sorted(threads.map(follow, ("a", "a"))) == [200, 429]
 
 
-@pytest.mark.slow
 def test_any_number_of_documents_is_loaded_with_progress(nodes: DocumentCluster) -> None:
     """Also through a node that does not have the database, and beyond the largest body."""
     nodes.create("Bulk", "a")

@@ -25,7 +25,7 @@ from app_framework.web import WebApp
 from tests.certificates import Certificates
 from tests.documents.http.document_nodes import DEADLINE_S, DocumentCluster, document_nodes, until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 Nodes = DocumentCluster
 STRANGE_ID = "users/%25 é/7 a+b?"
@@ -166,7 +166,6 @@ def test_a_name_that_may_exist_is_not_missing_while_the_cluster_cannot_look_it_u
     assert nodes["b"].http.get("/databases/Spade/topology").status_code == 200, "what the node knows"
 
 
-@pytest.mark.slow
 def test_the_reason_of_every_node_is_named(tmp_path: Path) -> None:
     """When none of them responds (503)."""
     with document_nodes(tmp_path, "a", "b") as nodes:
@@ -181,7 +180,6 @@ def test_the_reason_of_every_node_is_named(tmp_path: Path) -> None:
             assert refused.json()["members"] == {"a": {"url": gone, "reason": "nothing responds there"}}
 
 
-@pytest.mark.slow
 def test_a_certificate_that_is_refused_is_named(tmp_path: Path, listening: ContextRunner) -> None:
     """Its node lives, so nobody should look for a dead one."""
     settings = Certificates.made(tmp_path).settings
@@ -194,7 +192,6 @@ def test_a_certificate_that_is_refused_is_named(tmp_path: Path, listening: Conte
         assert "this node refuses its certificate: " in refused.json()["members"]["a"]["reason"]
 
 
-@pytest.mark.slow
 def test_a_document_is_not_missing_because_its_node_lost_its_starter(tmp_path: Path) -> None:
     """Such a node knows no databases, and would return 404."""
     with document_nodes(tmp_path, "a", "b") as nodes:
@@ -229,7 +226,6 @@ def test_a_copy_that_catches_up_lets_members_respond(nodes: DocumentCluster) -> 
         members["a"] = before
 
 
-@pytest.mark.slow
 def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Reads and queries go to the next node. A write does not, because the silent one may have stored it."""
     monkeypatch.setattr(database_forwarder, "FAILOVER_TIMEOUT_S", 0.3)
@@ -251,7 +247,6 @@ def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.M
         assert nodes["b"].databases["Quiet"].read(id_) is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_a_read_goes_to_a_second_node_only_with_its_whole_body(nodes: DocumentCluster, is_kept: bool) -> None:
     """The first node ends while it receives a query. The second one would wait for the rest of a large one."""
@@ -275,7 +270,6 @@ def test_a_read_goes_to_a_second_node_only_with_its_whole_body(nodes: DocumentCl
         assert (answer.status_code, answer.json()["retryable"], [*answer.json()["members"]]) == (503, True, ["a"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("asked", ["a", "b"])
 def test_a_database_that_another_node_has_just_created_takes_a_document(
     tmp_path: Path, asked: str, monkeypatch: pytest.MonkeyPatch

@@ -11,7 +11,7 @@ import pytest
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 NAMES = {"database": "Spade", "table": "entries", "id": "users/1", "key": "k", "name": "file", "node": "a"}
 
@@ -25,7 +25,6 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]
         yield nodes
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("control", sample(2, ["%0A", "%C2%85", "%00", "%09"]))
 def test_a_control_character_is_named_on_every_route(nodes: DocumentCluster, control: str) -> None:
     """Also at the end, where it must not lead to the document without it. Only keys of table entries may have some."""

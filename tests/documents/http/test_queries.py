@@ -122,7 +122,7 @@ def test_errors_are_explained(client: Client, query: object, field: str | None, 
     assert words in mistake["detail"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "words"),
     [

@@ -11,7 +11,7 @@ import pytest
 from app_framework.cluster.http import forwarder as database_forwarder
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TIMEOUT_S = 2.5
 
@@ -36,7 +36,6 @@ def slowly(*parts: bytes) -> Iterator[bytes]:
         time.sleep(TIMEOUT_S / 3)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("node", ["a", "b"])
 def test_an_upload_has_time_as_long_as_it_goes_on(nodes: DocumentCluster, node: str) -> None:
     http = nodes[node].http

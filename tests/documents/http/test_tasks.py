@@ -20,7 +20,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.documents.http.document_nodes import DocumentCluster, DocumentNode, document_nodes, until
 from tests.documents.http.receiver import receiving
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SHOP = "/databases/Shop"
 
@@ -104,7 +104,6 @@ def test_subscriptions_are_ongoing_tasks_with_their_lag(nodes: DocumentCluster) 
     assert working["lastRun"].endswith("Z")
 
 
-@pytest.mark.slow
 def test_another_cluster_gets_documents_deletions_revisions_and_attachments(
     nodes: DocumentCluster, others: DocumentCluster
 ) -> None:
@@ -127,7 +126,6 @@ def test_another_cluster_gets_documents_deletions_revisions_and_attachments(
     until(lambda: task(a, "offsite")["lag"] == 0, "nothing to do")
 
 
-@pytest.mark.slow
 def test_two_databases_replicate_to_each_other_and_come_to_rest(
     nodes: DocumentCluster, others: DocumentCluster
 ) -> None:
@@ -154,7 +152,6 @@ def test_two_databases_replicate_to_each_other_and_come_to_rest(
     assert [node.databases["Shop"].file.end for node in (a, c)] == [end + 5 for end in ends]
 
 
-@pytest.mark.slow
 def test_only_documents_of_the_query_are_sent(nodes: DocumentCluster) -> None:
     """The destination may be another database of the same cluster."""
     nodes.create("Shop", "a")
@@ -172,7 +169,6 @@ def test_only_documents_of_the_query_are_sent(nodes: DocumentCluster) -> None:
     until(lambda: read(a, "orders/9", "Large") == 404, "the deletion")
 
 
-@pytest.mark.slow
 def test_a_task_waits_for_its_destination_and_says_why(nodes: DocumentCluster, others: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a, c = nodes["a"], others["c"]
@@ -190,7 +186,6 @@ def test_a_task_waits_for_its_destination_and_says_why(nodes: DocumentCluster, o
     assert task(a, "offsite")["reason"] is None
 
 
-@pytest.mark.slow
 def test_a_webhook_gets_each_version_and_is_tried_again(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a = nodes["a"]
@@ -208,7 +203,6 @@ def test_a_webhook_gets_each_version_and_is_tried_again(nodes: DocumentCluster) 
         until(lambda: a.http.get(f"{SHOP}/tasks/billing").json()["documents"] == 6, "it is recorded")
 
 
-@pytest.mark.slow
 def test_a_webhook_gets_old_documents_while_others_change_during_each_request(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a = nodes["a"]
@@ -231,7 +225,6 @@ def test_a_webhook_gets_old_documents_while_others_change_during_each_request(no
         assert sorted(id_ for id_ in receiver.accepted if id_ in orders) == sorted(orders)
 
 
-@pytest.mark.slow
 def test_each_request_to_a_webhook_has_all_its_attempts(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     a = nodes["a"]
@@ -245,7 +238,6 @@ def test_each_request_to_a_webhook_has_all_its_attempts(nodes: DocumentCluster) 
         assert receiver.accepted == ["orders/0", "orders/1"]
 
 
-@pytest.mark.slow
 def test_a_refused_document_is_quarantined_and_can_be_sent_again(nodes: DocumentCluster) -> None:
     """The others arrive."""
     nodes.create("Shop", "a")
@@ -269,7 +261,6 @@ def test_a_refused_document_is_quarantined_and_can_be_sent_again(nodes: Document
         assert receiver.accepted.count("orders/2") == 2
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("definition", "field"),
     [
@@ -305,7 +296,6 @@ def test_a_page_with_something_else_than_documents_is_refused(nodes: DocumentClu
     assert read(a, "users/1") == 404
 
 
-@pytest.mark.slow
 def test_a_task_is_managed_from_python(nodes: DocumentCluster) -> None:
     nodes.create("Shop", "a")
     write(nodes["a"], "orders/1", {"Total": 1})
@@ -322,7 +312,6 @@ def test_a_task_is_managed_from_python(nodes: DocumentCluster) -> None:
         until(lambda: tasks.list() == [], "the end of the task")
 
 
-@pytest.mark.slow
 def test_a_table_that_follows_documents_is_a_task(tmp_path: Path) -> None:
     """It says where the rows are that do not fit."""
     settings = {
@@ -367,7 +356,6 @@ def table_node(folder: Path, **settings: str) -> ContextRunner:
 ORDERS = {"collection": "Orders", "table": {"name": "orders", "fields": {"total": "Total"}}}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("path", [":memory:", "file"])
 def test_a_task_fills_a_table_until_it_is_deleted(tmp_path: Path, path: str) -> None:
     """Also after a restart, whose first query sees all documents, although the table is in memory."""
@@ -399,7 +387,6 @@ def test_a_task_fills_a_table_until_it_is_deleted(tmp_path: Path, path: str) -> 
         assert total(context) == 3
 
 
-@pytest.mark.slow
 def test_a_task_for_an_unsuitable_table_is_refused(tmp_path: Path) -> None:
     settings = {
         "database.tables.plain.columns.total": "bigint",
@@ -431,7 +418,6 @@ def test_a_task_for_an_unsuitable_table_is_refused(tmp_path: Path) -> None:
         assert [each["name"] for each in client.get(f"{SHOP}/tasks").json()] == ["followed"]
 
 
-@pytest.mark.slow
 def test_a_missing_source_is_logged_once_after_the_cluster_has_had_time_to_start(distribution, caplog) -> None:
     table = {"source": {"documents": "Shop/Orders"}, "columns": {"Total": "bigint"}}
     distribution.cluster(Application("shop"), {"a": {"database.tables.orders": table}})

@@ -14,7 +14,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.documents.http.document_nodes import DocumentCluster, document_nodes
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SECRET = "Zwetschge"
 DOCS, VALUES, TRANSACTIONS = (f"/databases/Spade/{name}" for name in ("docs", "compare-exchange", "transactions"))
@@ -73,7 +73,6 @@ def test_an_entry_is_written_and_not_shown(tmp_path: Path) -> None:
         assert wim.delete(f"{ENTRIES}/free").json()["value"] == 1
 
 
-@pytest.mark.slow
 def test_a_compare_exchange_value_is_written_and_not_shown(nodes: DocumentCluster, wim: httpx.Client) -> None:
     adm, path = nodes["a"].http, f"{VALUES}/pay/ana"
     index = adm.put(path, json={"value": SECRET}).json()["index"]
@@ -90,7 +89,6 @@ def test_a_compare_exchange_value_is_written_and_not_shown(nodes: DocumentCluste
     assert wim.delete(f"{path}?index={index}").is_success
 
 
-@pytest.mark.slow
 def test_a_transaction_needs_the_roles_of_its_values(wim: httpx.Client) -> None:
     """The rule for a value also holds where the value is in a body."""
     exchange = {"key": "limits/ana", "index": 0, "value": 1}
@@ -98,7 +96,6 @@ def test_a_transaction_needs_the_roles_of_its_values(wim: httpx.Client) -> None:
     assert wim.post(TRANSACTIONS, json={"compareExchange": [exchange]}).status_code == 403
 
 
-@pytest.mark.slow
 def test_a_document_in_conflict_is_not_shown(nodes: DocumentCluster, wim: httpx.Client) -> None:
     """A change of some fields is refused with all versions only if the sender may read them."""
     nodes.conflict("Spade", "pay/ana", {"Name": SECRET}, {"Name": "Doe"})

@@ -7,7 +7,7 @@ from hypothesis import given, strategies as st
 
 from app_framework.documents.model.change_vector import CHARS_MAX, ChangeVector, InvalidVectorError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TABLE = [
     ("A:1", "B:2", "conflict", "A:1,B:2", -1),

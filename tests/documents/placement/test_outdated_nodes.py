@@ -10,7 +10,7 @@ from app_framework.documents.errors import DatabaseChangeError
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import do, hive, value
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_databases_are_placed_on_nodes_that_can_have_them(tmp_path: Path) -> None:

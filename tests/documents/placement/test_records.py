@@ -89,7 +89,7 @@ async def test_a_name_that_the_cluster_has_already_is_refused_with_a_sentence(no
             assert body(a) == '{"Name":"Ada"}'
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @virtually
 async def test_a_database_that_was_deleted_and_created_again_does_not_return(nodes: Nodes) -> None:
     """A node that was down deletes the old files, and copies the new database."""
@@ -105,7 +105,7 @@ async def test_a_database_that_was_deleted_and_created_again_does_not_return(nod
             assert folders == [b.records["Spade"].folder]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @virtually
 async def test_the_record_of_a_deleted_database_goes_when_every_node_has_seen_it(nodes: Nodes) -> None:
     """With everything else that the consensus store has of it."""
@@ -221,7 +221,7 @@ async def test_the_last_changes_of_a_removed_replica_reach_the_others(nodes: Nod
             assert "Spade" not in b.local.all
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("is_whole", [False, True])
 def test_an_older_copy_of_a_file_loses_and_hides_nothing(tmp_path: Path, is_whole: bool) -> None:
     """Its next changes would have numbers that the other node knows already.
@@ -259,7 +259,7 @@ def test_an_older_copy_of_a_file_loses_and_hides_nothing(tmp_path: Path, is_whol
     virtually(restore)(tmp_path)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @virtually
 async def test_a_replica_that_is_behind_does_not_speak_for_the_others(nodes: Nodes) -> None:
     """The disk of a node returns to a moment ago, and only one of the others knows the lost changes.
@@ -359,7 +359,7 @@ def restored(path: Path, log: str) -> dict[str, bytes]:
     return {"documents.values/names": b"{}"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("is_written", [True, False])
 def test_a_restore_without_a_clear_outcome_leaves_a_whole_database_or_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_written: bool

@@ -436,7 +436,7 @@ def test_entries_are_refused_until_the_consensus_store_has_reported_the_age_of_t
     simulate(main)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("written", [3, 30])
 def test_new_documents_reach_those_who_know_lost_ones(tmp_path: Path, written: int) -> None:
     """The only copy of a database becomes a new file, so subscriptions continue, and other readers begin again."""

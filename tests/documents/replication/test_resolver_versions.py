@@ -62,7 +62,7 @@ async def test_a_function_without_a_known_version_resolves_as_before(nodes: Node
         assert (body(a), body(b)) == ('{"V":1}', '{"V":1}')
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @virtually
 async def test_a_version_of_its_own_replaces_that_of_the_source(nodes: Nodes) -> None:
     one, other = (ConflictResolver("pick", each.function, version="1") for each in (FIRST, FIRST))
@@ -103,7 +103,7 @@ def merge_of(folder: Path, source: str) -> Callable[..., Any]:
     return module.merge  # type: ignore[no-any-return]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after", "is_same"),
     [

@@ -149,7 +149,7 @@ def ids(
             return found
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=examples(50), deadline=None)
 @given(documents, conditions, st.lists(conditions, max_size=2))
 @example([{"a": Decimal("0.1")}], {"a": Decimal("0.10000000000000000001")}, [])

@@ -23,7 +23,7 @@ from app_framework.documents.tasks.subscription import ReadDocuments
 from app_framework.documents.tasks.subscription_reader import read_batch
 from tests.documents.replicas import Replicas
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Pair:

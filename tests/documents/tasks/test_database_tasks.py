@@ -83,7 +83,7 @@ def test_a_task_begins_anew_when_it_sends_other_documents() -> None:
     assert task.changed({**HOOK, "where": {"Paid": [1]}, "node": "a"}, "new").id == "former"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @virtually
 async def test_another_node_continues_a_task_after_the_last_accepted_documents(nodes: Nodes) -> None:
     receiver = Receiver()
@@ -113,7 +113,7 @@ async def test_another_node_continues_a_task_after_the_last_accepted_documents(n
             assert len(receiver.received) == 3
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @virtually
 async def test_a_task_pauses_while_the_cluster_cannot_decide(nodes: Nodes) -> None:
     """It sends nothing, says why, and continues where it was."""

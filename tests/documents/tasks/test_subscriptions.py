@@ -31,7 +31,7 @@ from tests.documents.nodes import Nodes, virtually
 from tests.documents.replicas import Replicas
 from tests.examples import sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ORDERS = DocumentQuery.parse({"collection": "Orders"})
 
@@ -44,7 +44,6 @@ def order(number: int, total: int = 0) -> Change:
     return change_of(f"orders/{number}", json.dumps({"Total": total}))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(12, range(40)))
 def test_no_version_is_lost_or_acknowledged_twice_while_the_worker_moves(seed: int, tmp_path: Path) -> None:
     """Three replicas with different changes, of which any serves the next request."""

@@ -81,7 +81,7 @@ def test_a_table_has_each_change_once(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_feed_goes_on_where_it_stopped(tmp_path: Path) -> None:
     async def main() -> None:
         source = DocumentSource("Spade", "Orders")
@@ -102,7 +102,7 @@ def test_a_feed_goes_on_where_it_stopped(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_elements_of_a_list_become_rows(tmp_path: Path) -> None:
     async def main() -> None:
         async with node(tmp_path) as databases:
@@ -123,7 +123,7 @@ def test_elements_of_a_list_become_rows(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_document_that_no_longer_fits_leaves_no_old_row(tmp_path: Path) -> None:
     """A number that is not there is better than one that is wrong."""
 
@@ -192,7 +192,7 @@ def test_results_say_how_many_documents_are_in_conflict(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_reads_are_refused_before_the_first_copy_is_complete(tmp_path: Path) -> None:
     async def main() -> None:
         async with node(tmp_path) as databases:

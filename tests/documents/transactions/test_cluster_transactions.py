@@ -28,7 +28,7 @@ from tests.documents.nodes import Nodes, body, virtually
 ADA = change_of("users/1", b'{"Name":"Ada"}')
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @virtually
 async def test_one_of_six_clients_gets_a_unique_name(nodes: Nodes) -> None:
     """Two nodes compete for 20 rounds."""

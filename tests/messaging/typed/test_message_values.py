@@ -107,7 +107,7 @@ def send(events: list) -> tuple[list, list[str]]:
     return heard, refusals
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(each, marks=pytest.mark.soak) for each in range(1, 20))])
 def test_generated_messages_arrive_unchanged_or_are_refused(seed: int) -> None:
     chance = random.Random(seed)

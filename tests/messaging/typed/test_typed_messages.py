@@ -95,7 +95,7 @@ def over_nats(server: NatsServer) -> dict[str, object]:
     }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("has_server", [False, True])
 def test_listeners_hear_what_successful_requests_publish(shared_server: NatsServer, has_server: bool) -> None:
     runner = ContextRunner.of(app).properties(over_nats(shared_server) if has_server else {})
@@ -254,7 +254,7 @@ def test_all_errors_are_named_with_their_lines() -> None:
     assert "Set sql.url" in failure.action
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_listeners_that_would_never_run_are_refused() -> None:
     @bean
     def hidden() -> object:

@@ -72,7 +72,7 @@ def ask(tmp_path_factory):
         yield ask
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_plain_drillthrough_omits_closed_columns(ask, cube):
     def list_columns(user):
         return [each["name"] for each in ask(user, cube, "drillthrough").json()["columns"]]
@@ -82,7 +82,7 @@ def test_a_plain_drillthrough_omits_closed_columns(ask, cube):
     assert list_columns("zoe") == ["site"], "the right to read a table does not loosen a cube rule"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_each_table_has_its_own_right(ask, cube):
     def list_readable(user):
         columns = ["salary", "staff.salary", "teams.budget", "teams.title", "sites.salary"]
@@ -92,7 +92,7 @@ def test_each_table_has_its_own_right(ask, cube):
     assert list_readable("ben") == ["teams.budget", "teams.title", "sites.salary"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "measure", [{"max": "salary"}, {"formula": "max(salary)"}, {"first": "weekly", "by": "salary"}]
 )
@@ -105,7 +105,7 @@ def test_a_definition_cannot_read_a_closed_column_even_if_its_result_is_cached(a
         assert "does not use column 'salary'" in refused.json()["detail"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_closed_column_is_not_suggested(ask, cube):
     assert "budget" in ask("ben", cube, "drillthrough", columns=["budgte"]).text
     assert "budget" not in ask("ana", cube, "drillthrough", columns=["budgte"]).text

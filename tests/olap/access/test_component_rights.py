@@ -227,7 +227,7 @@ def node(tmp_path_factory):
         yield context
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @both_cubes
 @pytest.mark.parametrize("way", WAYS)
 def test_a_component_reads_the_rows_of_its_caller(node, cube, way):
@@ -235,7 +235,7 @@ def test_a_component_reads_the_rows_of_its_caller(node, cube, way):
     assert ask(node, None, cube, way).status_code == 404
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @both_cubes
 def test_listeners_and_one_explicit_call_read_everything(node, cube):
     assert ask(node, "ana", cube, "_everything").json() == [101, 101, 101, 101, 1]
@@ -362,13 +362,13 @@ def test_no_route_names_a_protected_branch(node, cube):
     )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["_delete_tenant", "_delete_tenant_in_manager", "_insert_in_manager"])
 def test_a_component_cannot_change_a_protected_branch(node, way):
     assert [ask(node, name, "world", way, "raises").status_code for name in ("zoe", "ben")] == [200, 403]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("route", ["/database", "/cubes/world"])
 def test_a_deletion_cannot_filter_by_a_closed_column(node, route):
     def list_accepted(name):

@@ -28,7 +28,7 @@ from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 from tests.olap.access.ruled_shop import EU, MODEL, RULES, as_user, opened
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 OTHERS = "US,Boston,Zwetschge,gold,98765,900,2024-02-11\nAS,Tokio,Zwetschge,gold,43210,30,2024-05-05\n"
 SECRETS = ("Boston", "Tokio", "Zwetschge", "gold", "98765", "43210", "141975", "margin", "profit", "latest", "Albers")
@@ -98,7 +98,6 @@ def test_a_period_ends_with_the_rows_that_a_user_may_read(node: ApplicationConte
             assert client.post(f"/studio/cubes/{cube}/period", json={}, timeout=60).json()["data"]["to"] == last
 
 
-@pytest.mark.slow
 def test_no_route_shows_what_a_user_must_not_read(node: ApplicationContext) -> None:
     """Neither of a cube of this node, nor of one over the nodes of a cluster."""
     with as_user(node, "ana") as client:
@@ -167,7 +166,6 @@ def basic(name: str) -> str:
     return "Basic " + b64encode(f"{name}:{name}-pass-1234".encode()).decode()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rules", "sentence"),
     [
@@ -187,7 +185,6 @@ def test_errors_in_rules_are_refused_at_the_start(tmp_path: Path, rules: str, se
     assert sentence in runner.fails().description
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("cube", ["sales", "world"])
 def test_a_proof_has_only_rows_that_the_user_may_read(
     node: ApplicationContext, cube: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -204,7 +201,6 @@ def test_a_proof_has_only_rows_that_the_user_may_read(
     assert (hidden.status_code, hidden.json()["code"]) == (400, "UNKNOWN_MEASURE")
 
 
-@pytest.mark.slow
 def test_rules_that_do_not_fit_or_differ_between_nodes_are_reported(tmp_path: Path) -> None:
     """In the health of the node. Each node applies its own rules, so they would be mixed silently."""
     network, store = MemoryNetwork(), {"app.data-dir": str(tmp_path / "store")}
@@ -272,7 +268,6 @@ def test_the_audit_log_has_who_reads_what_and_how_much(
     )
 
 
-@pytest.mark.slow
 def test_the_audit_log_is_stored_in_a_file_for_each_day(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """Each read has one line, however long it is. Files are deleted when they are too old, also after a pause."""
     folder, day = tmp_path / "data" / "audit", timedelta(days=1)

@@ -91,7 +91,7 @@ def test_an_aggregate_that_was_built_by_name_is_never_dropped_by_a_choice(sales:
     assert [str(aggregate.shape) for aggregate in cube.aggregates] == ["city"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_the_model_names_is_materialized_and_nothing_else(sales: Database) -> None:
     declared = declaring([["city", "item"], ["city"]])
     cube = Cube.of(declared, sales, limits=SMALL)
@@ -131,7 +131,7 @@ def test_none_is_materialized_where_the_model_says_so(sales: Database) -> None:
     assert cube.aggregates.choose().result().questions == 0
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("aggregates", "told"),
     [

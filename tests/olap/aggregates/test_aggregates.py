@@ -25,7 +25,7 @@ from tests.olap.generated_cube import CITIES, FACTS, LEVELS, REGIONS, SHOPS, dat
 from tests.olap.model import ordered_levels as level_order
 from tests.olap.planner import generated_calculations as calculated
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MONTHS = [("Mar", 3, 1, 5), ("Jan", 1, 1, 3), (None, 9, None, 1), ("Dec", 12, 4, 2), ("Apr", 4, 2, 4), ("Jan", 1, 1, 7)]
 ALL_LEVELS = ["region", "shop_name", "shop", "origin_country", "from_city", "target_country", "word", "flag", "day"]
@@ -43,7 +43,6 @@ COMMITS = st.lists(
 )
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(4))
 @given(
     FACTS, SHOPS, REGIONS, CITIES, KEPT, COMMITS, st.lists(calculated.questions(), min_size=1, max_size=3), st.data()
@@ -258,7 +257,6 @@ def test_a_commit_that_is_refused_changes_nothing_for_what_is_materialized(sales
     assert scan(cube, "lines") == "Scan aggregate item x city, 9 rows"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("order", "members"), level_order.CHOICES)
 @pytest.mark.parametrize("slicing", [False, True])
 def test_members_of_an_aggregate_stand_in_the_order_of_their_level(
@@ -335,7 +333,6 @@ def test_a_version_before_the_aggregate_is_read_from_rows_unlike_a_branch(sales:
     sales.delete_branch("what-if").result()
 
 
-@pytest.mark.slow
 def test_readers_beside_a_writer_never_see_an_aggregate_of_another_version(sales: Database) -> None:
     """Each commit makes all lines of an item anew, twelve of one number; aggregates are advanced all the while."""
     cube = aggregated(sales, ["item"], ["item", "city"])

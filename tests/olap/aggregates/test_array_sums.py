@@ -89,7 +89,7 @@ def test_a_corrected_trade_has_no_lasting_effect(outlier):
         assert read(cube) == [([1.5, 3.0],)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_different_lengths_fail_only_in_the_cells_that_have_them():
     with open_cube([make_trade(1, [1.0]), make_trade(2, [1.0, 2.0]), make_trade(3, [4.0], "b")]) as cube:
         assert (read(cube, where={"book": "b"}), count_hits(cube)) == ([([4.0],)], 1)
@@ -97,7 +97,7 @@ def test_different_lengths_fail_only_in_the_cells_that_have_them():
             read(cube, "book")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "argument", "reason"), [(1, "pnl", "2 elements; the limit is 1"), (9, "pnl + [1]", "1 and 2 elements")]
 )
@@ -109,7 +109,7 @@ def test_other_measures_are_stored_if_arrays_cannot_be(monkeypatch, caplog, limi
         assert reason in caplog.text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_automatic_choice_counts_the_elements_that_queries_read():
     with open_cube([make_trade(number, [1.0] * 250) for number in range(800)], shapes=()) as cube:
         for measure, is_stored in (("trades", False), ("pnl", True)):

@@ -25,7 +25,7 @@ from app_framework.testing.virtual_time import until
 from tests.olap.aggregates.live_shop import DIMENSIONS, MEASURES, REFERENCES, TABLES as LIVE_TABLES, LiveShop
 from tests.olap.aggregates.sales import SALES, TABLES, sale, scan
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 WIDE = AggregateLimits(rows_min=0, share_max=1)
 NARROW = AggregateLimits(rows_min=0, share_max=1, floor_rows=1)
@@ -84,7 +84,6 @@ def keep_busy(submit: Callable[..., Any]) -> Iterator[None]:
         pending.result()
 
 
-@pytest.mark.slow
 def test_with_default_settings_the_second_query_reads_an_aggregate(tmp_path: Path) -> None:
     numbers = range(200_000)
     columns = {"item": [f"item {n % 30}" for n in numbers], "size": [n % 7 for n in numbers], "id": numbers}
@@ -126,7 +125,6 @@ def test_levels_that_depend_on_each_other_are_counted_together(inline: Database)
     assert ask(cube, "origin", "target") == ["origin x target"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_deletions", [False, True])
 def test_members_that_a_sample_of_sorted_rows_misses_are_estimated(tmp_path: Path, *, has_deletions: bool) -> None:
     numbers = range(1_000_000)
@@ -152,14 +150,12 @@ def test_a_cube_with_many_measures_stores_those_that_are_used(inline: Database) 
     assert "aggregate" in scan(cube, "m0", "m48", "m49")
 
 
-@pytest.mark.slow
 def test_after_eight_builds_each_further_one_waits_for_some_queries(inline: Database) -> None:
     cube = Cube.of(define_flags(), inline, limits=NARROW)
     assert [len(ask(cube, *pair)) for pair in PAIRS] == [*range(1, 9), *[8] * 7]
     assert [len(ask(cube, *PAIRS[0])) for _ in range(50)][30::10] == [8, 9]
 
 
-@pytest.mark.slow
 def test_a_query_that_keeps_reading_rows_does_not_wait_that_long(inline: Database) -> None:
     cube = Cube.of(define_flags(), inline, limits=NARROW)
     for pair in PAIRS[:8]:
@@ -209,7 +205,6 @@ def test_a_changing_table_does_not_hinder_the_queries_that_do_not_read_it(inline
     assert read == "Scan aggregate item, 3 rows"
 
 
-@pytest.mark.slow
 def test_a_busy_node_builds_only_after_enough_queries_have_read_rows(sales: Database) -> None:
     cube = Cube.of(SALES, sales, limits=AggregateLimits(rows_min=0, share_max=1, questions=5))
     with keep_busy(sales.submit_job):
@@ -223,7 +218,6 @@ def test_a_busy_node_builds_only_after_enough_queries_have_read_rows(sales: Data
         assert "aggregate" in scan(cube, "lines", levels=["item"])
 
 
-@pytest.mark.slow
 def test_a_node_that_never_stops_committing_builds_in_the_end(sales: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(build_queue, "IDLE_TIMEOUT_S", 0.3)
     cube = Cube.of(SALES, sales, limits=WIDE)
@@ -247,7 +241,6 @@ def endless_build(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
     return begun
 
 
-@pytest.mark.slow
 def test_queries_and_commits_neither_wait_for_a_build_nor_cancel_it(
     sales: Database, endless_build: threading.Event
 ) -> None:
@@ -270,7 +263,6 @@ def test_closing_the_database_ends_a_build(sales: Database, endless_build: threa
     assert not cube.aggregates.describe()["building"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 60))])
 def test_results_equal_sql_while_rows_change_and_aggregates_are_built(seed: int) -> None:
     shop = LiveShop(seed)

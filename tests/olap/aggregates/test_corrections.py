@@ -49,7 +49,7 @@ def count_removed(cube: Cube) -> object:
     return cube.database.query(f"SELECT count(*) FROM {removed_rows(cube.database.tables['sales'])}")[0][0]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_more_commits_than_retained_versions_are_corrected_without_an_update(cube: Cube) -> None:
     built, measures = built_version(cube), ("units", "weight", "heaviest", "latest")
     delete(cube, 0, 1, 2, 3)
@@ -76,7 +76,7 @@ def test_a_removed_extreme_is_read_from_rows(cube: Cube) -> None:
     assert built_version(cube) == cube.database.version
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_tied_extremes_cause_one_update(cube: Cube) -> None:
     delete(cube, 0)
     assert read(cube, "least") == [(1,)]
@@ -86,7 +86,7 @@ def test_tied_extremes_cause_one_update(cube: Cube) -> None:
     assert (read(cube, "least"), built_version(cube)) == ([(1,)], built)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_updates_that_never_help_become_rare(cube: Cube) -> None:
     versions = set()
     for key in range(7):
@@ -96,7 +96,7 @@ def test_updates_that_never_help_become_rare(cube: Cube) -> None:
     assert len(versions) == 3
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", ["CHANGED_ROWS_MAX", "STILL_READS_MAX"])
 def test_many_changes_or_an_idle_period_cause_an_update(
     cube: Cube, monkeypatch: pytest.MonkeyPatch, limit: str
@@ -110,7 +110,7 @@ def test_many_changes_or_an_idle_period_cause_an_update(
     assert count_removed(cube) == 1
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("limit", "value"), [("HELD_ROWS_MAX", 3), ("HELD_MAX_S", -1)])
 def test_removed_rows_are_held_within_limits(
     cube: Cube, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
@@ -134,7 +134,7 @@ def test_a_joined_row_rebuilds_only_if_earlier_facts_use_it(cube: Cube) -> None:
     assert read(cube, "lines", levels=["city"]) == [("Oslo", 98), ("Rome", 2)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reference", "dimension", "unused", "used"),
     [

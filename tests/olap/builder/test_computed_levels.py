@@ -114,7 +114,7 @@ def test_it_filters_like_the_level_that_it_reads(places: dict[str, Ask], place: 
         assert [*mine.rows] == [*ask(**query, where={"shop": [1, 3]}).rows], measure
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("expression", "reason"),
     [
@@ -135,7 +135,7 @@ def test_a_wrong_expression_is_refused_once_at_its_place(places: dict[str, Ask],
         assert [problem.field.partition(".")[0] for problem in refused.value.problems] == ["define"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_are_grouped_by_their_value_of_a_measure(places: dict[str, Ask]) -> None:
     """No aggregate has these values, and other nodes do not send them."""
     query = {"measures": ["lines"], "levels": ["own"], "define": {"own": {"expression": "row.units > 2"}}}

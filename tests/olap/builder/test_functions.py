@@ -170,7 +170,7 @@ BAD = {
 }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("function", BAD, ids=lambda function: str(function.__name__))
 def test_a_bad_result_is_an_error_that_names_measure_and_function(
     database: Database, function: Callable[..., object]
@@ -220,7 +220,7 @@ def test_a_function_that_takes_too_long_is_late_for_its_client_only(database: Da
     assert cube.query_sync(CubeQuery(measures=["slow", "twice"])).rows == [(11.0, 22.0)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_several_queries_run_functions_side_by_side(database: Database) -> None:
     cube = cube_of(database, twice=python(doubled, "units"), four=python(doubled, "twice"))
 
@@ -255,7 +255,7 @@ class Multiplied:
         return pc.multiply(numbers, self.factor)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("make", [multiplied, Multiplied, lambda factor: partial(pc.multiply, factor)])
 def test_a_function_with_the_same_code_and_other_values_replaces_the_old_one(
     database: Database, make: Callable[[int], Callable[..., Any]]

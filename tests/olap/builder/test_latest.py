@@ -16,7 +16,7 @@ from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {
     "orders": {"customer": "varchar", "day": "date", "amount": "integer"},
@@ -82,7 +82,6 @@ def by_segment(orders: Rows, customers: Rows, segments: Sequence[str | None]) ->
     return {cell: [len(amounts), sum(amounts)] for cell, amounts in cells.items()}
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(ORDERS, CUSTOMERS, ORDERS, CUSTOMERS, st.sampled_from([["gold", "new", None], ["gold"], [None, "new"]]))
 def test_each_order_has_the_attributes_of_its_day(

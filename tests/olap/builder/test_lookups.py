@@ -112,7 +112,7 @@ def test_a_model_over_rates_that_are_there_twice_is_refused(database: Database) 
     assert "(from, date) = (USD, 2025-01-01): 2 rows" in problem.message
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_no_promise_can_keep_is_an_error_that_names_the_measure(database: Database) -> None:
     """A branch is not master: two rates there are reported when a cell needs one of them, and never added up."""
     cube = Cube.of(DEFINITION, database)

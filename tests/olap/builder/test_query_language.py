@@ -147,7 +147,7 @@ SHOP: dict[str, Any] = {
 }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_members_without_rows_are_shown_on_request() -> None:
     """Products that were never sold, months between two others, and combinations that did not happen."""
     tables = [
@@ -185,7 +185,7 @@ def test_members_without_rows_are_shown_on_request() -> None:
         assert [*problems(cube, measures=["rows"], all_members=["name"])] == ["all-members[0]"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("complete", [["a", "b"], ["a"]])
 def test_too_many_members_are_refused(complete: list[str]) -> None:
     """The members of other levels count too, because each of them is shown with all of these."""
@@ -281,7 +281,7 @@ def test_times_are_grouped_filtered_and_shown_in_a_time_zone(distribution: Distr
         }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_time_that_python_has_only_in_utc_is_shown_in_utc() -> None:
     """`9999-12-31` often stands for no end. Where clocks are ahead of UTC, its last hours belong to the year 10000."""
     last = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
@@ -303,7 +303,7 @@ def test_rows_in_a_time_zone_have_the_same_csv_notation_as_cells() -> None:
             assert "".join(found.csv_pieces()) == "ts\r\n2024-02-01T00:59:59+01:00\r\n"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_cell_in_a_time_zone_has_the_rows_that_it_counts() -> None:
     with Database.open(tables=[Table("calls", columns=CLOCK["columns"]["calls"])]) as database:
         database.commit([Insert("calls", [{"ts": moment, "shop": "N", "v": i} for i, moment in enumerate(MOMENTS)])])

@@ -13,7 +13,7 @@ from app_framework.olap.interfaces import Queryable
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.proof import prove
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 LINES = "shop,item,price,units,cost,sum(x),note\nA,nail,2,100,1,1,a\nA,drill,100,1,60,2,b\nB,nail,3,10,1,4,c\n"
 MEASURES = {
@@ -49,7 +49,6 @@ def test_a_formula_over_rows_is_proved(cube: Cube) -> None:
     assert prove(cube, CubeQuery(["own"], define={"own": {"formula": "sum(price * units) - units"}}), {}).value == 219
 
 
-@pytest.mark.slow
 def test_generated_formulas_agree_with_sql(cube: Cube) -> None:
     choose = random.Random(1).choice
     values = [

@@ -101,7 +101,7 @@ def test_a_query_cube_knows_what_follows_from_a_period(name: str, distribution: 
     check_calendar(distribution.query_node("world", {"app": ["shop"]}))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "table",
     [
@@ -122,7 +122,7 @@ def test_a_table_of_periods_moves_by_quarters() -> None:
         assert cube.query(["x"], [], {"year": 2024, "month": 5}, define=define).value == 1
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_table_with_each_day_twice_has_levels_of_time() -> None:
     twice = [*TABLE, *({**row, "k": 1000 + n} for n, row in enumerate(TABLE))]
     with CubeTester.of(**write_model(DATED, "date", twice)) as cube:
@@ -223,7 +223,7 @@ def test_only_a_filter_after_the_last_row_extends_the_calendar(daily: CubeTester
     assert daily.query(["before", "stock"], [], where).rows == [(before, 10)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("word", "values"),
     [

@@ -96,7 +96,7 @@ def test_a_query_cube_knows_the_calendar_table(distribution: DistributionTestHel
     assert world.query(ALONG, [], {"year": 2024, "name": "February"}).rows == [FEBRUARY]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_months_of_a_fiscal_year_follow_each_other_in_time() -> None:
     """Their names are shown in the order of the alphabet."""
     measures = {**MEASURES, "to_date": {"cumulative": "v", "level": "month", "partition": "year"}}
@@ -109,7 +109,7 @@ def test_months_of_a_fiscal_year_follow_each_other_in_time() -> None:
         ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_shift_by_members_reads_the_same_retail_week() -> None:
     """The first year has 53 weeks, so no number of days leads to the same week in both of the following years."""
     weeks = [(year, week) for year, count in [(1, 53), (2, 52), (3, 2)] for week in range(1, count + 1)]
@@ -132,7 +132,7 @@ def test_weekdays_follow_each_other_in_their_own_order() -> None:
         assert found == [10000, 10001, 110011, 111011, 111111, 111111]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_day_with_two_years_is_refused() -> None:
     rows = [*SALES, {**SALES[0], "y": 2022}]
     with CubeTester.of({"sales": rows}, **model_of(SPELLINGS["columns"][0])) as cube:
@@ -141,7 +141,7 @@ def test_a_day_with_two_years_is_refused() -> None:
                 cube.query(["to_date"], levels)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_table_of_orders_is_no_calendar() -> None:
     """Its filters apply to the history, although it has a key and one row for each day."""
     orders = [{"id": i, "placed": day, "urgent": i % 2} for i, day in enumerate(DAYS)]
@@ -192,7 +192,7 @@ def test_a_window_of_time_runs_along_the_names_of_fiscal_months() -> None:
         ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_window_of_months_is_refused_along_periods_of_four_weeks() -> None:
     levels: dict[str, object] = {"period": "(day - DATE '2022-12-26') // 28", "date": "day"}
     windows = {each: {"cumulative": "v", "level": "period", "window": each} for each in ("P2M", "P12W")}
@@ -202,7 +202,7 @@ def test_a_window_of_months_is_refused_along_periods_of_four_weeks() -> None:
             cube.query(["P2M"], ["period"])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_fiscal_year_that_is_moved_by_three_months_reads_the_calendar_year() -> None:
     measures = {"v": MEASURES["v"], "moved": {"date_shift": "v", "level": "year", "by": "P3M"}}
     levels: dict[str, object] = {"year": "year(day - INTERVAL 3 MONTH)", "date": "day"}
@@ -210,7 +210,7 @@ def test_a_fiscal_year_that_is_moved_by_three_months_reads_the_calendar_year() -
         assert cube.query(["moved"], ["year"]).rows == [(2022, None), (2023, 111), (2024, 111000)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("period", "added"), [(1, [(2023, 12, None, 10, 11)]), (13, [])])
 def test_all_members_of_years_and_months_without_a_date_have_no_gaps(period: int, added: list[object]) -> None:
     """A thirteenth period is no month, so nothing is known about the gaps."""
@@ -221,7 +221,7 @@ def test_all_members_of_years_and_months_without_a_date_have_no_gaps(period: int
         assert found == [(2023, 11, 10, 10, 11), *added, (2024, period, 100, 100, 111)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_month_without_rows_has_a_balance_beside_a_level_of_another_hierarchy() -> None:
     model = model_of(SPELLINGS["a table by key"][0], {"v": MEASURES["v"], "stock": {"closing": "v", "level": "month"}})
     model["dimensions"]["Fiscal"] = {"levels": {"fiscal": "days.fiscal"}}

@@ -80,7 +80,7 @@ def test_each_version_and_branch_has_the_calendar_of_its_own_rows(database):
         assert ask(cube, version=filled) == ask(cube, branch="plan") == AS_CALENDAR
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_calendar_that_changes_between_plan_and_reading_is_refused(database, monkeypatch):
     cube = build(database)
     plan = cube.plan

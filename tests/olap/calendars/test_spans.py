@@ -17,7 +17,7 @@ from app_framework.olap.execution.calendar_cache import CalendarReader
 from app_framework.testing import CubeTester
 from tests.examples import examples, sample
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 FIRST = date(2023, 1, 20)
 DAYS = [FIRST + timedelta(number) for number in range(450)]
@@ -111,7 +111,6 @@ def draw_queries(cube: CubeTester, seed: str, count: int) -> Iterator[CubeQuery]
             yield parsed
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("spelling", sample(1, [*SPELLINGS]))
 def test_spans_and_cached_calendars_change_no_result(spelling: str, monkeypatch: pytest.MonkeyPatch) -> None:
     with open_sales(spelling) as sales:

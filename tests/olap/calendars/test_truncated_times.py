@@ -7,7 +7,7 @@ import pytest
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.testing import CubeTester, DistributionTestHelper
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 HOUR, TEXT = "date_trunc('hour', ts)", "strftime(ts, '%Y-%m-%d %H')"
 # Clocks in Europe change on 30 March. Some hours and one day have no rows.
@@ -62,7 +62,6 @@ def test_the_total_of_yesterday_starts_again_each_day():
         assert [read(tester, word)[4:9] for word in SHIFTS] == [[1, 6, 16, None, 256], *[[1, 7, 31, 224, 480]] * 2]
 
 
-@pytest.mark.slow
 def test_every_word_behaves_as_over_stored_times():
     between = {"time": {"from": "2025-03-29T10:00:00", "to": "2025-03-30T10:00:00"}}
     with CubeTester.of(**write_model(HOUR)) as tester, open_stored() as stored:
@@ -71,7 +70,6 @@ def test_every_word_behaves_as_over_stored_times():
                 assert read(tester, word, **more) == read(stored, word, **more), (word, more)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("time", "minutes", "model", "finer"),
     [
@@ -90,21 +88,18 @@ def test_other_spellings_behave_like_stored_times(time, minutes, model, finer):
             assert read(tester, word, **more) == read(stored, word, **more), word
 
 
-@pytest.mark.slow
 def test_the_finest_of_two_truncated_levels_is_moved():
     levels = ["date", "time", "minute"]
     with CubeTester.of(**write_model(HOUR, minute="date_trunc('minute', ts)")) as tester:
         assert read(tester, "yesterday", levels=levels)[5:9] == [1, 2, 4, 16]
 
 
-@pytest.mark.slow
 def test_a_query_defines_the_level():
     define = {"m": WORDS["yesterday"], "hour": {"expression": "date_trunc('hour', \"time\")"}}
     with CubeTester.of(**write_model("ts")) as tester:
         assert [row[-1] for row in tester.query(["m"], ["date", "hour"], define=define).rows[4:7]] == [1, 6, 16]
 
 
-@pytest.mark.slow
 def test_aggregates_and_query_cubes_give_the_same_results():
     with CubeTester.of(**write_model(HOUR)) as tester, open_stored() as stored, DistributionTestHelper() as nodes:
         tester.cube.aggregates.build(tester.cube.aggregates.shape(["date", "time"])).result()

@@ -10,7 +10,7 @@ from hypothesis import given, strategies as st
 from app_framework.olap import CellColumn, CellSet
 from app_framework.olap.continuous.state import NOISE, changes_between, settled
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = [CellColumn("size", "level", "double"), CellColumn("sold", "measure", "double")]
 SIZES = st.sampled_from([None, float("nan"), 0.0, 1.0, 2.5, math.inf])

@@ -48,7 +48,7 @@ def sell(database: Database, item: str | None, n: int, branch: str = "master", *
 QUERY: dict[str, Any] = {"measures": ["lines", "total"], "levels": ["item"], "totals": "grand"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_view_and_then_changes(database: Database, cube: Cube) -> None:
     """Five items, one of them sold again: two rows are others, that of the item and the total."""
     for item in ("cup", "jug", "pot", "tea", "urn"):
@@ -65,7 +65,7 @@ def test_a_view_and_then_changes(database: Database, cube: Cube) -> None:
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_table_that_is_not_read_and_a_row_that_does_not_pass_cost_no_query(database: Database, cube: Cube) -> None:
     """The follower learns which version its view is true of."""
 
@@ -84,7 +84,7 @@ def test_a_table_that_is_not_read_and_a_row_that_does_not_pass_cost_no_query(dat
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_row_that_leaves_counts_as_well(database: Database, cube: Cube) -> None:
     """What a delete took out is looked up in the past of the table."""
     sell(database, "tea", 1)
@@ -103,7 +103,7 @@ def test_a_row_that_leaves_counts_as_well(database: Database, cube: Cube) -> Non
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_equal_queries_are_asked_once(database: Database, cube: Cube) -> None:
     """Ten followers, one result for each commit; the last to go ends it."""
 
@@ -123,7 +123,7 @@ def test_equal_queries_are_asked_once(database: Database, cube: Cube) -> None:
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_who_reads_slowly_skips_what_is_old(database: Database, cube: Cube) -> None:
     """While a message is on its way nothing else is made for that follower; then it gets the newest at once."""
 
@@ -178,7 +178,7 @@ def test_after_closing_no_message_comes(database: Database, cube: Cube) -> None:
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_who_pauses_costs_nothing(database: Database, cube: Cube) -> None:
     """Nobody asks for one who does not listen; on resume the difference comes, over versions that are gone."""
 
@@ -197,7 +197,7 @@ def test_who_pauses_costs_nothing(database: Database, cube: Cube) -> None:
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_branch_is_followed_and_its_end_is_reported(database: Database, cube: Cube) -> None:
     """Its commits, not those of master; when it is deleted, that; when it is there again, its new rows."""
     database.create_branch("try").result()
@@ -219,7 +219,7 @@ def test_a_branch_is_followed_and_its_end_is_reported(database: Database, cube: 
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_fast_forward_reaches_those_who_follow_master(database: Database, cube: Cube) -> None:
     """With the tables that the branch wrote to."""
     database.create_branch("try").result()
@@ -234,7 +234,7 @@ def test_a_fast_forward_reaches_those_who_follow_master(database: Database, cube
     following(cube, story)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_result_that_is_too_large_is_reported_and_comes_when_it_is_not(database: Database, cube: Cube) -> None:
     """With the property that bounds it."""
     for item in "abc":

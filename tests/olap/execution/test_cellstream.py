@@ -15,7 +15,7 @@ from app_framework.olap.execution import arrow
 from app_framework.olap.planner.statement import write_sql
 from app_framework.testing import GoldenFiles
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 EVERY = {"measures": ["flights", "distance"], "levels": ["tailnum", "month", "day", "hour"]}
 
@@ -25,7 +25,6 @@ def received(cube: Cube, **question: Any) -> pa.Table:
     return pa.ipc.open_stream(b"".join(arrow.cell_pieces(stream))).read_all()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "more",
     [

@@ -233,7 +233,7 @@ def streaming() -> Any:
         )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rows_that_are_not_read_are_let_go(streaming: tuple[Database, Cube]) -> None:
     """By closing them, by reading to the end, by leaving early; more than are allowed are refused."""
     _, cube = streaming
@@ -291,7 +291,7 @@ def test_closing_the_database_ends_every_stream(streaming: tuple[Database, Cube]
         list(pieces)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_levels_are_columns_by_their_full_names() -> None:
     """They have the members by which a query groups the rows. A column of the table with such a name comes first."""
     table = Table("t", columns={"day": "date", "n": "bigint"})

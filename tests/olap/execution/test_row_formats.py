@@ -109,7 +109,7 @@ def test_a_list_in_pieces_is_the_list(database: Database, rows: list[dict[str, A
         patch.undo()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("piece", [1, 7, 1 << 16])
 @pytest.mark.parametrize(
     "text", ["", "[", "[1,", '[{"a": 1} {}]', '[{"a": 1}\n,\n {"b" 2}]', "[{}] x", '[{"a": "x]', "[,]", "[{},]"]
@@ -127,7 +127,7 @@ def test_what_is_no_json_is_reported_with_line_and_column(
     assert str(pieces.value).endswith(place) or whole.value.msg.startswith("Illegal trailing comma")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("row_format", "content", "told"),
     [
@@ -186,7 +186,7 @@ def test_arrays_that_are_referred_to_by_number_are_limited_as_if_written_out() -
                 opened.commit([insert])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_list_of_many_rows_needs_the_memory_of_a_few(database: Database) -> None:
     """A megabyte and a half is read with a few hundred kilobytes of text in memory."""
     text = io.TextIOWrapper(io.BufferedReader(_Endless(50_000)))

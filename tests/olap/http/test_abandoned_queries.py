@@ -21,7 +21,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.serving.request_context import RequestContext
 from tests.acceptance.cluster import until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODEL = """
 database:
@@ -112,7 +112,6 @@ def test_a_request_ends_with_its_response(node: ApplicationContext) -> None:
         until(lambda: requests() == 0, "the requests are gone", lambda: f"{requests()} are left")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("runs", [100, pytest.param(20_000, marks=pytest.mark.soak)])
 def test_nothing_stays_of_queries_that_nobody_waits_for(node: ApplicationContext, runs: int, choose_seeds) -> None:
     """Others are answered meanwhile, and sessions, streams and objects are as many as before."""

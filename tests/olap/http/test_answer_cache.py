@@ -160,7 +160,7 @@ def test_it_keeps_to_its_bound_and_forgets_what_was_asked_longest_ago(
     run_virtually(talk)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_its_bound_holds_for_all_memory_that_its_responses_take() -> None:
     """The headers of short responses take more than their texts."""
     cache = AnswerCache(1 << 20)

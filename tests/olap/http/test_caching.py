@@ -21,7 +21,7 @@ from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.examples import examples
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODEL = """
 database:
@@ -56,7 +56,6 @@ ROWS = st.fixed_dictionaries(
 STEPS = st.lists(st.one_of(st.integers(0, len(QUESTIONS) - 1), st.lists(ROWS, min_size=1, unique_by=lambda r: r["id"])))
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(STEPS)
 def test_a_kept_answer_is_that_of_the_newest_data(context: ApplicationContext, steps: list[Any]) -> None:
@@ -95,7 +94,6 @@ def test_the_second_response_is_the_first_one_to_the_letter(context: Application
         assert (first.status_code, context[AnswerCache].misses <= 1, context[AnswerCache].hits) == (200, True, 1)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("accept", ["application/json", "application/json; numbers=text", "text/csv", ARROW])
 def test_a_response_outlives_commits_to_other_tables(context: ApplicationContext, accept: str) -> None:
     database, cache = context[Database], context[AnswerCache]
@@ -129,7 +127,6 @@ def test_an_error_is_reported_each_time(context: ApplicationContext) -> None:
         assert len(context[AnswerCache]) == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("accept", ["application/json", "text/csv", XLSX])
 def test_a_response_without_some_nodes_is_not_cached(
     context: ApplicationContext, monkeypatch: pytest.MonkeyPatch, accept: str

@@ -13,7 +13,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS = """day,city,amount,weight
 2013-01-01,Oslo,3,0.5

@@ -18,7 +18,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.olap.http.shop import ARROW, QUERY, client, context
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 __all__ = ["client", "context"]
 
@@ -113,7 +113,6 @@ def add_tax(amounts: Any) -> list[int]:
     return [RATES["tax"]] * len(amounts)
 
 
-@pytest.mark.slow
 def test_a_tag_ends_with_a_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Model and version stay the same, but a Python measure may read another setting."""
     taxed = {"python": f"{__name__}:add_tax", "of": ["amount"], "type": "bigint"}

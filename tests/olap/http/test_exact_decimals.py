@@ -21,7 +21,7 @@ from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.olap.http.prices import FINE, LARGE, MODEL, PRICES, ROWS, post
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 WIDEST = "999999999999999999999999999999999999.99"
 AUTO = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration]
@@ -78,7 +78,6 @@ WAYS: list[Callable[[ApplicationContext, str], int]] = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ask", WAYS)
 @pytest.mark.parametrize(
     ("where", "lines"),
@@ -155,7 +154,6 @@ def test_numbers_are_texts_for_browsers_where_these_would_round(
         ]
 
 
-@pytest.mark.slow
 def test_the_python_client_keeps_decimals_whole(node: ApplicationContext, tmp_path: Path) -> None:
     """In filters, bounds and coordinates, and in responses."""
     with Client(node.addresses["http"], cache=TopologyCache(tmp_path)) as client:

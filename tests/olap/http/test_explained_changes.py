@@ -12,7 +12,7 @@ import pytest
 from app_framework.testing import Client, ContextRunner
 from tests.studio.shop import AUTO
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS = [
     (1, "Oslo", "tea", 10),

@@ -24,7 +24,7 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.routing import FastPath
 from tests.olap.http.shop import ARROW, MODEL, QUERY, ROWS
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 own = APIRouter()
 

@@ -26,7 +26,7 @@ from tests.olap.http.shop import (
     context,
 )
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 __all__ = ["client", "context"]
 

@@ -13,7 +13,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS = """shipped,size,amount
 2024-12-30,small,3
@@ -104,7 +104,6 @@ def test_discovery_shows_what_people_see(client: Client) -> None:
     assert told == {"caption": "Turnover", "description": "Without tax", "folder": "Money", "format": "#,##0.00"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/cubes", "/cubes/{cube}"])
 def test_the_api_documentation_describes_all_of_it(client: Client, path: str) -> None:
     """Every field of a discovery document is in its schema, and every one that is always there in the document."""

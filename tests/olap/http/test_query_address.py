@@ -14,7 +14,7 @@ from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODEL = """
 database: {tables: {flights: {source: {csv: flights.csv}, columns: {code: string}}}}

@@ -10,7 +10,7 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.http.answer_cache import BODY_BYTES_MAX, QUERIES_MAX, ParsedQuery, QueryCache
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 QUERY = CubeQuery(measures=["lines"])
 JSON, CSV = "application/json", "text/csv"

@@ -91,7 +91,7 @@ def test_every_kind_of_request_takes_periods(http: httpx.Client) -> None:
     assert http.post("/database/tables/sales/delete", json={"where": TODAY}).status_code == 400
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_client_and_the_command_say_the_days(http: httpx.Client) -> None:
     address, token = str(http.base_url), BOSS["Authorization"].split()[1]
     with client.connect(address, token=token) as connection:
@@ -101,7 +101,7 @@ def test_the_client_and_the_command_say_the_days(http: httpx.Client) -> None:
     assert ("23" in shown.split(), "last 2 days: 2025-03-11 to 2025-03-12" in shown) == (True, True), shown
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_cached_response_and_its_tag_end_with_the_day_of_the_zone(http: httpx.Client) -> None:
     def ask(zone: str, tag: str = '""') -> httpx.Response:
         return http.post("/cubes/till/query", json={**QUERY, "time-zone": zone}, headers={"If-None-Match": tag})
@@ -113,7 +113,7 @@ def test_a_cached_response_and_its_tag_end_with_the_day_of_the_zone(http: httpx.
     assert [ask(zone).json()["rows"] for zone in tags] == [[[12]], [[13]]]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_latest_data_is_what_the_user_may_see_now(http: httpx.Client) -> None:
     def latest(user: dict[str, str]) -> Any:
         query = {"measures": ["sold"], "where": {"day": {"relative": "today as of latest data"}}}

@@ -28,7 +28,7 @@ from tests.olap.http.shop import (
     context as context,
 )
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def test_discovery_lists_catalogs_and_cubes(client: Client) -> None:
@@ -292,7 +292,6 @@ def test_work_is_cancelled_when_its_client_leaves(
     assert cancelled == ["cancelled"]
 
 
-@pytest.mark.slow
 @given(QUERIES | DOCUMENTS, st.sampled_from(["application/json", "text/csv", ARROW]))
 @settings(max_examples=examples(60), suppress_health_check=[HealthCheck.too_slow])
 def test_no_query_makes_the_node_fail(client: Client, document: object, accept: str) -> None:

@@ -13,7 +13,7 @@ from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguratio
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 NAMES = ["\tTab", "+1", "-2+3", "=HYPERLINK(1)", "@SUM(1)", "a=1"]
 DEFUSED = ["'\tTab", "'+1", "'-2+3", "'=HYPERLINK(1)", "'@SUM(1)", "a=1"]
@@ -40,7 +40,6 @@ def columns_of(text: str) -> tuple[list[str], set[str]]:
     return sorted(row[0] for row in rows), {row[1] for row in rows}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [

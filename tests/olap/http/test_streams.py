@@ -71,7 +71,7 @@ def talking(context: ApplicationContext, talk: Callable[[ClientConnection], Awai
     asyncio.run(talked())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_view_and_then_changes(node: ApplicationContext) -> None:
     """The view is what the query endpoint returns; a change names places, before and after."""
 
@@ -165,7 +165,7 @@ def test_a_bad_message_is_reported_and_the_connection_goes_on(node: ApplicationC
     talking(node, talk)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_so_many_queries_and_connections(till: ContextRunner) -> None:
     """The next one is refused with the property that bounds it."""
 
@@ -187,7 +187,7 @@ def test_so_many_queries_and_connections(till: ContextRunner) -> None:
         asyncio.run(ask(context))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_who_may(till: ContextRunner, node: ApplicationContext) -> None:
     """No page of another origin; on a secured node readers; and only cubes that there are."""
     users = {"security.users.ana.password": "ana-ana-ana-ana", "security.users.ana.roles": ["reader"]}
@@ -210,7 +210,7 @@ def test_who_may(till: ContextRunner, node: ApplicationContext) -> None:
         asyncio.run(ask(context))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_that_stops_says_so(till: ContextRunner) -> None:
     """With 1001, after which a client comes back."""
 
@@ -225,7 +225,7 @@ def test_a_node_that_stops_says_so(till: ContextRunner) -> None:
     assert asyncio.run(asyncio.wait_for(ask(), WATCHED_AFTER_S)) == (1001, "the node stops")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_client_that_comes_while_the_node_stops_is_refused(till: ContextRunner) -> None:
     """With the reason, and not as one client too many."""
 
@@ -311,7 +311,7 @@ def test_what_a_client_does_not_read_does_not_outlive_it(till: ContextRunner) ->
         asyncio.run(ask(context))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_client_that_follows_a_failing_query_later_gets_its_problem_too(till: ContextRunner) -> None:
     """And then the result, when there is one."""
 
@@ -329,7 +329,7 @@ def test_a_client_that_follows_a_failing_query_later_gets_its_problem_too(till: 
         asyncio.run(ask(context))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_only_the_newest_view_waits_for_a_client_that_does_not_read(node: ApplicationContext) -> None:
     """However often the client replaces its query."""
     updates = 10

@@ -22,7 +22,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.errors import NotInWorkbookError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MODEL = """
 database:

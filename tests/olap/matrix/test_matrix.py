@@ -47,7 +47,7 @@ def check_kind(name, shop, questions, *, step=1):
     assert sum(bool(found.rows) for _, _, found in comparison.answers) > len(questions) * len(OUTPUTS) / step / 2
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", [pytest.param(name, marks=each.marks) for name, each in KINDS.items() if each.marks is not None]
 )
@@ -68,7 +68,7 @@ def test_fields_alone_and_in_new_groups(kind, seed, tmp_path):
     check_kind(kind, Shop(tmp_path, seed), [*cover_fields(seed), *isolate_fields(seed, 4)])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_every_class_of_cube_has_a_kind():
     """The source is searched, because some classes cannot be imported without the libraries of their starter."""
     package, pattern = Path(app_framework.__file__).parent, re.compile(r"\nclass (\w+)\(([^)]+)\)")
@@ -90,7 +90,7 @@ WITHOUT_ROWS = r"""(?x)
 SAME_AS = {"WS /cubes/{cube}/stream": "AsyncCube.follow", "AsyncCube.ask": "AsyncCube.query_xlsx"}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_every_route_tool_and_method_with_rows_is_an_output():
     offered = {f"{method} {route.path}" for route in router.routes for method in getattr(route, "methods", ["WS"])}
     offered |= {"POST /sql", *(f"MCP {tool['name']}" for tool in TOOLS)}
@@ -100,7 +100,7 @@ def test_every_route_tool_and_method_with_rows_is_an_output():
     assert with_rows == {name.partition(" as ")[0] for name in OUTPUTS}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_every_field_is_asked():
     offered = {
         "cells": [each.name for each in fields(CubeQuery)],

@@ -28,7 +28,7 @@ from app_framework.verify.random_queries import QueryGenerator
 from tests.olap.generated_cube import same
 from tests.olap.partial.splitting import split_table
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def answer(folder: Path, rows: str, columns: Mapping[str, str], **measures: Mapping[str, Any]) -> tuple[object, ...]:
@@ -105,7 +105,6 @@ def test_without_rows_counts_are_0_and_everything_else_is_null(tmp_path: Path) -
         assert value == (0 if "count" in name else None), name
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "values"),
     [
@@ -144,7 +143,6 @@ def test_every_aggregation_takes_the_ends_of_narrow_types(
         assert same(cube.query_sync(query).rows[0], [expected[[*measures].index(name)] for name in stored])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["ubigint", "hugeint", "uhugeint"])
 def test_sums_of_wide_integers_keep_digits_that_a_double_lacks(kind: str) -> None:
     """From rows, over nodes, and from an aggregate. `af verify` has no objection."""

@@ -21,7 +21,7 @@ from tests.olap.generated_cube import maybe
 from tests.olap.oracle import OracleCube, OracleMeasure
 from tests.olap.shared_databases import SharedDatabases
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {"day": "date", "at": "timestamp", "zoned": "timestamptz", "name": "varchar"}
 ROWS = [
@@ -153,7 +153,6 @@ DATABASES = SharedDatabases({"t": COLUMNS})
 MOMENTS = st.datetimes(datetime.fromisoformat("1600-01-01"), datetime.fromisoformat("2300-01-01"), timezones=ZONES)
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(
     st.lists(maybe(MOMENTS), max_size=12), st.lists(st.sampled_from(sorted(PARTS)), min_size=1, max_size=4, unique=True)

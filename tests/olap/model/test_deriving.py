@@ -16,7 +16,7 @@ from tests.olap.configured_cube import RUNNER
 from tests.olap.generated_cube import COLUMNS, FACTS, database, same
 from tests.olap.oracle import OracleCube, OracleMeasure, mean, total, values
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 SALES = {
     "id": "bigint", "customer": "integer", "region": "varchar", "paid": "boolean", "shipped": "date",
@@ -146,7 +146,6 @@ MEASURES = ["count", "small.sum", "big.avg", "price.sum", "weight.avg"]
 LEVELS = ["shop", "from_city", "word", "flag", "year", "quarter", "month", "day_day", "day"]
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(FACTS, st.lists(st.sampled_from(LEVELS), max_size=3, unique=True))
 def test_the_oracle_gives_the_same_result(facts: list[dict[str, Any]], asked: list[str]) -> None:

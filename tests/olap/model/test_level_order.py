@@ -22,7 +22,7 @@ from tests.olap.generated_cube import FACTS, SHOPS, database, maybe, same
 from tests.olap.model.ordered_levels import CHOICES, cube, month
 from tests.olap.oracle import OracleCube, OracleMeasure
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ORDERS = """name,number,quarter,amount
 Mar,3,1,5
@@ -207,7 +207,6 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(20))
 @given(FACTS, SHOPS, CITIES, st.lists(questions(), min_size=1, max_size=6))
 def test_the_oracle_puts_members_in_the_same_order(

@@ -313,7 +313,7 @@ def test_a_formula_with_a_dotted_name_needs_quotes(database: Database) -> None:
     assert 'a dotted name is written in double quotes: "x.sum"' in problem
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_what_cubes_have_in_common_is_read_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Thousands of cubes start in seconds: the engine reads an expression for the first of them only."""
     asked: list[str] = []

@@ -63,7 +63,7 @@ def test_each_error_is_reported_once_at_its_place(database: Database, golden: Go
     golden("mistakes-one-by-one.txt", "\n".join(f"{text}\n  {place}: {said}\n" for text, place, said in told))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "measure",
     [

@@ -11,7 +11,7 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.execution import arrow
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MEASURES = {
     "n": {"sum": "n"},

@@ -18,7 +18,7 @@ from app_framework.olap.partial import distributable
 from tests.olap.model.own_aggregations import cube_of, opened
 from tests.olap.partial.splitting import SplitCube
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS = [{"shop": n % 3, "item": "ab"[n % 2], "amount": n} for n in range(30)]
 
@@ -43,7 +43,6 @@ def test_an_aggregate_stores_the_state_of_an_own_aggregation(sales: Database) ->
     assert "Scan sales" in str(asyncio.run(cube.explain(CubeQuery(measures=["usual"], levels=["shop"])))["plan"])
 
 
-@pytest.mark.slow
 def test_several_nodes_merge_the_states_of_an_own_aggregation(sales: Database) -> None:
     with ExitStack() as stack:
         shares = [stack.enter_context(opened(ROWS[at::3])) for at in range(3)]

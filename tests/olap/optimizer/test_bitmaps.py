@@ -101,7 +101,7 @@ def test_values_that_a_commit_brings_are_counted(database: Database) -> None:
     assert cube.query_sync(CubeQuery(measures=["small"], version=older)).rows == [(2,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("branch", ["master", "plan"])
 def test_only_new_rows_are_read_to_widen_the_range(monkeypatch: pytest.MonkeyPatch, branch: str) -> None:
     with Database.open(tables=[Table("t", columns=COLUMNS)]) as database:
@@ -118,7 +118,7 @@ def test_only_new_rows_are_read_to_widen_the_range(monkeypatch: pytest.MonkeyPat
         assert any(", 0, 900)" in sql for sql in statements)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_values_that_come_between_the_look_and_the_count_are_counted_too(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -137,7 +137,7 @@ def test_values_that_come_between_the_look_and_the_count_are_counted_too(
         assert cube.query_sync(CubeQuery(measures=["small", "rows"])).rows == [(3, 3)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "levels", "threads", "bitmaps"),
     [
@@ -160,7 +160,7 @@ def test_bitmaps_are_only_made_where_they_fit(
     assert ("bitstring_agg" in str(sql)) == bitmaps
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_windows_merge_bitmaps_of_numbered_texts(database: Database) -> None:
     """Merging lists of texts takes many times as long."""
     fill(database, [{"h": 1, "word": "x"}, {"h": 2, "word": "y"}, {"h": 3, "word": "x"}, {"h": 3}])

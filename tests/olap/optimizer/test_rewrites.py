@@ -189,7 +189,7 @@ def test_a_rewrite_is_a_step_of_the_plan_and_changes_no_result(
     assert_same(only, plain, document)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["totals-from-cells", "join-after-grouping"])
 def test_grouped_rows_join_a_table_that_only_the_order_needs(shop: Database, name: Any) -> None:
     buyer = {"column": "customer", "order": {"by": "customers.since"}}
@@ -304,7 +304,7 @@ def test_rows_of_a_merged_branch_are_checked_for_a_match(shop: Database) -> None
     assert_same(rewritten, plain, {"levels": ["name"]})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_value_that_a_filter_leaves_out_causes_no_error(shop: Database) -> None:
     shop.commit([Insert("sales", [{"id": 1000, "customer": 2, "note": "none"}, {"id": 1001, "note": "7"}])])
     rewritten, plain = build_pair(shop)
@@ -318,7 +318,7 @@ def test_a_value_that_a_filter_leaves_out_causes_no_error(shop: Database) -> Non
     assert asyncio.run(count_streamed()) == len(plain.query_sync(CubeQuery.parse(document)))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_level_of_a_joined_table_is_computed_before_an_inner_join(shop: Database) -> None:
     early = Cube.of(SALES, shop, rewrites=Rewrites({"inner-joins": "always", "levels-before-join": "always"}, "never"))
     document = {"levels": ["since_year", "brand", "is_new"], "totals": "all"}
@@ -327,7 +327,7 @@ def test_a_level_of_a_joined_table_is_computed_before_an_inner_join(shop: Databa
     assert_same(early, build_pair(shop)[1], document)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rewrites_apply_by_themselves_only_where_they_pay(shop: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     cube = Cube.of(SALES, shop, rewrites=Rewrites())
     assert explain(cube, levels=["country", "name"])["rewrites"] == []
@@ -343,7 +343,7 @@ def test_rewrites_apply_by_themselves_only_where_they_pay(shop: Database, monkey
     assert explain(cube, levels=["name"])["rewrites"] == ["join-after-grouping"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_larger_arrays_of_groups_end_with_their_query(shop: Database) -> None:
     assert "array-grouping" in explain(build_pair(shop)[0], levels=["units"])["rewrites"]
     settings = [shop.submit("SELECT current_setting('perfect_ht_threshold')") for _ in range(8)]

@@ -139,7 +139,7 @@ def test_lists_that_filter_each_other_share_one_scan(
     assert scans() == [3] or (rewrites != EVERY and scans() == [2])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_level_may_have_the_expression_of_a_filter(
     shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,7 +169,7 @@ def test_queries_may_run_alone(shop: Database, scans: Any, rewrites: Rewrites) -
     assert scans() == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_level_with_many_members_runs_alone(shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(statistics, "ROWS_MIN", 10)
     monkeypatch.setattr(shared_scan, "GROUPS_MAX", 30)
@@ -178,7 +178,7 @@ def test_a_level_with_many_members_runs_alone(shop: Database, scans: Any, monkey
     assert scans() == [2]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_scan_with_too_many_groups_is_given_up(shop: Database, scans: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("app_framework.olap.optimizer.stored_groups.TABLE_ROWS_MAX", 3)
     assert_as_alone(Cube.of(SALES, shop, rewrites=ALWAYS), filtered(DASHBOARD))
@@ -261,7 +261,7 @@ def test_generated_batches_have_the_results_of_their_queries_alone(
         assert_as_alone(Cube.of(generated.CUBE, database, rewrites=EVERY if every else ALWAYS), documents)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_explanation_of_a_batch_shows_which_queries_share_a_scan(shop: Database) -> None:
     documents = filtered([*DASHBOARD[:2], {"measures": ["kinds"]}, {"measures": ["unknown"]}])
     questions = [("sales", CubeQuery.parse(each)) for each in documents]

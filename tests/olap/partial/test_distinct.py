@@ -49,7 +49,7 @@ def counted(columns: Sequence[tuple[pa.ChunkedArray, pa.Field]], dictionaries: K
     return merged.bit_count()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @settings(max_examples=examples(40, soak=12_500))
 @given(st.lists(st.tuples(GROUPS, st.booleans()), min_size=1, max_size=4), st.sampled_from([0, 64, 2**20]))
 def test_lists_and_bitmaps_of_different_ranges_are_united(nodes: list[tuple[Any, bool]], bytes_max: int) -> None:

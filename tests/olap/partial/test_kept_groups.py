@@ -12,7 +12,7 @@ from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import CubeDefinition, CubeQuery
 from tests.olap.partial.splitting import SplitCube, split_table
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {"shop": "varchar", "day": "integer", "price": "decimal(9,2)", "weight": "double", "word": "varchar"}
 SALES = CubeDefinition.of(
@@ -74,7 +74,6 @@ def test_groups_are_read_in_place_of_rows_where_they_cover_what_is_asked(sales: 
     assert all(now > then for now, then in zip(hits(sales), before, strict=True))
 
 
-@pytest.mark.slow
 def test_rows_that_came_and_left_since_are_in_what_is_sent(sales: SplitCube) -> None:
     """A result is of one version, whether groups are brought up to it or rows are read."""
     came = [{"shop": "d", "day": 9, "price": 100, "weight": 1.0, "word": "z"}]

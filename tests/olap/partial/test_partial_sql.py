@@ -14,7 +14,7 @@ from app_framework.olap.partial.executor import bind, write_frame
 from app_framework.olap.planner.cells import BaseRows
 from app_framework.testing import GoldenFiles
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 QUESTIONS: dict[str, dict[str, object]] = {
     "parts": {

@@ -19,7 +19,7 @@ from app_framework.olap.partial import (
 )
 from app_framework.olap.query import AtPath, Between, In, NotIn, StartsWith
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 INSTANT = datetime(2024, 2, 29, 12, tzinfo=UTC)
 QUESTION = PartialQuery(

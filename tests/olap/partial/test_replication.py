@@ -72,7 +72,7 @@ def test_a_filter_on_what_an_application_lacks_leaves_in_what_repeats(
         assert world.query(measures=["budget"], where={"scenario": "base"}).rows == [(30,)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_measures_of_several_applications_are_put_together_after_the_merge() -> None:
     """A formula over both, a share, and a measure that both have, which is added up over them."""
     with world_of([SELLING, PLANNING]) as world:
@@ -85,7 +85,7 @@ def test_measures_of_several_applications_are_put_together_after_the_merge() -> 
         ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_filter_in_a_measure_leaves_out_an_application_that_lacks_its_level() -> None:
     """As a filter of the query does."""
     with world_of([SELLING, PLANNING]) as world:
@@ -93,7 +93,7 @@ def test_a_filter_in_a_measure_leaves_out_an_application_that_lacks_its_level() 
         assert answer.rows == [("jam", None, None), ("pie", None, 20), ("tea", 1, 10)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_application_without_rows_has_no_cells_where_its_values_would_repeat() -> None:
     """A total of no rows is nothing that could stand at a member."""
     empty = Part((), ("rows", "budget"), [[], []])

@@ -16,7 +16,7 @@ from tests.examples import examples
 from tests.olap.partial.splitting import SplitCube, split_table
 from tests.olap.planner import array_cube as arrays
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {
     "small": "tinyint", "huge": "hugeint", "price": "decimal(20,4)", "weight": "double", "narrow": "float",
@@ -60,7 +60,6 @@ def values() -> Iterator[SplitCube]:
         yield cube
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", VALUES)
 def test_a_value_of_any_type_is_the_same_after_it_travelled(name: str, values: SplitCube) -> None:
     """As a member, in an order, and in every measure that keeps its type."""
@@ -91,7 +90,6 @@ def test_a_mean_of_numbers_that_a_double_does_not_hold_is_the_nearest_one() -> N
         agree(cube, measures=["mean"])
 
 
-@pytest.mark.slow
 def test_members_in_an_order_of_their_own_and_defaults_of_slicing_hierarchies_are_those_of_the_whole() -> None:
     """By another column, as listed, and the first member over all nodes."""
     definition = CubeDefinition.of(
@@ -131,7 +129,6 @@ TRADE = st.fixed_dictionaries({
 })  # fmt: skip
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(8, soak=2500))
 @given(
     st.lists(st.tuples(TRADE, st.integers(0, 2)), max_size=12),
@@ -149,7 +146,6 @@ def test_arrays_of_several_nodes_are_put_together_element_by_element(
         agree(cube, measures=measures, levels=levels, totals=totals)
 
 
-@pytest.mark.slow
 def test_a_mean_of_arrays_weighs_nodes_by_their_rows() -> None:
     """The counts travel with the sums, for each element; an element that is null is not counted."""
     definition = CubeDefinition.of(
@@ -160,7 +156,6 @@ def test_a_mean_of_arrays_weighs_nodes_by_their_rows() -> None:
         assert cube.query(CubeQuery(measures=["mean"], levels=["key"])).rows == [("a", [4.0, 3.0])]
 
 
-@pytest.mark.slow
 def test_whole_numbers_in_arrays_may_add_up_to_less_than_the_sums_of_a_node() -> None:
     """An element is a sum too: its parts are stored in 128 bits, and what does not fit is refused."""
     most = 2**63 - 1

@@ -107,7 +107,7 @@ def test_components_add_up_to_the_value_at_risk():
     assert found[:, 1] == pytest.approx(pnl.std(1, ddof=1))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_extremes_keep_all_digits_and_skip_null_arrays():
     coarse, fine = [Decimal("1.5")], [Decimal("1.5001")]
     rows = [{"v": coarse, "w": fine}, {"v": None, "w": fine}]

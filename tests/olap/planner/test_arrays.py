@@ -46,7 +46,7 @@ from tests.olap.oracle import (
 )
 from tests.olap.planner.array_cube import COLUMNS, DEFINITION, MEASURES
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def asked(rows: Sequence[Mapping[str, object]], query: CubeQuery, definition: CubeDefinition = DEFINITION) -> Any:
@@ -329,7 +329,6 @@ def scratch() -> Iterator[Database]:
         yield database
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(TRADES, st.lists(st.sampled_from(sorted(MEASURES)), min_size=1, max_size=4, unique=True), st.booleans())
 def test_array_measures_and_the_oracle_agree(

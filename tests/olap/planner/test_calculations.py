@@ -12,7 +12,7 @@ import pytest
 from app_framework.database import Database, Insert, Source, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowError, ModelError, QueryError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {"year": "integer", "month": "integer", "day": "date", "kind": "varchar", "item": "varchar", "x": "bigint"}
 SALES = """2024,1,2024-01-31,hot,tea,4

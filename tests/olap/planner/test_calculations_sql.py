@@ -58,7 +58,7 @@ def test_a_calculated_query_becomes_this_plan_and_this_sql(calculated: Cube, gol
     golden(f"calculated-{name}.sql", f"/*\n{plan}\n*/\n{statement}\n-- {list(statement.parameters)}\n")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("name", QUESTIONS)
 def test_the_statement_is_one_that_the_engine_takes(calculated: Cube, name: str) -> None:
     assert len(calculated.query_sync(CubeQuery.parse(QUESTIONS[name]))) > 0

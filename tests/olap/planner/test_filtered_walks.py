@@ -15,7 +15,7 @@ from app_framework.testing import DistributionTestHelper
 from tests.examples import examples
 from tests.olap.shared_databases import SharedDatabases
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {"sales": {"day": "date", "shop": "varchar", "v": "bigint"}}
 ROWS = [
@@ -123,7 +123,6 @@ IGNORING: dict[str, object] = {
 }
 
 
-@pytest.mark.slow
 def test_a_page_of_one_year_shows_what_was_before_it(distribution: DistributionTestHelper) -> None:
     """A filter on the year ends a walk along another hierarchy, unless the measure ignores it."""
     for shop in ("N", "S"):
@@ -149,7 +148,6 @@ def test_a_page_of_one_year_shows_what_was_before_it(distribution: DistributionT
         ]
 
 
-@pytest.mark.slow
 @settings(max_examples=examples(25))
 @given(
     st.lists(
@@ -168,7 +166,6 @@ def test_what_is_shown_is_a_part_of_what_is_there(rows: list[dict[str, Any]], ye
     assert found == [row for row in everything if row[1] == year and row[2] in months]
 
 
-@pytest.mark.slow
 def test_a_query_cube_walks_on_too(distribution: DistributionTestHelper) -> None:
     for shop in ("N", "S"):
         rows = [row for row in ROWS if row["shop"] == shop]
@@ -197,7 +194,6 @@ def months_ago(rows: Sequence[Mapping[str, Any]], year: int, month: int, first: 
     return sum(found) if found else None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("where", [{}, {"year": 2024}])
 def test_a_month_without_rows_is_a_month(distribution: DistributionTestHelper, where: Mapping[str, Any]) -> None:
     """March 2023 has none: it is what comes before April, in one cube and in one of several nodes."""

@@ -137,7 +137,7 @@ def test_a_result_is_that_over_rows_that_have_the_members(
     cube.aggregates.close()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_members_are_listed_without_filters_and_computed_again_after_a_commit(database: Database) -> None:
     """A result depends on all rows of the customers, not only on those that pass its filters."""
     rows = [
@@ -159,7 +159,7 @@ def test_members_are_listed_without_filters_and_computed_again_after_a_commit(da
     assert "Join Size.Size.size = size_of per customer where Year.Year.year: 2025" in str(explained["plan"])
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_members_of_a_version_are_computed_from_that_version() -> None:
     """If the versions are shown beside each other, each has its own; otherwise the default has them."""
     columns = {"version": "varchar", "customer": "varchar"}

@@ -48,7 +48,7 @@ def test_running_totals_look_past_a_filter() -> None:
         assert [*cube.query_sync(CubeQuery(measures=[*MEASURES], **QUERY)).rows] == PRESENT
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_closing_balance_does_not_depend_on_other_nodes() -> None:
     measures = {
         "v": {"sum": "v"},
@@ -64,7 +64,7 @@ def test_a_closing_balance_does_not_depend_on_other_nodes() -> None:
             assert [*cube.query_sync(query).rows] == [(2023, 100, 100), (2024, 1, 11), (None, 1, 11)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_parent_is_the_row_above_and_an_hour_has_sixty_minutes() -> None:
     """In October, one hour of the clock comes twice."""
     rows = [
@@ -95,7 +95,7 @@ def test_a_parent_is_the_row_above_and_an_hour_has_sixty_minutes() -> None:
         assert [row[1:] for row in cube.query_sync(hours).rows] == [(None, 1, 1), (1, 10, 11), (10, 100, 110)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_formulas_over_decimals_of_different_scale_keep_their_digits() -> None:
     measures = {"a": {"sum": "a"}, "b": {"sum": "b"}, "either": {"formula": "coalesce(a, b)"}}
     columns = {"k": "varchar", "a": "decimal(20,2)", "b": "decimal(9,4)"}
@@ -106,7 +106,7 @@ def test_formulas_over_decimals_of_different_scale_keep_their_digits() -> None:
         assert cube.query_sync(CubeQuery(measures=["either"])).rows == [(Decimal("1.2345"),)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_query_cube_has_the_same_meaning(distribution: DistributionTestHelper) -> None:
     for shop in ("N", "S"):
         rows = [row for row in ROWS if row["shop"] == shop]

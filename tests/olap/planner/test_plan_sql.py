@@ -48,7 +48,7 @@ def test_a_query_becomes_this_plan_and_this_sql(flights: Cube, golden: GoldenFil
     golden(f"{name}.sql", f"/*\n{plan}\n*/\n{statement}\n-- {list(statement.parameters)}\n")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("name", QUESTIONS)
 def test_the_statement_is_one_that_the_engine_takes(flights: Cube, name: str) -> None:
     assert flights.query_sync(CubeQuery.parse(QUESTIONS[name])).columns

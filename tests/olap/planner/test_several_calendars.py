@@ -12,7 +12,7 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.testing import DistributionTestHelper, QueryNode
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COLUMNS = {"sales": {"day": "date", "shop": "varchar", "v": "bigint"}}
 ROWS = [
@@ -86,7 +86,6 @@ QUESTIONS: list[dict[str, Any]] = [
 ]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("question", QUESTIONS, ids=str)
 def test_a_level_may_stand_in_another_hierarchy_of_the_same_date(
     cubes: tuple[Cube, Cube], nodes: QueryNode, question: Mapping[str, Any]
@@ -99,7 +98,6 @@ def test_a_level_may_stand_in_another_hierarchy_of_the_same_date(
     assert nodes.ask(query).cells.rows == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("where", [{"year": 2024}, {"season": "summer"}, {"year": 2024, "month": 4}], ids=str)
 def test_a_filter_on_another_hierarchy_of_the_date_only_decides_what_is_shown(
     cubes: tuple[Cube, Cube], nodes: QueryNode, where: Mapping[str, Any]

@@ -10,7 +10,7 @@ import pytest
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 COUNT = 3
 OVER_A_MEASURE: Mapping[str, Mapping[str, object]] = {
@@ -98,7 +98,6 @@ def test_more_measures_of_a_kind_need_no_more_joins(cube: Cube, kind: str) -> No
     assert count_joins(cube, ask(kind, *names)) == count_joins(cube, ask(kind, names[0])) > 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_measure_has_the_same_values_beside_others_as_alone(cube: Cube, kind: str) -> None:
     names = [f"{kind}{number}" for number in range(COUNT)]

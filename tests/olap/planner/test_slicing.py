@@ -85,7 +85,7 @@ def added_up(levels: Sequence[str], where: Mapping[str, Any], scenario: str | No
     return [(*cell, amount) for cell, amount in sorted(found.items())]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [of_rows, of_aggregate])
 @pytest.mark.parametrize("default", ["plan", None])
 def test_a_query_reads_one_member(sales: Database, way: Callable[[Cube, Database], None], default: str | None) -> None:
@@ -101,7 +101,7 @@ def test_a_query_reads_one_member(sales: Database, way: Callable[[Cube, Database
             assert sum(int(str(row[0])) for row in found) == (answer.rows[0][0] or 0), where
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("where", SEVERAL_MEMBERS, ids=str)
 def test_a_filter_that_may_leave_several_is_refused_unless_each_has_its_row(
     sales: Database, where: Mapping[str, Any]
@@ -117,7 +117,7 @@ def test_a_filter_that_may_leave_several_is_refused_unless_each_has_its_row(
     assert ("budget", 1_000 if name == "S" else 11_000) in rows
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_aggregate_reads_the_same_member(sales: Database) -> None:
     cube = Cube.of(definition(None), sales)
     cube.aggregates.build(cube.aggregates.shape(["scenario", "version", "region"])).result()
@@ -224,7 +224,7 @@ def test_a_query_cube_reads_one_member_of_all_its_nodes(
     assert world.query(["planned", "second"]).rows == [(110, 100 if default else None)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_defaults_stay_within_measures_that_read_others() -> None:
     """A ranking inside of another measure has the default members of both hierarchies."""
     rows = [

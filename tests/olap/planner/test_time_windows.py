@@ -67,7 +67,7 @@ def asked(database: Database, rows: list[dict[str, Any]], measures: Mapping[str,
     return Cube.of(definition, database).query_sync(CubeQuery(measures=[*measures], **query)).rows
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_days_that_are_missing_have_their_place(scratch: Database) -> None:
     """Seven days end with the day itself, whatever the cells between; months above play no part."""
     days = ["2025-01-28", "2025-01-31", "2025-02-03", "2025-02-04", None]
@@ -82,7 +82,7 @@ def test_a_month_back_begins_after_the_same_day_of_the_last(scratch: Database) -
     assert [row[1] for row in told] == [1, 11, 110, 1110]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_times_of_the_day_are_windows_too(scratch: Database) -> None:
     """Zones do not matter: days are those of UTC, hours are hours."""
     at = ["2025-03-30T00:30:00Z", "2025-03-30T02:30:00+02:00", "2025-03-30T02:30:00Z", "2025-03-30T04:30:01Z"]
@@ -115,7 +115,7 @@ WRONG = """
 """
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("line", WRONG.strip().splitlines())
 def test_what_is_wrong_with_a_window_is_reported_at_its_place(scratch: Database, line: str) -> None:
     written, _, told = line.strip().partition("; ")
@@ -200,7 +200,7 @@ def rounded(value: Any) -> Any:
     return round(value, 9) + 0.0 if isinstance(value, float) else value
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Vienna"])
 def test_an_hour_is_an_hour_when_the_clocks_change(scratch: Database, zone: str) -> None:
     """In the night of 26 October, half past two comes twice in Vienna."""
@@ -262,7 +262,7 @@ def test_a_filter_applies_to_running_measures_of_longer_cells() -> None:
             assert all(row[-1] for row in answer.rows)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_per_day_computes_the_mean_of_daily_balances() -> None:
     """Shop b has no rows on the 2nd and the 20th, but a balance. The totals are 6, 9, 11, 18 and 22."""
     rows = [(1, "a", 1), (1, "b", 5), (2, "a", 3), (9, "b", 2), (20, "a", 7), (21, "b", 4)]
@@ -317,7 +317,7 @@ def test_a_weekday_has_the_last_year_of_its_own_rows() -> None:
         assert sales.query(["last", "so_far"], ["weekday"]) == [(2, 5, 5), (3, 5, 5), (6, 1, 1), (7, 1, 1)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_months_and_weeks_belong_to_their_year() -> None:
     """Also where a cell does not show the year. 30 December 2024 is in the first week of 2025."""
     sold = [("2023-12-20", 1), ("2024-11-30", 4), ("2024-12-05", 10), ("2024-12-30", 20), ("2024-12-31", 40)]
@@ -366,7 +366,7 @@ def test_a_month_to_date_begins_in_its_own_year_without_a_level_for_it(levels: l
         assert sales.query(["to_date", "sizes_to_date", "two_years"], ["month"]) == [(12, 50, 2, 50)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("levels", [[], ["shop"], ["shop", "day"]])
 def test_a_window_over_per_counts_no_member_without_rows_on_the_last_day(levels):
     rows = [{"shop": shop, "day": date(2024, 1, day)} for shop, day in [("a", 1), ("b", 2), ("b", 2), ("b", 2)]]

@@ -15,7 +15,7 @@ from app_framework.database import Database, Insert, Table
 from app_framework.olap import AggregateLimits, Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.execution import arrow
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MEASURES = {
     "n": {"sum": "n"},

@@ -36,7 +36,7 @@ from tests.examples import sample
 from tests.sql.conftest import MARIADB
 from tests.sql.copying.copied_tables import copying, rows, run, runner, until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
@@ -92,7 +92,6 @@ def test_only_differences_are_committed(address: str, engine: Engine) -> None:
         assert database.version == version + 1
 
 
-@pytest.mark.slow
 @on_one_system
 def test_rows_deleted_while_the_node_was_off_are_gone(address: str, engine: Engine, tmp_path: Path) -> None:
     application = copying(address).properties({"database.path": str(tmp_path / "rows.db")})
@@ -104,7 +103,6 @@ def test_rows_deleted_while_the_node_was_off_are_gone(address: str, engine: Engi
         assert rows(context, "SELECT count(*), max(id) FROM orders") == [(61, 1000)]
 
 
-@pytest.mark.slow
 @on_one_system
 def test_a_changed_query_fills_the_table_anew(address: str, engine: Engine, tmp_path: Path) -> None:
     path = {"database.path": str(tmp_path / "rows.db")}
@@ -115,7 +113,6 @@ def test_a_changed_query_fills_the_table_anew(address: str, engine: Engine, tmp_
         assert list(context[Database].tables["orders"].columns) == ["id", "price"]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_no_wait_for_rows")
 def test_values_that_a_column_cannot_keep_are_refused(address: str, engine: Engine) -> None:
     with copying(address, columns={"price": "decimal(12,1)"}).run() as context:
@@ -132,7 +129,6 @@ def test_values_that_a_column_cannot_keep_are_refused(address: str, engine: Engi
         assert rows(context, "SELECT DISTINCT price::VARCHAR FROM orders") == [("1.5",)]
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_no_wait_for_rows")
 def test_only_truth_values_are_read_as_such(sqlite_address: str) -> None:
     """A column of SQLite keeps whatever is written, and SQLAlchemy reads each text as true."""
@@ -147,7 +143,6 @@ def test_only_truth_values_are_read_as_such(sqlite_address: str) -> None:
     engine.dispose()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("address", ["postgresql", "sqlite"], indirect=True)  # those of MariaDB always have digits
 def test_numbers_without_fixed_digits_keep_them_all(address: str, engine: Engine) -> None:
     run(engine, "DROP TABLE orders", "CREATE TABLE orders (id integer PRIMARY KEY, price numeric)")
@@ -160,7 +155,6 @@ def test_numbers_without_fixed_digits_keep_them_all(address: str, engine: Engine
         until(lambda: "1.23456" in context[SqlTables].feeds[0].state.error)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_no_wait_for_rows")
 def test_rows_without_a_key_of_their_own_are_refused(address: str, engine: Engine) -> None:
     with copying(address, "select 7 + 0 * id as id from orders", columns={"id": "bigint"}).run() as context:
@@ -200,7 +194,6 @@ def write_export(path: Path, *keys: int) -> None:
     path.with_suffix(".new").replace(path)
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("_no_wait_for_rows")
 @pytest.mark.parametrize("form", sample(1, ["sqlite:///{}", "sqlite:///file:{}?uri=true"]))
 def test_a_missing_sqlite_source_is_not_created(tmp_path: Path, caplog: pytest.LogCaptureFixture, form: str) -> None:
@@ -265,7 +258,6 @@ def test_postgres_values_arrive_unchanged(postgres_address: str) -> None:
     )
 
 
-@pytest.mark.slow
 def test_a_copy_can_be_larger_than_its_memory(postgres_address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(row_copy, "MEMORY_BYTES", 150_000_000)
     query = "select i as id, repeat('x', 10000) || i as note from generate_series(1, 16000) as i"
@@ -309,7 +301,6 @@ def following(engine: Engine, **further: Any) -> ContextRunner:
     return copying(engine.url.render_as_string(hide_password=False), **source, **further)
 
 
-@pytest.mark.slow
 def test_a_followed_table_has_each_change(followed: Engine) -> None:
     with following(followed).run() as context:
         feed = context[SqlTables].feeds[0]
@@ -327,7 +318,6 @@ def test_a_followed_table_has_each_change(followed: Engine) -> None:
         until(lambda: rows(context, "SELECT count(*) FROM orders") == [(0,)])
 
 
-@pytest.mark.slow
 def test_a_transaction_that_ends_late_is_not_missed(followed: Engine) -> None:
     with following(followed).run() as context, followed.connect() as late:
         late.execute(text("UPDATE orders SET amount = 0 WHERE id = 1"))
@@ -337,7 +327,6 @@ def test_a_transaction_that_ends_late_is_not_missed(followed: Engine) -> None:
         until(lambda: rows(context, "SELECT sum(amount) FROM orders") == [(5047,)])
 
 
-@pytest.mark.slow
 def test_a_node_continues_with_the_changes_alone(followed: Engine, tmp_path: Path) -> None:
     application = following(followed).properties({"database.path": str(tmp_path / "rows.db")})
     with application.run() as context:
@@ -349,7 +338,6 @@ def test_a_node_continues_with_the_changes_alone(followed: Engine, tmp_path: Pat
         assert context[SqlTables].feeds[0].state.taken == 3  # two rows left, and one came
 
 
-@pytest.mark.slow
 def test_a_node_that_was_away_too_long_compares_all_rows(followed: Engine, tmp_path: Path) -> None:
     application = following(followed).properties({"database.path": str(tmp_path / "rows.db")})
     with application.run() as context:
@@ -369,7 +357,6 @@ def test_a_node_that_was_away_too_long_compares_all_rows(followed: Engine, tmp_p
         until(lambda: rows(context, "SELECT count(*) FROM orders") == [(98,)])
 
 
-@pytest.mark.slow
 def test_other_users_can_write_and_read(followed: Engine) -> None:
     run(
         followed,
@@ -406,7 +393,6 @@ def test_a_table_without_triggers_cannot_be_followed(followed: Engine) -> None:
     assert message in following(followed).fails().analysis.description
 
 
-@pytest.mark.slow
 def test_changes_are_recorded_by_the_key_of_the_table(followed: Engine) -> None:
     """With another column, changed rows would not be found."""
     message = """the changes of table 'orders' are recorded by 'id', and the key is 'amount'"""
@@ -418,7 +404,6 @@ def test_changes_are_recorded_by_the_key_of_the_table(followed: Engine) -> None:
         until(lambda: rows(context, "SELECT amount FROM orders WHERE number = 100") == [(1000,)])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "start"), [("char(5)", ""), ("inet", "10.0.0.")])
 def test_a_key_whose_text_has_two_forms_needs_a_cast(followed: Engine, kind: str, start: str) -> None:
     run(followed, f"ALTER TABLE orders ALTER id TYPE {kind} USING ('{start}' || id)::{kind}")
@@ -428,7 +413,6 @@ def test_a_key_whose_text_has_two_forms_needs_a_cast(followed: Engine, kind: str
         until(lambda: rows(context, "SELECT count(*), sum(amount) FROM orders") == [(99, 0)])
 
 
-@pytest.mark.slow
 def test_a_restored_database_is_compared_as_a_whole(followed: Engine, server: str, tmp_path: Path) -> None:
     """The numbers of its transactions say nothing about those of the database before."""
     path = {"database.path": str(tmp_path / "rows.db")}

@@ -27,7 +27,7 @@ from app_framework.testing import ContextRunner
 from tests.certificates import Certificates
 from tests.tools import find_server
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 runner = ContextRunner(auto=[SqlAutoConfiguration])
 drivers = pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
@@ -90,7 +90,6 @@ def ask(address: str, statement: str) -> object:
         return context.call(work())
 
 
-@pytest.mark.slow
 @drivers
 def test_repeated_statements_pass_a_pooler(pooler: Pooler, driver: str) -> None:
     """Also with a cursor on the server, with a type that the driver has to look up, and without a transaction."""

@@ -388,7 +388,7 @@ def test_names_can_have_any_characters(source: Source) -> None:
 # -- writers and rights ------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", sample(1, ["partitioned", "plain"]))
 def test_triggers_never_make_a_write_fail(source: Source, shape: str) -> None:
     source.create(SHAPES[shape])

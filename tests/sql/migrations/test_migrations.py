@@ -24,7 +24,7 @@ from app_framework.testing.nodes.real_process import wait_until
 from tests.sql.conftest import MARIADB
 from tests.sql.migrations.projects import empty as empty, runner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 def models(*columns: str, **info: str) -> MetaData:
@@ -51,7 +51,6 @@ def tables(context: ApplicationContext) -> set[str]:
     return set(inspect(context[Engine]).get_table_names()) - {"af_migrations"}
 
 
-@pytest.mark.slow
 def test_a_start_runs_what_was_written_from_the_models(empty: str, tmp_path: Path) -> None:
     folder = tmp_path / "migrations"
     first = write(empty, folder, models(), "orders of shops")
@@ -80,7 +79,6 @@ def test_a_model_without_a_migration_is_named(empty: str, tmp_path: Path) -> Non
             context.call(context[Migrations].downgrade("nonsense"))
 
 
-@pytest.mark.slow
 def test_a_start_can_refuse_a_database_that_lacks_migrations(empty: str, tmp_path: Path) -> None:
     write(empty, tmp_path / "migrations", models(), "orders")
     runs = runner(empty, tmp_path / "migrations")
@@ -106,7 +104,6 @@ def test_the_next_migration_needs_the_earlier_ones(sqlite_address: str, tmp_path
         context.call(context[Migrations].create("too early"))
 
 
-@pytest.mark.slow
 def test_the_statements_of_missing_migrations_can_be_read(empty: str, tmp_path: Path) -> None:
     write(empty, tmp_path / "migrations", models(), "orders")
     with runner(empty, tmp_path / "migrations").properties({"sql.migrate": "never"}).run() as context:
@@ -116,7 +113,6 @@ def test_the_statements_of_missing_migrations_can_be_read(empty: str, tmp_path: 
         assert context.call(context[Migrations].statements()) == ""
 
 
-@pytest.mark.slow
 def test_a_database_with_tables_is_taken_over(empty: str, tmp_path: Path) -> None:
     """They stay as they are, and an empty database gets the same ones."""
     folder = tmp_path / "migrations"
@@ -154,7 +150,6 @@ def count_runs(address: str, folder: Path) -> int:
         return connection.scalar(text("SELECT count(*) FROM runs"))
 
 
-@pytest.mark.slow
 def test_nodes_that_start_together_run_each_migration_once(empty: str, tmp_path: Path) -> None:
     """Also one that creates an index concurrently, which waits for all other transactions."""
     folder = tmp_path / "migrations"
@@ -170,7 +165,6 @@ def test_nodes_that_start_together_run_each_migration_once(empty: str, tmp_path:
         assert [each.result() for each in [nodes.submit(start), nodes.submit(start)]] == [1, 1]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("empty", ["postgresql", MARIADB], indirect=True)
 def test_a_node_starts_while_another_one_finishes_the_first_migration(empty: str, tmp_path: Path) -> None:
     """MySQL and MariaDB refuse to read a table that is newer than the snapshot of the transaction."""
@@ -234,7 +228,6 @@ def test_a_node_starts_while_another_one_creates_the_record(empty: str, tmp_path
     assert count_runs(empty, folder) == 1
 
 
-@pytest.mark.slow
 def test_a_record_that_cannot_be_read_stops_the_start(empty: str, tmp_path: Path) -> None:
     """The second read, with the lock, must not hide an error that has nothing to do with other nodes."""
     folder = tmp_path / "migrations"
@@ -267,7 +260,6 @@ def test_a_database_that_cannot_be_reached_is_tried_once(sqlite_address: str, tm
         assert len(attempts) == 1
 
 
-@pytest.mark.slow
 def test_a_start_does_not_wait_for_ever_for_the_lock(server: str, tmp_path: Path) -> None:
     """Its process ends, although a thread was waiting."""
     folder = tmp_path / "migrations"
@@ -282,7 +274,6 @@ def test_a_start_does_not_wait_for_ever_for_the_lock(server: str, tmp_path: Path
     assert "sql_database" in failure.description
 
 
-@pytest.mark.slow
 def test_a_migration_that_fails_leaves_nothing(empty: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     folder = tmp_path / "migrations"
     folder.mkdir()
@@ -297,7 +288,6 @@ def test_a_migration_that_fails_leaves_nothing(empty: str, tmp_path: Path, caplo
             assert tables(context) <= {"alembic_version"}
 
 
-@pytest.mark.slow
 def test_an_earlier_version_starts_on_a_later_database(
     sqlite_address: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

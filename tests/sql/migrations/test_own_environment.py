@@ -159,7 +159,7 @@ def test_another_schema_has_to_be_named(project: Project) -> None:
         project.call("downgrade", "base", address=f"{project.own}&options=-csearch_path%3Da")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_versions_are_found_without_the_script(project: Project) -> None:
     project.write()
     (project.folder / "env.py").unlink()

@@ -104,7 +104,7 @@ SHOP = (
 )
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("options", ["", ", recreate='always', table_args=[sa.CheckConstraint(\"name <> ''\")]"])
 def test_a_rebuilt_table_keeps_its_children_triggers_views_and_indexes(lite: Project, options: str) -> None:
     """Version 0.2 wrote such batches."""
@@ -125,7 +125,7 @@ def test_a_rebuilt_table_keeps_its_children_triggers_views_and_indexes(lite: Pro
         assert lite.sql("SELECT id, [odd name] FROM customers WHERE name = 'ADA' OR id > 1") == [(1, -1.5), (3, -1.5)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "reason"),
     [
@@ -147,7 +147,7 @@ def test_sqlite_rolls_back_what_would_break_something(lite: Project, body: str, 
     assert (lite.sql("SELECT * FROM sqlite_master"), lite.sql("SELECT * FROM customers, orders")) == before
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_sessions_have_foreign_keys_after_a_migration_that_tolerates_earlier_orphans(lite: Project) -> None:
     lite.sql(*SHOP, "INSERT INTO orders VALUES (3, 99)")
     lite.add("op.alter_column('orders', 'customer', nullable=False)")
@@ -178,7 +178,7 @@ def test_a_value_that_does_not_fit_its_new_type_is_refused(each: Project, old: A
     assert each.sql("SELECT * FROM things") == before
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_required_column_without_a_default_is_announced(each: Project) -> None:
     each.follow(things())
     each.sql("INSERT INTO things VALUES (1)")
@@ -218,7 +218,7 @@ def test_full_text_tables_and_views_of_sqlite_are_left_alone(lite: Project) -> N
     assert "totals" not in code
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_sessions_on_sqlite_find_the_models_of_a_schema(lite: Project) -> None:
     lite.follow(models := things(schema="shop"))
     runner = ContextRunner([SqlAutoConfiguration], sources=[models])
@@ -309,7 +309,7 @@ def test_models_of_sqlmodel_need_no_import(each: Project) -> None:
     assert "sqlmodel" not in each.follow(Base.metadata)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_own_environment_still_runs_and_names_its_drops(each: Project) -> None:
     command.init(
         Config(each.folder.parent / "alembic.ini", stdout=io.StringIO(), cmd_opts=Namespace(quiet=True)),
@@ -359,7 +359,7 @@ def test_migrations_of_autogenerate_still_run(each: Project) -> None:
     assert each.sql("SELECT name FROM things WHERE at IS NOT NULL") == [("Ada",)]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_after_two_heads_only_the_new_migration_is_missing(each: Project) -> None:
     for number in (111, 222):
         each.last = None

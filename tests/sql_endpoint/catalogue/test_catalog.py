@@ -12,7 +12,7 @@ from app_framework.sql_endpoint.typing.sql_types import INT8
 SALES = CubeTable("sales", (CubeColumn("city", "string", False), CubeColumn("revenue", "decimal(15,2)", True)))
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_cubes_are_tables_with_typed_and_described_columns(ask):
     assert ask("SELECT obj_description('nyc'::regclass, 'pg_class')") == [("Flights from New York",)]
     assert ask("""SELECT attname, format_type(atttypid, atttypmod), col_description(attrelid, attnum)
@@ -59,7 +59,7 @@ def test_settings_of_the_connection_decide_times(cursor, ask):
         cursor.use({"timezone": "Mars"})
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "state", "message"),
     [

@@ -132,7 +132,7 @@ def test_ordinary_statements_are_answered(sql: str, expected: object, connection
     assert connection.execute(sql.encode()).fetchall()[0] == (expected,)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_error_after_the_first_rows_keeps_its_state(connection: psycopg.Connection[Any]) -> None:
     late = "SELECT CASE WHEN i < 900000 THEN 1 ELSE {} END FROM generate_series(1, 900000) g(i)"
     with pytest.raises(errors.DivisionByZero):

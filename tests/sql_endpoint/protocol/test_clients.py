@@ -43,7 +43,7 @@ def test_psql_shows_rows_and_errors(url: str) -> None:
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_psql_reads_with_a_cursor_and_copies(url: str) -> None:
     """With FETCH_COUNT it declares a cursor."""
     assert psql(url, r"\set FETCH_COUNT 2", r"\pset format unaligned", ROWS.format(5)).count("flight") == 5
@@ -94,7 +94,7 @@ def test_asyncpg_reads_cancels_and_goes_on(url: str) -> None:
     asyncio.run(talk())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_driver_prepares_a_statement_again_if_its_columns_have_changed() -> None:
     """Such as after a change of the model. Pools keep connections, and their prepared statements, for days."""
 

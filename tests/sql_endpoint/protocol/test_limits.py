@@ -24,7 +24,7 @@ from app_framework.sql_endpoint.protocol.session import SessionLimits
 from tests.certificates import Certificates
 from tests.sql_endpoint.duckdb_statements import AnyLogin, sql_server
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ENDLESS = "SELECT count(*) FROM range(100000000) a, range(100000000) b WHERE (a.range * b.range) % 7 = 3"
 STARTUP = struct.pack("!I", 3 << 16) + b"user\0ana\0\0"
@@ -155,7 +155,6 @@ def test_a_client_that_receives_nothing_is_disconnected() -> None:
         until(lambda: server.connections == 0)
 
 
-@pytest.mark.slow
 def test_a_stop_lets_statements_finish_and_ends_idle_connections() -> None:
     with ExitStack() as open_, ThreadPoolExecutor() as threads:
         with sql_server() as server:

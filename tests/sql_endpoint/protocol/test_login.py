@@ -47,7 +47,7 @@ def connect(node: ApplicationContext, user: str, password: str = "-") -> psycopg
     return psycopg.connect(node.addresses["postgresql"], user=user, password=password, dbname="shop")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_listens_if_the_section_says_so(tmp_path: Path) -> None:
     for properties, listens in (({}, False), ({"port": 0}, True), ({"port": 0, "enabled": False}, False)):
         named = {f"sql-endpoint.{name}": value for name, value in properties.items()}
@@ -90,7 +90,7 @@ def test_a_user_reads_what_the_rules_allow(
         assert sorted(name for (name,) in found) == tables
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_prepared_statement_follows_the_settings(secured: ApplicationContext) -> None:
     with connect(secured, "ana", "open sesame") as connection:
         for name in ("report", "dashboard"):
@@ -126,7 +126,7 @@ def test_sqlalchemy_finds_cubes_and_queries_them(secured: ApplicationContext) ->
     engine.dispose()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_logins_and_reads_are_in_the_audit_log(secured: ApplicationContext, caplog: pytest.LogCaptureFixture) -> None:
     """Names of users that do not exist are left out, because they may be passwords."""
     with caplog.at_level(logging.INFO, "app_framework.audit"):

@@ -23,7 +23,7 @@ from app_framework.sql_endpoint.protocol.messages import PROTOCOL, message
 from tests.sql_endpoint.protocol.psql import psql
 from tests.sql_endpoint.protocol.secured_node import MODEL, runner
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 TOKEN, HASHED_TOKEN = "a-token-of-a-report-0123456789", "a-token-with-a-hash-0123456789"
 UNUSUAL = "Gru\u0308ße,\u00a0\u2168=1"
@@ -59,7 +59,6 @@ def test_a_plain_secret_is_proved_and_not_sent(node: ApplicationContext, user: s
     assert log_in(node, user, password, require_auth="scram-sha-256") == name
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("user", "password", "name"), PROVABLE + HASHED)
 def test_every_secret_works_with_every_client(node: ApplicationContext, user: str, password: str, name: str) -> None:
     async def with_asyncpg() -> object:
@@ -80,7 +79,6 @@ def test_a_wrong_secret_is_refused(node: ApplicationContext, user: str, password
         log_in(node, user, password)
 
 
-@pytest.mark.slow
 def test_the_method_can_be_required(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with runner(tmp_path, MODEL, **SECRETS, **{"sql-endpoint.authentication": "password"}).run() as node:
         assert log_in(node, "ana", "open sesame", require_auth="password") == "ana"

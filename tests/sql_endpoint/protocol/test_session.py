@@ -42,7 +42,7 @@ def rows(connection: Connection, sql: str) -> list[Any]:
     return [row[0] for row in cursor.fetchall()] if cursor.description else [cursor.statusmessage]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_failed_transaction_refuses_statements_until_its_end(connection: Connection) -> None:
     status = connection.info
     assert rows(connection, "BEGIN") == ["BEGIN"]
@@ -77,7 +77,7 @@ def test_settings_end_with_their_transaction(connection: Connection) -> None:
     assert rows(connection, "RESET statement_timeout; SHOW statement_timeout") == ["0"]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "name", "value"),
     [
@@ -136,7 +136,7 @@ def test_an_error_is_shown_at_its_place(connection: Connection) -> None:
     assert refused.value.diag.statement_position == "14"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_cursors_move_in_all_directions(connection: Connection) -> None:
     rows(connection, "BEGIN; DECLARE c SCROLL CURSOR FOR SELECT * FROM range(1, 6)")
     moves = {

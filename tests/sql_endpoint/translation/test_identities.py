@@ -40,7 +40,7 @@ def test_what_tools_and_analysts_write_has_the_result_or_the_error_of_postgres(
     assert not faults, "\n".join(faults)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "clause", ["GROUP BY 10 / qty", "WHERE price / discount > 1", "HAVING count(*) FILTER (WHERE 7 % qty = 1) > 0"]
 )
@@ -70,7 +70,7 @@ def test_a_join_refuses_measures_that_groups_do_not_add_up_to(comparison: Compar
         comparison.endpoint.execute(f"SELECT {value} FROM sales JOIN targets USING (country)")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "value", ["round(123456789012345.78 / 2, 2)", "(9007199254740993 / 1.0)::bigint", "(1e15 / 7)::numeric(20, 2)"]
 )
@@ -79,7 +79,7 @@ def test_a_quotient_is_not_rounded_to_digits_that_it_does_not_have(comparison: C
         comparison.endpoint.execute(f"SELECT {value}")
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_measure_of_interval_groups_is_put_together_from_levels(comparison: Comparison) -> None:
     text = "SELECT paid - placed, {}(revenue), {}(peak) FROM sales GROUP BY 1 ORDER BY 1"
     expected = comparison.reference.execute(text.format("sum", "max")).fetchall()

@@ -22,7 +22,7 @@ def connection():
         yield connection
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("written", "value"),
     [
@@ -79,7 +79,7 @@ def test_columns_without_a_name_get_that_of_postgres(cursor):
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "state", "position", "reason"),
     [

@@ -8,7 +8,7 @@ from app_framework.sql_endpoint.syntax.syntax_tree import children
 from app_framework.sql_endpoint.typing.dialect import parse
 from app_framework.sql_endpoint.typing.signatures import signatures
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS = [row for rows in signatures().values() for row in rows]
 PERMITTED = {name for row in ROWS for name in re.findall(r"\w+", row.template or row.name)}
@@ -34,7 +34,6 @@ def test_permitted_functions_compute_from_their_arguments_alone(functions):
     assert (changing, depending) == ({"gen_random_uuid", "random"}, {"now", *read_time_zone})
 
 
-@pytest.mark.slow
 def test_all_other_functions_of_duckdb_are_refused(cursor, functions, monkeypatch):
     monkeypatch.setattr("app_framework.sql_endpoint.typing.calls.near_matches", lambda *_: ())  # they take long
     reached = set()

@@ -36,7 +36,7 @@ def client(context: ApplicationContext) -> Iterator[Client]:
         yield client
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_put_replaces_an_entry_and_post_refuses_an_existing_one(client: Client) -> None:
     first = client.put(f"{ENTRIES}/a/b", json={"value": {"n": 1}, "tags": ["x"]})
     assert (first.status_code, first.json()["key"], first.json()["value"]) == (200, "a/b", {"n": 1})
@@ -88,7 +88,7 @@ def test_a_missing_entry_is_not_found(client: Client) -> None:
     assert client.get("/tables/prises/entries/a").json()["code"] == "UNKNOWN_TABLE"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["customer\tproduct", "customer\x1fproduct", "line\nline", "line\n", "\x85"])
 def test_a_key_may_have_control_characters(client: Client, key: str) -> None:
     """Programs join the parts of a key with them. A line feed at the end does not lead to the key without it."""
@@ -104,7 +104,7 @@ def test_a_key_may_have_control_characters(client: Client, key: str) -> None:
     assert client.get(place.replace("entries", "prises", 1)).json()["code"] == "UNKNOWN_TABLE"
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path", "headers", "field"),
     [
@@ -155,7 +155,7 @@ def test_a_value_is_swapped_only_if_it_is_the_expected_one(client: Client) -> No
     assert (refused.status_code, refused.json()["code"], refused.json()["value"]) == (409, "CONCURRENCY", 8)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_table_is_deleted_when_its_name_is_given_twice(client: Client) -> None:
     for _ in range(2):
         assert client.post("/tables", json={"name": "prices", "copies": 1}).status_code == 201

@@ -16,7 +16,7 @@ from app_framework.testing import ContextRunner
 from app_framework.testing.application import runner as runner_module
 from app_framework.web import WebApp
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 @component

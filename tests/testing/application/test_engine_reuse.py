@@ -18,7 +18,7 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import DatabaseError, ModelError
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 Opener = Callable[[], AbstractContextManager[Database]]
 RUNNER = ContextRunner([DatabaseAutoConfiguration]).yaml("database: {tables: {t: {columns: {x: bigint}}}}")
@@ -60,7 +60,6 @@ def connections(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return paths
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("open_database", [open_in_context, open_on_data_node])
 @pytest.mark.parametrize(
     "sql",

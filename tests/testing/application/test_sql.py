@@ -55,7 +55,7 @@ def context(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApplicationCon
         yield context
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_application_commits_and_nothing_remains(context: ApplicationContext) -> None:
     notes = context[Notes]
     with rolled_back(context):
@@ -79,7 +79,7 @@ def test_one_connection_is_for_one_kind_of_session(context: ApplicationContext) 
         context[Notes].write_in_thread()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_scheduled_tasks_must_be_off(tmp_path_factory: pytest.TempPathFactory) -> None:
     class Job:
         @scheduled(every="1h", initial_delay="1h")

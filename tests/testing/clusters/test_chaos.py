@@ -127,7 +127,7 @@ def test_an_async_test_gets_a_hint_on_how_to_write_it(distribution: Distribution
     asyncio.run(test())
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @given(st.sets(st.integers(1, 20), max_size=4))
 def test_shrinking_keeps_exactly_the_faults_that_a_failure_needs(needed: set[int]) -> None:
     assert shrink(range(1, 21), needed.issubset, runs_max=1_000) == (tuple(sorted(needed)), True)

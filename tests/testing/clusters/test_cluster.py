@@ -155,7 +155,7 @@ def test_real_threads_and_sockets_are_reported_by_name() -> None:
     assert f"the seed may not replay: {thread}; {connection}." in report
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_node_that_does_not_start_explains_why(distribution: DistributionTestHelper) -> None:
     with pytest.raises(NodeStartError, match=r"(?s)node 'b' did not start.*Did you mean: .*max-body-size"):
         distribution.cluster(EMPTY, nodes={"a": {}, "b": {"server.max-body-sise": 2}})

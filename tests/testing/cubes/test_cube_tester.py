@@ -17,7 +17,7 @@ from app_framework.olap.errors import UnknownCubeError
 from app_framework.testing import CubeTester, ResultMismatchError
 from app_framework.testing.cubes.rows import MixedColumnError, column_types
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 ROWS: list[dict[str, object]] = [
     {"city": "Graz", "day": date(2024, 1, 1), "sold": 3, "price": Decimal("2.50")},

@@ -14,7 +14,7 @@ from app_framework.olap import Manager
 from app_framework.testing import Client, ContextRunner, GoldenFiles
 from app_framework.web.pages import CONTENT_SECURITY_POLICY
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 PROBLEM_REFERENCE = {"$ref": "#/components/schemas/Problem"}
 

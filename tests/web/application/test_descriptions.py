@@ -26,7 +26,7 @@ def shop(field: str, **options: Any) -> FastAPI:
     return own
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_only_application_keeps_its_description() -> None:
     own = shop("price", title="Shop")
     with serving(own) as client:
@@ -39,7 +39,7 @@ def test_the_only_application_keeps_its_description() -> None:
         assert 'href="/studio/docs"' in client.get("/studio").text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/docs", "/openapi.json"])
 def test_an_application_that_hides_its_description_shows_none(path: str) -> None:
     with serving(shop("price", openapi_url=None)) as client:
@@ -47,7 +47,7 @@ def test_an_application_that_hides_its_description_shows_none(path: str) -> None
         assert client.get(f"/studio{path}").status_code == 200
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [APIRouter, FastAPI])
 @pytest.mark.parametrize("path", ["/openapi.json", "/studio/application/openapi.json"])
 def test_probes_are_served_while_a_description_is_created(kind: type[APIRouter | FastAPI], path: str) -> None:
@@ -92,7 +92,7 @@ def test_several_sources_are_merged_and_keep_their_types() -> None:
     assert json.dumps(first.openapi()) == before
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_the_description_follows_the_owner_of_each_route() -> None:
     router = APIRouter()
     router.get("/actuator/health", dependencies=[Depends(OAuth2PasswordBearer("/token"))])(show_token)

@@ -16,7 +16,7 @@ from tests.web.application.own_routes import mine
 PORTS = {"server.port": 0, "management.server.port": 0, "management.endpoint.health.probes.add-additional-paths": True}
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [APIRouter, FastAPI])
 def test_each_port_serves_one_owner(listening: ContextRunner, kind: Any) -> None:
     own = kind()

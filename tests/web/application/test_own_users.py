@@ -51,7 +51,7 @@ def test_no_rule_of_the_application_opens_a_route_that_writes_or_administers(pat
         assert [each for each in closed if client.request(*each).status_code != 401] == []
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_rule_for_all_paths_still_publishes_cubes_and_the_start_says_so(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING), serving([blog()], EVERYTHING, has_cubes=True) as client:
         assert client.post("/cubes/sales/query", json=QUERY).status_code == 200
@@ -65,7 +65,7 @@ def test_a_rule_for_the_api_does_not_show_the_cluster(caplog: pytest.LogCaptureF
     assert "It does not open the node's routes below /api/cluster" in caplog.text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(("owner", "statuses"), [("application", [200, 401, 401]), ("node", [401, 200, 200])])
 def test_a_rule_can_say_whom_it_is_for(owner: str, statuses: list[int], caplog: pytest.LogCaptureFixture) -> None:
     with serving([blog()], {**EVERYTHING, "for": owner}, has_cubes=True) as client:
@@ -74,7 +74,7 @@ def test_a_rule_can_say_whom_it_is_for(owner: str, statuses: list[int], caplog: 
     assert "to say whose routes" not in caplog.text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_rules_for_the_node_keep_working_beside_those_of_the_application() -> None:
     rules = EVERYTHING, {"path": "/cubes/sales/**", "groups": ["sales"]}, {"path": ROWS, "role": "anyone"}
     with serving([blog()], *rules, has_cubes=True) as client:
@@ -90,7 +90,7 @@ class StripVersion:
         await self._app({**scope, "path": scope["path"].removeprefix("/v1")}, receive, send)
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("has_routes", [True, False])
 def test_a_path_that_middleware_turns_into_one_of_the_node_is_checked_again(has_routes: bool) -> None:
     sources = [Middleware(StripVersion), *[blog()] * has_routes]
@@ -101,7 +101,7 @@ def test_a_path_that_middleware_turns_into_one_of_the_node_is_checked_again(has_
         assert not has_routes or client.post("/v1/api/articles").status_code == 200
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @EITHER
 def test_unknown_credentials_reach_only_open_paths_of_the_application(kind: Any) -> None:
     own = blog(kind)
@@ -125,7 +125,7 @@ def test_a_wrong_password_of_a_user_is_audited_on_an_open_path(caplog: pytest.Lo
     ]
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["route", "nested", "router", "include", "application", "mount"])
 def test_requires_takes_the_place_of_the_built_in_role(place: str) -> None:
     with serving([guarded(place)]) as client:
@@ -154,7 +154,7 @@ def test_requires_counts_only_for_its_own_route_and_beside_the_rules() -> None:
         assert client.head("/items/mine", headers=of("customer")).status_code == 200
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @EITHER
 def test_requires_guards_websockets(kind: Any) -> None:
     own, included = kind(), APIRouter()

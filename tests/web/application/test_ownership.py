@@ -23,7 +23,7 @@ from app_framework import Autowired, bean, component
 from app_framework.testing import Client, ContextRunner
 from tests.web.application.own_routes import RUNNER, mine, serving
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 EITHER = pytest.mark.parametrize("kind", [APIRouter, FastAPI])
 

@@ -70,7 +70,7 @@ def read_warnings(source: object, **properties: object) -> tuple[str, ...]:
     return WEB.sources(Prices, limits, rate, source).properties(properties).prepare().wiring.warnings
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("cls", [Shop, Prices, Limits])
 @pytest.mark.parametrize("form", [lambda cls: cls, lambda cls: cls | None, lambda cls: Annotated[cls, Depends()]])
 def test_a_parameter_without_autowired_is_named(cls: type, form: Callable[[type], object]) -> None:
@@ -97,7 +97,7 @@ def test_a_router_that_a_bean_returns_is_searched_at_the_start(caplog: pytest.Lo
         assert caplog.text.count("Autowired[Prices]") == 1
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "hint",
     [Autowired[Shop], Autowired[Prices], Order, list[Order], Annotated[Page, Depends()], Decimal, Literal["a"], Any],

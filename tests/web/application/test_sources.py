@@ -22,7 +22,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired, WebApp
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 RUNNER = ContextRunner([WebAutoConfiguration]).properties({"server.enabled": False})
 

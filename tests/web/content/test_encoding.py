@@ -38,7 +38,7 @@ CASES = {
 }
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("write", [dumps, lambda value: dump_answer({"rows": [[value]]})[10:-3]])
 def test_values_are_written_as_the_contract_says(name: str, write: Callable[[object], bytes]) -> None:

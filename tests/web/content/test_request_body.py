@@ -18,7 +18,7 @@ from app_framework.web.content.encoding import dumps
 from app_framework.web.content.request_body import JsonBody, RequestBody, Seconds
 from app_framework.web.errors import InvalidBodyError
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 router = APIRouter()
 

@@ -164,7 +164,7 @@ def shop(journal: Journal) -> Iterator[ContextRunner]:
     runner.discard()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "expected"),
     [

@@ -27,7 +27,7 @@ from app_framework.web.autowired import Resolver
 from app_framework.web.request_scope import direct_wiring
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Journal(list[str]):
@@ -250,7 +250,6 @@ async def talk(context: ApplicationContext, path: str) -> list[str]:
     return list(JOURNAL)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("place", ["included router", "route class", "application"])
 def test_responses_and_events_are_those_of_the_solver(web: ContextRunner, solved: list[str], place: str) -> None:
     """Each request is sent twice. An override that nobody needs makes the solver do everything."""

@@ -22,7 +22,7 @@ from app_framework.errors import FrameworkError
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class Journal(list[str]):
@@ -228,7 +228,6 @@ def test_a_request_that_succeeds_is_committed(shop: ContextRunner, journal: Jour
     assert journal == ["handled", "commit"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "status", "told"),
     [

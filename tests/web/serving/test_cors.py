@@ -63,7 +63,7 @@ def test_a_page_can_read_responses_and_errors(url: str) -> None:
     assert "access-control-allow-origin" not in other.headers
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_stored_credentials_change_nothing_unless_they_are_allowed(secured: ContextRunner, url: str) -> None:
     """A browser adds stored passwords and cookies to requests of every page, without a preflight."""
     url, headers = f"{url}/nothing", {"Origin": SHOP}

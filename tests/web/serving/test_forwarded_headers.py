@@ -44,7 +44,7 @@ def test_a_trusted_proxy_supplies_client_scheme_host_and_prefix(
     assert "from=203.0.113.9" in caplog.text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_nobody_else_is_believed(seen: ContextRunner) -> None:
     for trusted in ({}, {"server.forwarded-headers.trusted": ["10.0.0.0/8", "::1"]}):
         with seen.properties(trusted).run() as context:

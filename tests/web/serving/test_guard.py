@@ -11,7 +11,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web.errors import ForeignRequestError
 from app_framework.web.serving.guard import RequestGuard
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 OWN = ["localhost:8080", "127.0.0.1", "127.9.9.9:1", "[::1]:8080", "node.localhost", "LOCALHOST.:80", "10.0.0.5:8080"]
 UNKNOWN = [

@@ -57,7 +57,7 @@ def name_of_server(url: str) -> str:
     return shown.stdout.decode().rpartition("=")[2].strip()
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_requests_are_encrypted_and_links_say_so(
     on_each_loop: ContextRunner, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:

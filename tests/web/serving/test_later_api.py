@@ -11,7 +11,7 @@ from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 USERS = "security: {users: {ana: {password: 'a long password', roles: [reader]}}}"
 CHANGING = {"date", "x-request-id"}

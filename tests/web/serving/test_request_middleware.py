@@ -19,7 +19,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web import WebApp
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 router = APIRouter()
 

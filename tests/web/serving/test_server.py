@@ -27,7 +27,7 @@ from app_framework.web import PortInUseError, WebServer
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.serving.server import bind, command_shown, owner_of_port, safe_address
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 HOLD_PORT = """
 import socket, sys
@@ -146,7 +146,6 @@ def test_an_unknown_owner_is_another_process() -> None:
     assert str(PortInUseError("127.0.0.1", 80)) == "port 80 on 127.0.0.1 is in use by another process"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("steps", range(8))
 def test_a_start_that_is_interrupted_leaves_nothing_behind(steps: int) -> None:
     """Wherever it was: the port is free again, and the stop that follows has nothing to complain about."""
@@ -226,7 +225,6 @@ async def _refused(url: str) -> bool:
             await asyncio.sleep(0.01)
 
 
-@pytest.mark.slow
 def test_streams_without_an_end_do_not_hold_the_stop(
     listening: ContextRunner, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -295,7 +293,6 @@ def test_a_socket_that_notices_the_stop_has_time_to_clean_up(
     assert saved == ["all"]
 
 
-@pytest.mark.slow
 def test_tasks_of_a_socket_end_with_its_client(listening: ContextRunner, caplog: pytest.LogCaptureFixture) -> None:
     """That is no error. If one of them goes on, the log says what held the stop."""
     router = APIRouter()
@@ -356,7 +353,6 @@ def test_a_request_that_outlasts_the_stop_is_notified(
     assert warning.exc_info is None
 
 
-@pytest.mark.slow
 def test_a_request_that_never_ends_is_cut_at_the_bound(caplog: pytest.LogCaptureFixture) -> None:
     """The stop does not wait for ever, and waits until the cancelled request has unwound."""
     told: list[str] = []
@@ -385,7 +381,6 @@ def test_a_request_that_never_ends_is_cut_at_the_bound(caplog: pytest.LogCapture
     assert told == ["unwound", "stopped"]
 
 
-@pytest.mark.slow
 def test_a_refused_body_leaves_a_server_that_responds(listening: ContextRunner) -> None:
     """A body that is too large is not read to its end; the next request is served."""
     router = APIRouter()

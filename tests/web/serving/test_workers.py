@@ -16,7 +16,7 @@ import pytest
 from app_framework import Application
 from app_framework.testing.virtual_time import until
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 MAIN = """
 import os

@@ -11,7 +11,7 @@ from app_framework.testing import Client, ContextRunner
 from app_framework.web import StudioItem, StudioSection
 from app_framework.web.pages import CONTENT_SECURITY_POLICY
 
-pytestmark = pytest.mark.over_budget
+pytestmark = pytest.mark.slow
 
 
 class OrdersSection(StudioSection):
@@ -32,7 +32,6 @@ def test_the_root_leads_to_the_studio(web: ContextRunner) -> None:
         assert (answer.url.path, answer.headers["content-type"]) == ("/studio", "text/html; charset=utf-8")
 
 
-@pytest.mark.slow
 def test_every_link_of_the_page_works(web: ContextRunner) -> None:
     """Also with everything exposed; nothing leads to another machine."""
     properties = {"management.endpoints.web.exposure.include": "*"}

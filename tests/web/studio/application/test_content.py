@@ -62,7 +62,7 @@ def test_by_default_only_the_status_is_shown(web: ContextRunner) -> None:
         assert "diskSpace" not in client.get(BASE).text
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "value", "page"),
     [
@@ -93,7 +93,7 @@ def test_a_page_refuses_whom_its_endpoint_refuses(web: ContextRunner, path: str)
             assert ("logs" not in refused) == has_logs
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_configuration_has_the_value_that_applies_and_no_secret(web: ContextRunner, tmp_path: Path) -> None:
     (tmp_path / "application.yml").write_text("info:\n  hosts: [a, b, c]\n  password: first-canary\n  old: {a: 1}")
     (tmp_path / "application-dev.yml").write_text("info:\n  hosts: ['${HOST}']\n  password: ${PW}\n  old: 2")
@@ -108,7 +108,7 @@ def test_configuration_has_the_value_that_applies_and_no_secret(web: ContextRunn
         assert read(client, "configuration", search="server.port")["rows"][-1]["value"] == 8080
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_a_decision_names_the_change_that_reverses_it(web: ContextRunner) -> None:
     with connect(web.properties(OPEN).exclude("backup")) as client:
         for name, remedy in {
@@ -220,7 +220,7 @@ def test_the_latest_lines_are_bounded_masked_and_filtered(web: ContextRunner, mo
             assert client.get(f"/actuator/logs?{query}").status_code == 400
 
 
-@pytest.mark.over_budget
+@pytest.mark.slow
 def test_an_application_keeps_its_own_logs_endpoint(web: ContextRunner) -> None:
     class LogsEndpoint(Endpoint):
         id = "logs"
