@@ -10,7 +10,7 @@ from app_framework._internal.recent import RecentValues
 from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.querying.scatter_gather import all_of, requested_versions
-from app_framework.olap.execution.node_names import choose_names, list_levels, list_plans, with_names
+from app_framework.olap.execution.node_names import choose_names, list_levels, list_read_levels, with_names
 from app_framework.olap.model.dimension import place_of
 from app_framework.olap.partial.paths import members_of
 
@@ -42,10 +42,7 @@ class NodeNamer:
         if not model._row_rules or not any(known.trees for known in view.federated.applications.values()):
             return plan
         levels = [level for name in columns for level in model.find_levels(name)]
-        for own in list_plans(plan):
-            levels += [
-                row_level for cuboid in own.frames for level in own.levels_read(cuboid) for row_level in level.of_rows
-            ]
+        levels += list_read_levels(plan)
         names = {}
         for tree in sorted({".".join(place_of(level)) for level in levels}):
             if _can_rename(view, tree):

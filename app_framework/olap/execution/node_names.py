@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from app_framework.olap.model.calculation import At, Filtered
@@ -28,12 +29,22 @@ def list_plans(plan: QueryPlan) -> Iterator[QueryPlan]:
         yield from list_plans(members)
 
 
+def list_read_levels(plan: QueryPlan) -> Iterator[Level]:
+    """Yield the levels of rows by which a plan groups and filters, also in its measures."""
+    for own in list_plans(plan):
+        for cuboid in own.frames:
+            for level in own.levels_read(cuboid):
+                yield from level.of_rows
+
+
 def choose_names(model: CubeModel, plan: QueryPlan, tree: str, readable: Iterable[object]) -> NodeNames:
     """Return the names of a tree's nodes in a plan, given the members of the whole tree that the user may read."""
     steps = (measure.calculation for measure in model.measures.values() if isinstance(measure, CalculatedMeasure))
     # Those of the model count in every query, so that a node does not change its name with the measures.
     conditions = [condition for step in steps if isinstance(step, Filtered | At) for condition in step.conditions]
-    conditions += plan.conditions
+    for own in list_plans(plan):
+        conditions += own.conditions
+        conditions += chain.from_iterable(own.calculations.contexts if own.calculations else ())
     filtered = (member for condition in conditions for member in _list_members(condition, tree))
     return NodeNames.of(readable, filtered)
 

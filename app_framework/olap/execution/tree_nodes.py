@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, cast
 from app_framework._internal.recent import RecentValues
 from app_framework.errors import NEAR_KNOWN_MAX, near_matches
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.execution.node_names import choose_names, list_levels, list_plans, with_names
+from app_framework.olap.execution.node_names import choose_names, list_levels, list_plans, list_read_levels, with_names
 from app_framework.olap.model.calculation import Signed
 from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel
 from app_framework.olap.model.dimension import AnyOf, Condition, Join, JoinTree, Level, Predicate, Subtrees
@@ -134,7 +134,9 @@ class NodeFinder:
     ) -> QueryPlan:
         """Return the plan of a restricted user with the names that the nodes have for her."""
         names = {}
-        for join in {join.path: join for own in list_plans(plan) for join in own.joins}.values():
+        joins = [join for own in list_plans(plan) for join in own.joins]
+        joins += plan.tree.needed({path for level in list_read_levels(plan) for path in level.joins})
+        for join in {join.path: join for join in joins}.values():
             if join.flat and join.flat.name and (levels := list_levels(model, join.tree)):
                 tree = plan.tree.at(view.sources)
                 key = None if aggregate else self._find_state(levels, tree, view, plan.time_zone)

@@ -63,6 +63,10 @@ def assert_own_names(whole, wait):
     # A saved filter has the key. It must work for any node, or its refusal would show that the name is not shared.
     assert ask(["account_2"], where={"account_2": "Rent (2)"}) == [("Rent (2)", 2)]
     assert ask(where={"Account": "Cash (6) (6)"}) == [(6,)]
+    for filtered in ("Account", "account_2"):
+        for name, value in [("Rent", 2), ("Rent (2)", 2), ("Cash (6) (6)", 6), ("Rent (12)", None)]:
+            defined = {"own": {"filter": "booked", "where": {filtered: name}}}
+            assert ask(measure="own", define=defined) == [(value,)], (filtered, name)
     with pytest.raises(QueryError, match=r"no node 'Rent \(12\)'"):
         ask(where={"Account": "Rent (12)"})
     assert wait(own.members("account_1")) == ("Costs",)

@@ -99,6 +99,8 @@ class Requests:
             for node in ("Tolls", "Tolls (1)", "Tolls (111)", "Tols", f"{SECRET} bee 0 total"):
                 yield self.query([self.plain], levels, where={tree: node})
             yield self.query([self.plain], where={levels[-1]: "Tolls"})
+            for node in ("Tolls", "Tolls (1)"):
+                yield self.query(["x"], define={"x": {"filter": self.plain, "where": {levels[-1]: node}}})
             yield self.query([self.plain], levels, where={tree: {"prefix": "Tolls ("}})
             yield self.query([self.plain], ["x"], define={"x": {"expression": f"length({levels[-1]})"}})
             yield self.query([self.plain], levels, "explain")
