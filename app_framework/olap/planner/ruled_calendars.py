@@ -62,6 +62,10 @@ def _needs_last_day(plan: CalculationPlan, walk: Walk) -> bool:
     has_days = any(map(is_date, shown))
     if isinstance(walk, DateShift):  # the last period, and every total, reads as many days as it has
         return not has_days or len(plan.asked) > 1
+    if not has_days and isinstance(walk, Cumulative) and walk.window != (None, 0):
+        ruled = (level for rule in plan.time.rules.values() for level in read_by(rule))
+        if any(is_in_calendar(level, walk.level) for level in ruled):  # the rule may end within the last period
+            return True
     return not has_days and not _is_one_period(shown, set())
 
 

@@ -116,6 +116,14 @@ def test_a_rule_on_time_restricts_the_listed_periods_but_not_the_way_back(declar
     assert [year for year, _ in ask(ruled, "sold", ["year"], all_members=["year"])] == [2024, 2025]
 
 
+def test_a_window_at_the_end_of_a_rule_on_time_needs_the_declared_calendar(declared, guessed):
+    rule = {"day": {"from": "2024-01-01", "to": "2024-03-12"}}
+    months = {"levels": ["year", "month"], "all_members": ["year", "month"]}
+    assert ask(restrict(declared, **rule), "sixty_days", **months)[-1][:2] == (2024, 3)
+    assert "`calendars`" in ask(restrict(guessed, **rule), "sixty_days", **months)
+    assert not isinstance(ask(restrict(guessed), "sixty_days", **months), str)
+
+
 @pytest.mark.promise
 def test_a_shift_along_an_undeclared_calendar_is_computed_or_names_the_remedy(declared, guessed):
     for levels in (["year", "month"], ["in_year", "name"]):
