@@ -130,6 +130,13 @@ class Deadline:
             cuts = [cut() for key, cut in connections.items() if key not in self._committing]
         return cuts, list(transactions.values())
 
+    def is_over(self) -> bool:
+        """Return whether it has expired. Code that blocks the event loop has kept the timer from noticing that."""
+        with self._lock:
+            if not (self.is_lifted or self.remaining_s or self._waits_for_commit()):
+                self.has_expired = True
+            return self.has_expired
+
     def note_receipt(self) -> None:
         """Note that the running code has received the timeout as an error."""
         RECEIVED_TIMEOUT.set(self)
@@ -191,7 +198,7 @@ def refuse_after_deadline() -> None:
         DeadlinePassedError: when its deadline has expired.
     """
     deadline = find_deadline()
-    if deadline is not None and deadline.has_expired:
+    if deadline is not None and deadline.is_over():
         raise report_timeout()
 
 

@@ -7,7 +7,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, TypeVar
 
-from app_framework._internal.concurrency.deadline import share_timeout
+from app_framework._internal.concurrency.deadline import refuse_after_deadline, share_timeout
 from app_framework._internal.text.json_text import parse
 from app_framework._internal.text.json_values import exact_number, to_json_value
 from app_framework.client.access.modes import Work, in_node
@@ -64,6 +64,7 @@ class NodeTableAccess(TableAccess):
         """Create a table."""
         from app_framework.tables.http.bodies import Table
 
+        refuse_after_deadline()
         table = Table.check(to_json_value(settings))
         await self._tables.create(table.name, table.to_settings())
 

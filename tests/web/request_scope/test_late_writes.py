@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from fastapi import APIRouter
 
-from app_framework import Application
+from app_framework import Application, Autowired
 from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE
 from app_framework.boot import ApplicationContext
 from app_framework.client import AsyncCubes, AsyncTables, Cubes, DocumentStore, Tables
@@ -72,6 +72,9 @@ class Shop:
     def has_entry(self, name: str) -> bool:
         return self.node[Tables]["stock"].get(name) is not None
 
+    def has_table(self, name: str) -> bool:
+        return self.client.get(f"/tables/{name}/partitions").is_success
+
 
 router = APIRouter()
 handlers: list[Callable[[], None]] = []
@@ -80,6 +83,12 @@ handlers: list[Callable[[], None]] = []
 @router.post("/late")
 def call_handler() -> None:
     handlers.pop()()
+
+
+@router.post("/blocking")
+async def write_without_a_turn_of_the_loop(tables: Autowired[AsyncTables]) -> None:
+    await expire()
+    await tables["stock"].put("blocked", 1)
 
 
 async def expire() -> None:
@@ -126,6 +135,7 @@ WRITES: dict[str, tuple[Callable[[Any, str], object], Callable[[Shop, str], bool
         Shop.has_document,
     ),
     "keyed-table": (lambda node, name: node[Tables]["stock"].put(name, 1), Shop.has_entry),
+    "new-table": (lambda node, name: node[Tables].create(name, partitions=1), Shop.has_table),
 }
 
 
@@ -142,6 +152,12 @@ def test_the_first_write_gets_the_timeout_and_the_next_one_can_record_it(shop: S
 
     shop.run_late(write_twice)
     assert is_stored(shop, name)
+
+
+def test_a_handler_that_has_blocked_the_loop_beyond_its_deadline_writes_nothing(shop: Shop) -> None:
+    assert shop.client.post("/blocking").status_code == 504
+    shop.node[Tables]["stock"].put("behind it", 1)
+    assert not shop.has_entry("blocked")
 
 
 DELETES: dict[str, Callable[[Any], object]] = {
