@@ -85,7 +85,7 @@ def test_the_refusal_of_a_full_table_names_only_the_branches_that_the_caller_may
 def test_the_first_origin_of_a_branch_stays():
     async def main():
         log = RowLog(MemoryStore())
-        await log.append(Head.begin(), Addition([Draft(Step("create", branch="draft", id="b"), is_recorded=True)]))
+        await log.append(Head.begin(), Addition([Draft(Step("create", branch="draft", id="b"))]))
         assert [await log.settle_origin(id_, "") for id_ in ("b", "unknown")] == ["", None]
         assert [await log.settle_origin("b", known) for known in ("first", "second", "")] == ["first"] * 3
 
