@@ -245,7 +245,7 @@ async def delete_rows(
 @router.get("/database/branches")
 @answers({"branches": list[DataBranch]})
 async def list_branches(request: Request, database: Autowired[Database]) -> Response:
-    """List master and the branches, each with its newest version, its token and the version that it is based on."""
+    """List master and the branches with their newest versions. A branch also has its token and its base version."""
     core = core_of(database)
     if core.log is not None:
         await core.log.refresh_branches()
