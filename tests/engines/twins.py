@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -146,10 +146,14 @@ class Twins:
                 rows.append(sorted(read, key=str))
         assert rows[0] == rows[1] != []
         # Under a rule, the node names the members of a tree for the user.
-        query = CubeQuery(["result"], ["account_2", "account_3"], where={"Account": {"not": ["Other (49)"]}})
         part = ReadablePart(({"town": "Zurich"},))
         local, remote = (node[Manager].cube("books").readable(part) for node in (self.local, self.remote))
-        assert local.query_sync(query).rows == remote.query_sync(query).rows != []
+        query = CubeQuery(["result"], ["account_2", "account_3"])
+        in_whole = self.local[Manager].cube("books").query_sync(replace(query, where={"town": "Zurich"})).rows
+        (keyed,) = {name for row in in_whole for name in row[:2] if str(name).startswith("Other (")}
+        for name in ("Other", keyed):
+            named = replace(query, where={"Account": name})
+            assert local.query_sync(named).rows == remote.query_sync(named).rows != []
 
 
 @contextmanager
