@@ -58,7 +58,7 @@ class Published:
 
 @dataclass(frozen=True, slots=True)
 class _BridgedMembers:
-    """The tables of the hierarchies with `through`. They are sent apart, like these hierarchies."""
+    """The tables of the hierarchies with `through`. Nodes of 0.8 ignore this field, but would refuse such a table."""
 
     tables: tuple[tuple[str, str], ...]
     data: str  # in Base64

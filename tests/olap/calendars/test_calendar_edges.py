@@ -242,9 +242,12 @@ def test_a_kept_level_has_its_own_days(daily: CubeTester, word: Any, values: lis
     assert daily.query(["x"], ["weekday"], where, define=define, totals="grand").column("x") == values
 
 
-def test_a_measure_with_keep_is_published_and_read(daily: CubeTester) -> None:
+def test_a_measure_with_keep_is_published_and_read_in_the_form_of_the_previous_release(daily: CubeTester) -> None:
     published = publish_model(daily.cube.model)
     sent: Any = published.to_json()
+    assert PublishedModel.parse(sent) == published
+    position = [each["name"] for each in sent["measures"]].index("weekends")
+    sent |= {"keep-measures": [[position, sent["measures"].pop(position)]], "concealed-measures": ["weekends"]}
     assert PublishedModel.parse(sent) == published
 
 
