@@ -19,7 +19,7 @@ from app_framework.sql.borrowers import Borrower
 OVERTAKE_SHARE = 0.5
 """The share of a borrower's timeout in which second transactions can overtake it."""
 OVERTAKES_MAX = 2
-"""How often one piece of work can overtake: for its second transaction, and for a third one inside of that."""
+"""The number of times that one piece of work can overtake: for its second transaction, and for a third one."""
 
 
 @dataclass(eq=False, slots=True)

@@ -26,7 +26,7 @@ from app_framework.sql.waiting import spare_thread
 _logger = logging.getLogger(__name__)
 
 CHECKS_PER_TIMEOUT = 20
-"""How often a waiting borrower checks its deadline, and whether holders are waiting too."""
+"""The number of times that a waiting borrower checks its deadline, and looks for holders that are waiting too."""
 CHECK_S_MIN = 0.01
 CHECK_S_MAX = 1.0
 _TICKET = "app_framework.ticket"

@@ -90,7 +90,8 @@ class ReadableRegistry:
         if application in self.closed_parts:
             return _NO_ROWS
         rule = self._rules.get(application) if application in self._open_parts else self._rule
-        for level in levels_of(rule) if rule else ():
+        ruled_levels = levels_of(rule) if rule else ()
+        for level in ruled_levels:
             if level.full_name not in contribution.published_model.levels:
                 raise ServiceUnavailableError(
                     f"The rules of this cube filter by {level.name!r}, which application {application!r}"
