@@ -90,6 +90,8 @@ async def log_in(
     basic = b"Basic " + b64encode(f"{name}:{form.get('password', '')}".encode())
     try:
         principal = await identify_sender(authenticator, basic)
+        if principal.is_viewer:  # a session would have the roles that `security.roles` gives to its groups
+            raise UnauthenticatedError("a viewer has no session", principal.name)
     except UnauthenticatedError as error:
         log_session("refused login", error.name, _client(request), USERS)
         return redirect(request, f"/login?{urlencode({'why': 'wrong', 'next': goal})}")

@@ -27,6 +27,7 @@ from app_framework.olap.long_queries import is_long
 from app_framework.olap.modeler import ModelChange, Modeler
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, is_in_branch, uses_branch_level
 from app_framework.security.closed_tables import NO_BRANCHES
+from app_framework.security.principal import VIEWER_TIMEOUT_S
 
 if TYPE_CHECKING:
     from app_framework.olap.cellset import CellSet
@@ -114,6 +115,8 @@ class Manager:
         self._find_caller: Callable[[], Principal | NoUser | None] = lambda: NoUser.APPLICATION
         self._unrestricted: Manager | None = None  # set if this manager has the rights of its caller
         self._seen = RecentValues[object, Manager](SEEN_MAX)
+        self._seen_by_viewers = RecentValues[object, Manager](SEEN_MAX)  # so that tenants do not evict the staff
+        self._viewer_timeout_s = VIEWER_TIMEOUT_S
         self.batch_max = batch_max
         self.batch_rows_max = batch_rows_max
         self._current = _Cubes.of(catalogs)
@@ -167,6 +170,8 @@ class Manager:
         Handlers of requests receive this manager. With ``security.component-queries: as-user``, it also serves the
         components that they call.
         """
+        if principal is not None and principal.is_viewer:
+            return self._find_viewer_manager(principal)
         rules = self._rules
         closed = self._find_closed_tables(principal)
         branches = self._find_closed_branches(principal)
@@ -183,6 +188,16 @@ class Manager:
             seen._closed_branches = branches or NO_BRANCHES
             seen._check_change = partial(check_user_change, self, principal)
             seen = self._seen.keep(key, seen)
+        return seen
+
+    def _find_viewer_manager(self, viewer: Principal) -> Manager:
+        key = viewer.tenant, viewer.time_zone, self._rules.key(viewer) if self._rules else ""
+        seen = self._seen_by_viewers.get(key)
+        if seen is None:
+            from app_framework.olap.access.viewer_manager import ViewerManager
+
+            made = ViewerManager(self.unrestricted(), viewer, self._rules, self._viewer_timeout_s)
+            seen = self._seen_by_viewers.keep(key, made)
         return seen
 
     def restricts(self, cube: str) -> bool:

@@ -16,7 +16,7 @@ from app_framework.security.cube_rules import WHOLE, UserValues
 
 if TYPE_CHECKING:
     from app_framework.olap.modeler import ModelChange, Modeler
-    from app_framework.security.closed_tables import ClosedBranches, ClosedTables
+    from app_framework.security.closed_tables import ClosedTables
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
 
@@ -101,7 +101,13 @@ class ReadableManager(Manager):
         return {} if self.restricts(cube) else self._whole._about(cube)
 
     def _readable(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
-        return _ReadableCubes(cubes, self._part_of, self._made(), self._closed_branches, self._check_change)
+        return _ReadableCubes(cubes, self._part_of, self._made(), self._guard)
+
+    def _guard(self, cube: Queryable, part: ReadablePart) -> Queryable:
+        """Return the readable part of a cube behind the checks of the user's requests."""
+        if self._closed_branches or hasattr(cube, "insert"):  # only query cubes have writes
+            return cast("Queryable", BranchGuard(cube, self._closed_branches, self._check_change))
+        return cube
 
     def _made(self) -> dict[str, Queryable]:
         """Return the cubes that were made for the present model."""
@@ -199,11 +205,9 @@ class _ReadableCubes(Mapping[str, Queryable]):
         whole: Mapping[str, Queryable],
         part_of: PartOf,
         made: dict[str, Queryable],
-        closed: ClosedBranches,
-        check_change: CheckChange,
+        guard: Callable[[Queryable, ReadablePart], Queryable],
     ) -> None:
-        self._closed = closed
-        self._check_change = check_change
+        self._guard = guard
         self._whole = whole
         self._part_of = part_of
         self._made = made
@@ -214,10 +218,7 @@ class _ReadableCubes(Mapping[str, Queryable]):
             part = self._part_of(name)
             if part is None:
                 raise KeyError(name)
-            cube = cube if _is_whole(cube, part) else cube.readable(part)
-            if self._closed or hasattr(cube, "insert"):  # only query cubes have writes
-                cube = cast("Queryable", BranchGuard(cube, self._closed, self._check_change))
-            self._made[name] = cube
+            self._made[name] = self._guard(cube if _is_whole(cube, part) else cube.readable(part), part)
         return self._made[name]
 
     def __iter__(self) -> Iterator[str]:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from app_framework.security.access_rules import ANYONE, AccessRules, Needs
 from app_framework.security.authenticator import Authenticator, identify_sender
 from app_framework.security.credentials import NO_CREDENTIALS
-from app_framework.security.errors import MissingGroupError, MissingRoleError, UnauthenticatedError
+from app_framework.security.errors import MissingGroupError, MissingRoleError, UnauthenticatedError, ViewerRouteError
 from app_framework.security.principal import Principal
 
 
@@ -61,9 +61,17 @@ class Authorization:
                 error.door = endpoint
             raise
         assert principal is not None, "a request without credentials has returned or was refused"
+        if principal.is_viewer:
+            if (of_viewers := self._find_viewer_needs(method, path)) is None:
+                raise ViewerRouteError(principal.name, endpoint)
+            needs = of_viewers
         require(principal, needs, self.doors.missing_groups(principal.groups, method, path), endpoint)
         self.doors.protected.check(principal, method, path)
         return principal
+
+    def _find_viewer_needs(self, method: str, path: str) -> Needs | None:
+        """Return the role that a viewer needs for a request, None if it is closed. Only subclasses open some."""
+        return None
 
     def __repr__(self) -> str:
         return f"<Authorization {self._authenticator!r}>"
@@ -80,6 +88,8 @@ def require(principal: Principal | None, needs: Needs, missing_groups: frozenset
         return
     if principal is None:
         raise UnauthenticatedError(NO_CREDENTIALS, needs=needs.value, door=endpoint)
+    if needs is not ANYONE and principal.is_viewer:
+        raise ViewerRouteError(principal.name, endpoint, needs.value)
     if needs is not ANYONE and not principal.may(needs):
         raise MissingRoleError(principal, needs.value, endpoint)
     if missing_groups:

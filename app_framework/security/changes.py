@@ -19,7 +19,7 @@ from typing import Literal, NamedTuple
 
 from app_framework.security.access_rules import ANYONE, AccessRule, AccessRules, Needs
 from app_framework.security.authorization import require
-from app_framework.security.errors import RestrictedChangeError
+from app_framework.security.errors import RestrictedChangeError, ViewerRouteError
 from app_framework.security.principal import Principal
 from app_framework.security.protected_data import ProtectedData, build_refusal
 
@@ -90,6 +90,8 @@ def check_change(author: Author, change: DataChange, rules: AccessRules | None, 
         UnauthenticatedError: the change needs a login.
         ForbiddenError: a role or a group is missing, or a cube rule restricts the user.
     """
+    if author.principal is not None and author.principal.is_viewer:
+        raise ViewerRouteError(author.principal.name, "a change of data")
     if change.cube and not author.is_direct:
         _check_whole_cubes(author.principal, change, protected)
     if rules is not None:

@@ -57,18 +57,21 @@ class ReadablePart:
     _is_inherited: bool = field(default=False, repr=False)
     # In a cube with `parts`, those with rules of their own, each with what these rules leave; None for nothing.
     _of_parts: tuple[tuple[str, ReadablePart | None], ...] = field(default=(), repr=False)
+    # For a viewer, the columns of drillthroughs, which are readable even if the model does not use them. Else None.
+    _viewer_columns: tuple[str, ...] | None = field(default=None, repr=False)
 
     @property
     def is_restricted(self) -> bool:
         """Whether cube rules take away rows or names."""
         has_restricted_part = any(own is None or own.is_restricted for _, own in self._of_parts)
-        return self.rows != ALL_ROWS or bool(self.hide) or has_restricted_part
+        return self.rows != ALL_ROWS or bool(self.hide) or has_restricted_part or self._viewer_columns is not None
 
     @property
     def digest(self) -> str:
         """A text that is the same for equal parts only."""
         parts = [(name, own and own.digest) for name, own in self._of_parts]
-        text = json.dumps([self.rows, sorted(self.hide), self.closed, *parts], sort_keys=True, default=repr)
+        columns = [] if self._viewer_columns is None else [self._viewer_columns]
+        text = json.dumps([self.rows, sorted(self.hide), self.closed, *parts, *columns], sort_keys=True, default=repr)
         return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
 
@@ -87,6 +90,7 @@ class CubeRule:
             attribute of the user.
         hide: the names of hidden levels, hierarchies and measures.
         path: the place of the rule in the configuration.
+        columns: the columns of the rows that viewers may list.
     """
 
     cube: str
@@ -95,16 +99,21 @@ class CubeRule:
     hide: frozenset[str] = frozenset()
     path: tuple[str | int, ...] = field(default=(), compare=False)
     _whole: str = field(default="", repr=False)  # the cube for which it was written, if one of its parts inherits it
+    columns: tuple[str, ...] = field(default=(), repr=False, kw_only=True)
 
     @property
     def widest(self) -> ReadablePart:
         """The part that some user may read, to check the names in the rule."""
         filters = {name: body if attribute_of(body) is None else UserValues(()) for name, body in self.where.items()}
-        return ReadablePart((filters,), self.hide, _is_inherited=bool(self._whole))
+        return ReadablePart(
+            (filters,), self.hide, _is_inherited=bool(self._whole), _viewer_columns=self.columns or None
+        )
 
     def is_for(self, principal: Principal | None) -> bool:
-        """Return whether the rule applies to a user. Without a login, none does."""
-        return principal is not None and (EVERYBODY in self.groups or not self.groups.isdisjoint(principal.groups))
+        """Return whether the rule applies to a user. Without a login, none does, and ``*`` is not for viewers."""
+        if principal is None:
+            return False
+        return (EVERYBODY in self.groups and not principal.is_viewer) or not self.groups.isdisjoint(principal.groups)
 
     def filter_for(self, principal: Principal) -> Mapping[str, object]:
         """Return the filter of the rows that a user may read."""
@@ -116,7 +125,7 @@ class CubeRules:
 
     A cube without rules can be read by everybody whose role allows it. If a cube has rules, it does not exist for users
     to whom none applies. The first one that applies decides which names are hidden. The rows of later ones are added if
-    these hide nothing more.
+    these hide nothing more. For a viewer, a cube without rules does not exist.
     """
 
     def __init__(self, rules: Iterable[CubeRule] = ()) -> None:
@@ -152,13 +161,17 @@ class CubeRules:
     def part(self, cube: str, principal: Principal | None) -> ReadablePart | None:
         """Return the part of a cube that a user may read, None if the cube does not exist for this user."""
         if cube not in self.by_cube:
-            return WHOLE
+            return None if principal is not None and principal.is_viewer else WHOLE
         adding = [rule for rule, meaning in self.meanings(cube, principal) if meaning in (DECIDES, ADDS)]
         if principal is None or not adding:
             return None
         rows = tuple(rule.filter_for(principal) for rule in adding)
         own = ReadablePart(rows, adding[0].hide, _is_inherited=bool(adding[0]._whole))
         of_parts = tuple((name, self.part(name, principal)) for name in self._list_ruled_parts(cube))
+        if principal.is_viewer:
+            lists = [*(rule.columns for rule in adding), *(part._viewer_columns or () for _, part in of_parts if part)]
+            columns = tuple(name for name in lists[0] if all(name in listed for listed in lists))
+            own = replace(own, _viewer_columns=columns)
         with_parts = replace(own, _of_parts=of_parts)
         return with_parts if with_parts.is_restricted else own
 
@@ -193,7 +206,7 @@ class CubeRules:
     def _key(self, principal: Principal | None) -> str:
         """Return a text that is the same for users who may read the same parts of all cubes."""
         parts = {cube: self.part(cube, principal) for cube in self.by_cube}
-        texts = {cube: part and [part.rows, sorted(part.hide)] for cube, part in parts.items()}
+        texts = {cube: part and [part.rows, sorted(part.hide), part._viewer_columns] for cube, part in parts.items()}
         return json.dumps(texts, sort_keys=True, default=repr)
 
     def _restricting(self, principal: Principal | None) -> tuple[str, ...]:

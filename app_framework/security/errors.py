@@ -118,6 +118,17 @@ class MissingGroupError(ForbiddenError):
         return f"{self.door} is for the group {' or '.join(self.groups)}, and {self.name!r} is not in it"
 
 
+class ViewerRouteError(ForbiddenError):
+    """Raised when a viewer requests something that is closed to viewers."""
+
+    def __init__(self, name: str, door: str, needs: str = "") -> None:
+        super().__init__(name, needs or "reader", (), door)
+        self._rule = f", because an access rule requires the role {needs!r}" if needs else ""
+
+    def __str__(self) -> str:
+        return f"{self.door} is closed to viewers{self._rule}"
+
+
 class RestrictedDataError(ForbiddenError):
     """Raised when a user whom a cube rule restricts asks for the data behind the cube. It does not name the cube."""
 

@@ -8,9 +8,17 @@
 from __future__ import annotations
 
 import math
+import zoneinfo
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import cache
+from uuid import UUID
+
+from app_framework._internal.text.time_zones import is_offset
+
+VIEWER_TIMEOUT_S = 15.0
+"""The default for the longest time of a viewer's request."""
 
 
 class Role(StrEnum):
@@ -48,6 +56,8 @@ class Principal:
     _account: str = field(default="", repr=False, compare=False, kw_only=True)
     # The name that release 0.8 gave to this user, if it is another one. That release has stored idempotency keys by it.
     _former_name: str = field(default="", repr=False, compare=False, kw_only=True)
+    _tenant: str = field(default="", repr=False, kw_only=True)  # only viewers have one
+    _time_zone: str = field(default="", repr=False, kw_only=True)
 
     @classmethod
     def of(
@@ -69,6 +79,78 @@ class Principal:
         values = {attribute: tuple(members) for attribute, members in (attributes or {}).items()}
         return cls(name, included, frozenset(groups), values)
 
+    @classmethod
+    def viewer(
+        cls,
+        name: str,
+        *,
+        tenant: str | int | UUID,
+        groups: Iterable[str],
+        attributes: Mapping[str, Iterable[object]] | None = None,
+        time_zone: str | None = None,
+        expires_s: float = math.inf,
+    ) -> Principal:
+        """Return a customer's user, who has no role and reads only the cubes whose rules name one of the groups.
+
+        Args:
+            name: the name of the user, for logs.
+            tenant: the customer. All its viewers share the limits of ``security.viewers``.
+            groups: the groups, by which cube rules apply.
+            attributes: the values that cube rules refer to, each as a list.
+            time_zone: the time zone of queries that name none; by default that of the cube.
+            expires_s: the time at which the token expires, in seconds since 1970.
+
+        Raises:
+            ValueError: when the tenant or the groups are missing, a value is None, or the time zone does not exist.
+        """
+        if not isinstance(name, str):
+            raise ValueError(f"the name of a viewer is a text, not {name!r}")
+        if not isinstance(tenant, str | int | UUID) or tenant == "":
+            raise ValueError(f"a viewer needs a tenant, as a text, a number or a UUID; {tenant!r} is none")
+        named = _read_list("groups", groups)
+        if not named or "*" in named or not all(isinstance(group, str) for group in named):
+            raise ValueError('a viewer needs the names of its groups, such as groups=["customer"]; "*" is none')
+        if time_zone and not is_offset(time_zone) and time_zone not in _list_zones():
+            raise ValueError(f"there is no time zone {time_zone!r}; write one such as Europe/Vienna")
+        return cls(
+            name,
+            frozenset(),
+            frozenset(map(str, named)),
+            {key: _read_list(f"attributes[{key!r}]", values) for key, values in (attributes or {}).items()},
+            expires_s,
+            _account=f"viewer {str(tenant)!r} {name}",
+            _tenant=str(tenant),
+            _time_zone=time_zone or "",
+        )
+
+    @property
+    def is_viewer(self) -> bool:
+        """Whether `viewer` has made this principal."""
+        return bool(self._tenant)
+
+    @property
+    def tenant(self) -> str:
+        """The tenant of a viewer; empty for other users."""
+        return self._tenant
+
+    @property
+    def time_zone(self) -> str:
+        """The time zone of a viewer; empty without one."""
+        return self._time_zone
+
     def may(self, role: Role) -> bool:
         """Return whether the principal has a role, directly or included in another one."""
         return role.value in self.roles
+
+
+def _read_list(name: str, values: object) -> tuple[object, ...]:
+    """Return a list of plain values. A text would fall into letters, and None would match rows without an owner."""
+    found = tuple(values) if isinstance(values, Iterable) and not isinstance(values, str | bytes | Mapping) else None
+    if found is None or any(value is None or isinstance(value, Mapping | list | tuple | set) for value in found):
+        raise ValueError(f"{name} of a viewer must be a list of plain values without None, not {values!r}")
+    return found
+
+
+@cache
+def _list_zones() -> frozenset[str]:
+    return frozenset({"UTC", *zoneinfo.available_timezones()} - {"Factory", "localtime"})

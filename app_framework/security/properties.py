@@ -21,7 +21,7 @@ from app_framework.security.credentials import CACHE_MAX, CHECKS_MAX, Token, Use
 from app_framework.security.cube_rules import EVERYBODY, CubeRule, CubeRules
 from app_framework.security.errors import InvalidHashError, InvalidPasswordError
 from app_framework.security.password import QUICK, PasswordHash, check_password, is_hash
-from app_framework.security.principal import Role
+from app_framework.security.principal import VIEWER_TIMEOUT_S, Role
 from app_framework.security.scram import ScramVerifier
 from app_framework.security.tls import TlsFiles
 
@@ -178,11 +178,27 @@ class CubeRuleProperties(ConfigProperties):
         "of the user.",
     )
     hide: Names = Field(default=(), description="Hidden measures, levels and hierarchies.")
+    columns: Names = Field(
+        default=(), description="Columns of the rows that viewers may list and sort by. Without any, they list no rows."
+    )
+
+    @model_validator(mode="after")
+    def _has_viewers(self) -> CubeRuleProperties:
+        if self.columns and {*self.groups} == {EVERYBODY}:
+            raise ValueError("has columns, which are for viewers, but `*` is no group of viewers. Name their group")
+        return self
 
     def rule(self, position: int) -> CubeRule:
         """Return the cube rule at a position of the list."""
         path = ("security", "cube-rules", position)
-        return CubeRule(self.cube, frozenset(self.groups), self.where, frozenset(self.hide), path)
+        return CubeRule(
+            self.cube,
+            frozenset(self.groups),
+            self.where,
+            frozenset(self.hide),
+            path,
+            columns=tuple(dict.fromkeys(self.columns)),
+        )
 
 
 class AccessRuleProperties(ConfigProperties):
@@ -316,6 +332,16 @@ class AuditProperties(ConfigProperties, prefix="management.audit"):
         return rules.by_cube if rules is not None and self.reads == "restricted" else ()
 
 
+class ViewerProperties(ConfigProperties):
+    """Viewers, who read cubes from the pages of customers. The limits hold for each tenant in each process."""
+
+    timeout: Duration = Field(
+        default=timedelta(seconds=VIEWER_TIMEOUT_S),
+        gt=timedelta(0),
+        description="Longest time of a query or a download. Longer timeouts of queries are shortened.",
+    )
+
+
 class SecurityProperties(ConfigProperties, prefix="security"):
     """The users, tokens and access rules of a node. Without users and tokens, only this machine has access."""
 
@@ -337,6 +363,9 @@ class SecurityProperties(ConfigProperties, prefix="security"):
     )
     roles: dict[RoleName, Names] = Field(
         default={}, description="Groups that have a role. `*` is everybody with a login."
+    )
+    viewers: ViewerProperties = Field(
+        default=ViewerProperties(), description="Tokens and limits of the users of your customers."
     )
     oidc: OidcProperties | None = Field(default=None, description="Login with the identity provider of a company.")
     session: Duration = Field(default="8h", description="Time after which people have to log in again in the browser.")

@@ -38,7 +38,6 @@ from app_framework.security import (
     AccessRules,
     Audit,
     Authenticator,
-    Authorization,
     CubeRules,
     DataUse,
     actuator_rules,
@@ -52,6 +51,7 @@ from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.properties import AuditProperties
 from app_framework.security.rule_owners import ApplicationRules, NodeRules
 from app_framework.security.sessions import Sessions
+from app_framework.security.viewer_routes import NodeAuthorization
 from app_framework.web.app import (
     RouterLifespans,
     Routes,
@@ -261,7 +261,7 @@ class WebAutoConfiguration(RequestComponents):
             timeout_s=properties.request_timeout.total_seconds(),
             access_log=properties.access_log,
             timer=_create_request_timer(metrics) if metrics else None,
-            authorization=Authorization(authenticator, rules) if authenticator else None,
+            authorization=NodeAuthorization(authenticator, rules) if authenticator else None,
             owners=owners,
             check_restored=_create_restore_check(context, registry),
             application_rules=ApplicationRules(every),

@@ -87,13 +87,16 @@ def _write_part(part: ReadablePart) -> dict[str, object]:
         "closed": astuple(part.closed),
         "inherited": part._is_inherited,
         "parts": [(name, own and _write_part(own)) for name, own in part._of_parts],
+        "viewer_columns": part._viewer_columns,
     }
 
 
 def _read_part(sent: Mapping[str, Any]) -> ReadablePart:
     closed = ClosedTables(sent["closed"][0], tuple(sent["closed"][1]))
     of_parts = tuple((name, own and _read_part(own)) for name, own in sent.get("parts", ()))
-    return ReadablePart(tuple(sent["rows"]), frozenset(sent["hide"]), closed, sent.get("inherited", False), of_parts)
+    part = ReadablePart(tuple(sent["rows"]), frozenset(sent["hide"]), closed, sent.get("inherited", False), of_parts)
+    columns = sent.get("viewer_columns")
+    return part if columns is None else replace(part, _viewer_columns=tuple(columns))
 
 
 def keep_own_version(read: R, node: str) -> R:

@@ -57,6 +57,7 @@ class ReadableRegistry:
         """The parts that have rules, but none for the user."""
         self.hide = tuple(sorted(part.hide.union(*(own.hide for own in self._open_parts.values()))))
         """The names that the rules hide."""
+        self.viewer_columns = part._viewer_columns or ()
         self.client = _ReadableClient(registry.client, self)
 
     def __getattr__(self, name: str) -> Any:
@@ -212,4 +213,5 @@ class _ReadableClient:
         """Return readable rows of a data cube, without the columns that only hidden names read."""
         rule = self._registry.find_rule(contribution)
         where = (*query.where, *restrictions([rule] if rule else []))
-        return await self._whole.rows(contribution, replace(query, where=where, hide=self._registry.hide))
+        readable = replace(query, where=where, hide=self._registry.hide, viewer_columns=self._registry.viewer_columns)
+        return await self._whole.rows(contribution, readable)

@@ -49,6 +49,7 @@ class RowsQuery:
     hide: tuple[str, ...] = ()  # the levels, hierarchies and measures whose columns the user must not see
     closed: ClosedTables = NO_TABLES  # the tables whose unused columns the user must not see
     order: tuple[Order, ...] = ()  # with an order, the rows are sent with their sort keys
+    viewer_columns: tuple[str, ...] = ()  # those that a viewer may see even if the model does not use them
 
     def to_bytes(self) -> bytes:
         """Return the query as it is sent."""
@@ -63,6 +64,7 @@ class RowsQuery:
                 **({"hide": self.hide} if self.hide else {}),
                 **({"closed": self.closed} if self.closed else {}),
                 **({"order": self.order} if self.order else {}),
+                **({"viewer_columns": self.viewer_columns} if self.viewer_columns else {}),
             }
         )
 
@@ -86,6 +88,7 @@ class RowsQuery:
             found.hide,
             found.closed,
             found.order,
+            found.viewer_columns,
         )
 
 
@@ -102,6 +105,7 @@ class _RowsDocument:
     hide: tuple[str, ...] = ()
     closed: ClosedTables = NO_TABLES
     order: tuple[Order, ...] = ()
+    viewer_columns: tuple[str, ...] = ()
 
 
 class DataCubeRowReader:
@@ -146,7 +150,9 @@ class DataCubeRowReader:
 
     def _plan(self, query: RowsQuery) -> RowPlan:
         bound = bind(drillable(self._whole, self._concealed), PartialCuboid(where=query.where))
-        shown = drillable_part(self._whole, conceal_parts(self._concealed), query.hide, query.closed)
+        shown = drillable_part(
+            self._whole, conceal_parts(self._concealed), query.hide, query.closed, query.viewer_columns
+        )
         plan = plan_rows(shown, Drillthrough(columns=query.columns, limit=query.limit, order=query.order))
         keys = (replace(key.column, name=f"{_SORT_KEY[key.descending]}{i}") for i, key in enumerate(plan.order))
         plan = replace(plan, columns=(*plan.columns, *keys))

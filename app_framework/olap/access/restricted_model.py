@@ -21,6 +21,7 @@ from app_framework.database.expressions.parser import UnresolvedNameError
 from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.access.hidden_fields import Concealed, drillable, revealing, without_columns
+from app_framework.olap.execution.drillthrough import find_table_columns, list_column_problems
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, FormulaMeasure, NameReader, unknown_level
 from app_framework.olap.model.dimension import (
     AnyOf,
@@ -68,9 +69,9 @@ def rule_problems(
         for rule in own:
             if cube in by_name:
                 try:
-                    hidden |= _collect_names(by_name[cube]) - _collect_names(
-                        readable_model(by_name[cube], rule.widest, rule.path)
-                    )
+                    readable = readable_model(by_name[cube], rule.widest, rule.path)
+                    hidden |= _collect_names(by_name[cube]) - _collect_names(readable)
+                    _check_columns(readable, rule)
                 except ModelError as error:
                     problems += (_name_heir(problem, rule) for problem in error.problems)
             elif cube not in others:
@@ -80,6 +81,14 @@ def rule_problems(
         if cube in by_name and rules.restricts(cube):
             problems += unruled_cubes(by_name[cube], hidden, unruled, origins or {})
     return problems
+
+
+def _check_columns(readable: CubeModel, rule: CubeRule) -> None:
+    """Refuse `columns` that the cube does not have, or that only hidden names read."""
+    if rule.columns and (found := list_column_problems(readable, rule.columns)):
+        advice = " A column that only hidden names read is hidden too." if rule.hide else ""
+        path = (*rule.path, "columns")
+        raise ModelError([ModelProblem(path, "UNKNOWN_COLUMN", one.detail + advice, one.near) for one in found])
 
 
 def _name_heir(problem: ModelProblem, rule: CubeRule) -> ModelProblem:
@@ -119,7 +128,8 @@ def readable_model(
     if problems := reader.problems if checks_hidden else reader.problems[:in_rows]:
         raise ModelError(problems)
     visible = concealed.visible(model) if part.hide else model
-    columns = _keep_read_columns(model, concealed) if part.hide else model.joins
+    listed = find_table_columns(model.joins, part._viewer_columns or ())
+    columns = _keep_read_columns(model, concealed, listed) if part.hide else model.joins
     assert model.definition is not None, "every model that was built has its definition"
     # Queries that define measures read the definition again.
     definition = replace(
@@ -127,7 +137,7 @@ def readable_model(
         dimensions=tuple(_restrict_dimensions(model.definition.dimensions, visible)),
         measures=tuple(measure for measure in model.definition.measures if measure.name in visible.measures),
     )
-    joins = ReadableRows(model.joins, rule, columns, list_unused_columns(visible, part.closed))
+    joins = ReadableRows(model.joins, rule, columns, list_unused_columns(visible, part.closed) - listed)
     return replace(visible, joins=joins, definition=definition, _row_rules={} if rule is None else {"": rule})
 
 
@@ -167,7 +177,11 @@ def _restrict_dimensions(
 
 
 def drillable_part(
-    model: CubeModel, concealed: Concealed, hide: Collection[str], closed: ClosedTables = NO_TABLES
+    model: CubeModel,
+    concealed: Concealed,
+    hide: Collection[str],
+    closed: ClosedTables = NO_TABLES,
+    viewer_columns: Collection[str] = (),
 ) -> CubeModel:
     """Return the model whose columns a drillthrough of another node may show.
 
@@ -176,10 +190,13 @@ def drillable_part(
         concealed: the parts that no other node may see.
         hide: the names that the user must not see. Those that the cube does not have are left out.
         closed: the tables whose unused columns the user must not see. With `hide`, this holds for all tables.
+        viewer_columns: the columns that the user may see even if they are unused.
     """
+    listed = find_table_columns(model.joins, viewer_columns)
     if not hide:
         shown = drillable(model, concealed)
-        return replace(shown, joins=ReadableRows(model.joins, None, shown.joins, list_unused_columns(shown, closed)))
+        unused = list_unused_columns(shown, closed) - listed
+        return replace(shown, joins=ReadableRows(model.joins, None, shown.joins, unused))
     hidden = _PartReader(model, ()).concealed(sorted(hide))
     both = replace(
         concealed,
@@ -187,18 +204,18 @@ def drillable_part(
         measures=concealed.measures | hidden.measures,
         levels=concealed.levels | hidden.levels,
     )
-    return replace(drillable(model, both), joins=_keep_read_columns(model, both))
+    return replace(drillable(model, both), joins=_keep_read_columns(model, both, listed))
 
 
-def _keep_read_columns(model: CubeModel, concealed: Concealed) -> JoinTree:
-    """Return a tree with only the columns that visible levels and measures read, to look up names."""
+def _keep_read_columns(model: CubeModel, concealed: Concealed, listed: Set[ColumnKey] = frozenset()) -> JoinTree:
+    """Return a tree to look up names, with the columns that visible fields read, and listed ones unless hidden."""
     left = drillable(model, concealed)
     read = {name for level in left.levels for name in level.expression.names}
     read |= {
         name for measure in left.measures.values() if isinstance(measure, AggregateMeasure) for name in measure.columns
     }
     columns = {(path, name) for path, join in left.joins.joins.items() for name in join.table.columns}
-    return without_columns(left.joins, columns - read)
+    return without_columns(left.joins, columns - read - listed)
 
 
 class _PartReader:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
 from app_framework.security.changes import Author, DataChange, check_change
 from app_framework.security.cube_rules import CubeRules
-from app_framework.security.errors import ForbiddenError, RestrictedChangeError, UnauthenticatedError
+from app_framework.security.errors import ForbiddenError, RestrictedChangeError, UnauthenticatedError, ViewerRouteError
 from app_framework.security.protected_data import ProtectedData
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ def check_user_change(manager: Manager, principal: Principal | None, change: Dat
     protected = ProtectedData(whole._rules or CubeRules(), whole._tables_behind)
     try:
         check_change(Author(principal, is_direct=False), change, manager._access_rules, protected)
-    except RestrictedChangeError as error:
+    except (RestrictedChangeError, ViewerRouteError) as error:
         raise WriteRefusedError(str(error), "FORBIDDEN") from None
     except (ForbiddenError, UnauthenticatedError):
         text = f"an access rule keeps you from changing branch {change.branch!r}."

@@ -7,8 +7,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, field, replace
 from itertools import islice
@@ -114,9 +115,14 @@ class Drillthrough:
         return document | {name: shared[name] for name in _SHARED if name in shared}
 
     def _with_filters(self, query: CubeQuery) -> Drillthrough:
-        """Return this drillthrough with the filters and the timeout of a query. It is not checked again."""
+        """Return this drillthrough with the filters, the timeout and the time zone of a query."""
+        shared = {name: getattr(query, name) for name in ("where", "any", "timeout", "time_zone")}
+        return self._copy_with(query=query, **shared)
+
+    def _copy_with(self, **values: object) -> Drillthrough:
+        """Return this drillthrough with other fields. It is not checked again."""
         changed = copy(self)
-        for name, value in (("query", query), ("where", query.where), ("any", query.any), ("timeout", query.timeout)):
+        for name, value in values.items():
             object.__setattr__(changed, name, value)
         return changed
 
@@ -278,6 +284,23 @@ def _find_column(model: CubeModel, name: str, field: str, problems: list[QueryPr
             near = tuple(level.full_name for level in levels) or error.near
             problems.append(QueryProblem(INVALID_QUERY, field, f"{error.reason}.", near))
         return share
+
+
+def find_table_columns(tree: JoinTree, names: Iterable[str]) -> set[tuple[Path, str]]:
+    """Return path and name of those columns of a drillthrough that are columns of tables."""
+    found = set()
+    for name in names:
+        with suppress(UnresolvedNameError):
+            join, column = tree.column(_split_path(name))
+            found.add((join.path, column.name))
+    return found
+
+
+def list_column_problems(model: CubeModel, names: Sequence[str]) -> list[QueryProblem]:
+    """Return the errors in the columns of a drillthrough."""
+    problems: list[QueryProblem] = []
+    _resolve_columns(model, names, problems)
+    return problems
 
 
 def _list_sort_keys(model: CubeModel, orders: Sequence[Order], problems: list[QueryProblem]) -> Iterator[SortKey]:

@@ -17,6 +17,7 @@ from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.closed_tables import ClosedBranches, ClosedTables
 from app_framework.security.cube_rules import USERS_MAX
 from app_framework.security.lineage import Lineage
+from app_framework.security.properties import SecurityProperties
 from app_framework.web.app import Direct, Routes, WebApp, import_later
 from app_framework.web.properties import ServerProperties
 from app_framework.web.studio import StudioSection
@@ -152,6 +153,7 @@ class OlapHttpAutoConfiguration:
                 manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
                 manager._find_closed_branches = lru_cache(USERS_MAX)(access.find_closed_branches)
                 manager._may = access.may
+                manager._viewer_timeout_s = environment.bind(SecurityProperties).viewers.timeout.total_seconds()
                 manager._access_rules = rules
                 manager._find_unmet_rules = lru_cache(USERS_MAX)(access.list_unmet_rules)
         return access

@@ -12,6 +12,7 @@ from app_framework.security import ANYONE, AccessRules, Authenticator, Authoriza
 from app_framework.security.rule_owners import ApplicationRules, ExplicitRules
 
 if TYPE_CHECKING:
+    from app_framework.security.access_rules import Needs
     from app_framework.web.application.guards import GroupGuard
 
 
@@ -46,7 +47,15 @@ class ApplicationLogin:
         return _Lenient(self._authenticator, self._with_roles, on_wrong_password)
 
 
-class _Guarded(Authorization):
+class _OfApplication(Authorization):
+    """Treats a viewer of the application's own authenticator as a user without a role."""
+
+    @override
+    def _find_viewer_needs(self, method: str, path: str) -> Needs:
+        return self.doors.needs(method, path)
+
+
+class _Guarded(_OfApplication):
     """Also requires a login, and the groups of some guards."""
 
     def __init__(self, authenticator: Authenticator, rules: AccessRules, guards: Sequence[GroupGuard]) -> None:
@@ -63,7 +72,7 @@ class _Guarded(Authorization):
         return principal
 
 
-class _Lenient(Authorization):
+class _Lenient(_OfApplication):
     """Leaves credentials that the node does not know to the application, on paths that are open to anyone."""
 
     def __init__(
