@@ -23,6 +23,7 @@ from app_framework.olap.query import (
     AtPath,
     Between,
     Filter,
+    HasMembers,
     In,
     MemberError,
     NotIn,
@@ -104,6 +105,8 @@ class MemberCheck:
         if isinstance(filter_, StartsWith):
             found = await self._manager.members(self._cube, level, prefix=filter_.prefix, limit=1)
             return [] if found else [filter_.prefix]
+        if isinstance(filter_, HasMembers):
+            filter_ = In((*filter_.all, *filter_.none))
         # "No rows are cancelled" and "no rows lack a city" are valid results, not wrong guesses.
         if not isinstance(filter_, In | NotIn) or kind.family == "boolean":
             return []

@@ -76,7 +76,8 @@ class CubeQuery:
         where: the filter for each level: a member, a list of members, None for rows without a member, or one of
             ``{"not": …}``, ``{"from": …, "to": …}`` and ``{"prefix": …}``; for a hierarchy ``{"path": [[…], …]}``.
             The bounds ``above`` and ``below`` are like ``from`` and ``to``, but leave out the bound itself.
-            Dates can be counted from today: ``{"relative": "last 7 days"}``.
+            Dates can be counted from today: ``{"relative": "last 7 days"}``. A level with `through` also takes
+            ``{"all": […], "none": […]}``: the members that a fact must have, and those that it must not have.
         totals: ``grand`` adds the total of all rows, ``all`` also the totals of each level.
         order: the columns to sort detail rows by, before the levels: ``{"by": …, "descending": …}``.
         limit: the largest number of detail rows. Totals are always kept.
@@ -717,7 +718,20 @@ class AtPath:
         return {"path": [list(path) for path in self.paths]}
 
 
-Filter = In | NotIn | Between | StartsWith | AtPath
+@dataclass(frozen=True, slots=True)
+class HasMembers:
+    """Keep the facts that have all members of one list, and none of another. Only a bridge gives a fact several."""
+
+    all: tuple[object, ...] = ()
+    none: tuple[object, ...] = ()
+
+    def to_json(self) -> object:
+        """Return the filter as JSON writes it."""
+        lists = {"all": list(self.all), "none": list(self.none)}
+        return {key: members for key, members in lists.items() if members} or {"all": []}
+
+
+Filter = In | NotIn | Between | StartsWith | AtPath | HasMembers
 
 
 class FilterShapeError(ValueError):
@@ -740,7 +754,7 @@ def read_filter(value: object) -> Filter:
     >>> read_filter({"not": ["MACHINERY", None]})
     NotIn(members=('MACHINERY', None))
     """
-    if isinstance(value, In | NotIn | Between | StartsWith | AtPath):
+    if isinstance(value, Filter):
         return value
     if is_period(value):
         raise FilterShapeError(
@@ -776,7 +790,11 @@ def count_values(filter_: object) -> int:
         return len(filter_.members)
     if isinstance(filter_, AtPath):
         return sum(map(len, filter_.paths))
+    if isinstance(filter_, HasMembers):
+        return len(filter_.all) + len(filter_.none)
     if isinstance(filter_, Mapping):
+        if lists := [filter_[key] for key in _MEMBERSHIP_KEYS if isinstance(filter_.get(key), list | tuple | set)]:
+            return sum(map(count_values, lists))
         paths = filter_.get("path")
         if isinstance(paths, list | tuple) and len(paths) <= MEMBERS_MAX:
             return sum(len(path) if isinstance(path, list | tuple) else 1 for path in paths)
@@ -799,10 +817,15 @@ def _read_mapping(value: Mapping[object, object]) -> Filter:
         return StartsWith(_read_prefix(value["prefix"]))
     if keys == {"path"}:
         return AtPath(_read_paths(value["path"]))
-    raise FilterShapeError(f"a filter has exactly one of {', '.join(_KEYS)}; only two bounds go together.")
+    if keys and keys <= {*_MEMBERSHIP_KEYS}:
+        return HasMembers(*(_read_members(value.get(key, ()), f".{key}") for key in _MEMBERSHIP_KEYS))
+    raise FilterShapeError(
+        f"a filter has exactly one of {', '.join(_KEYS)}; only two bounds go together, and `all` with `none`."
+    )
 
 
-_KEYS = ("not", "from", "above", "to", "below", "prefix", "path")
+_MEMBERSHIP_KEYS = ("all", "none")
+_KEYS = ("not", "from", "above", "to", "below", "prefix", "path", *_MEMBERSHIP_KEYS)
 
 
 def _read_members(value: object, within: str) -> tuple[object, ...]:

@@ -17,7 +17,7 @@ from itertools import product
 from typing import Protocol
 
 from app_framework.olap.partial.query import AnyRestriction
-from app_framework.olap.query import MEMBERS_MAX, AtPath, Between, Filter, In, NotIn, StartsWith
+from app_framework.olap.query import MEMBERS_MAX, AtPath, Between, Filter, HasMembers, In, NotIn, StartsWith
 
 Members = frozenset[object]
 MembersByLevel = Mapping[str, Members] | None
@@ -390,7 +390,7 @@ def _find_filters(level: DistributingLevel, where: Sequence[NamedFilter]) -> lis
             # A path that ends above this level does not restrict it.
             if condition.name == level.hierarchy and all(len(path) > level.ordinal for path in filter_.paths):
                 found.append(_Paths(frozenset(path[level.ordinal] for path in filter_.paths)))
-        elif condition.name == level.name:
+        elif condition.name == level.name and not isinstance(filter_, HasMembers):
             found.append(filter_)
     return found
 

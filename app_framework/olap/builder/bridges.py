@@ -1,7 +1,8 @@
-"""Bridge tables: the join by the key that the bridge and the facts both refer to, and the level in it."""
+"""Bridge tables: the join by the key that the bridge and the facts both refer to, and the levels in it or behind it."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
@@ -10,7 +11,7 @@ from app_framework.database.model.schema import Reference
 from app_framework.errors import near_matches
 from app_framework.olap.model.definition import HierarchyDefinition, LevelDefinition
 from app_framework.olap.model.dimension import Join, JoinTree
-from app_framework.olap.model.expressions import ExpressionReader, RowValue
+from app_framework.olap.model.expressions import ExpressionReader, RowReader, RowValue
 
 if TYPE_CHECKING:
     from app_framework.database import Database
@@ -62,19 +63,41 @@ def _list_ways(bridge: str, tree: JoinTree, database: Database) -> list[tuple[Re
     return ways
 
 
-def read_bridged_level(level: LevelDefinition, bridge: Join, reader: ExpressionReader) -> RowValue | None:
-    """Return the members of the level in a bridge table, None if that has no such column."""
-    own = JoinTree(bridge.table, {}, ())
+def list_referenced(bridge: Join, hierarchy: HierarchyDefinition, database: Database) -> list[Join]:
+    """Return the joins of the tables that the levels of a hierarchy read through the references of its bridge."""
+    own = JoinTree(bridge.table, database.tables, database.references)
+    silent = RowReader(ExpressionReader(database, checks_rows=False), own)  # errors are reported with the level
+    values = filter(None, (silent.read(level.text, level.path) for level in hierarchy.levels))
+    return [_place_behind(bridge, join) for join in own.needed(path for value in values for path in value.joins)]
+
+
+def _place_behind(bridge: Join, join: Join) -> Join:
+    """Return a join among those that begin at a bridge table as one of the cube."""
+    if not join.path:
+        return bridge
+    alias = ".".join((bridge.alias, *join.path))
+    return replace(join, path=(*bridge.path, *join.path), alias=alias, is_behind_bridge=True)
+
+
+def read_bridged_level(
+    level: LevelDefinition, bridge: Join, database: Database, reader: ExpressionReader
+) -> RowValue | None:
+    """Return the members of a level in a bridge table or behind it, None if there is no such column."""
+    own = JoinTree(bridge.table, database.tables, database.references)
+    names: list[Name] = []
+    paths = set()
 
     def resolve(parts: tuple[str, ...]) -> Name:
-        _, column = own.column(parts)
-        return Name((bridge.path, column.name), (bridge.alias, column.name), column.type)
+        found, column = own.column(parts)
+        join = _place_behind(bridge, found)
+        paths.add(join.path)
+        names.append(Name((join.path, column.name), (join.alias, column.name), column.type))
+        return names[-1]
 
     expression = reader.read(level.text, resolve, level.path)
     if expression is None:
         return None
-    columns = [name[1] for name in expression.names if isinstance(name, tuple)]
-    if not columns:
+    if not names or names[0].type is None:
         reader.add(level.path, "COLUMN_REQUIRED", f"level {level.name!r} reads no column.")
         return None
-    return RowValue(expression, expression.sql, bridge.table.columns[columns[0]].type, frozenset([bridge.path]))
+    return RowValue(expression, expression.sql, names[0].type, frozenset(paths))

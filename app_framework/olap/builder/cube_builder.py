@@ -21,7 +21,7 @@ from app_framework.database.model.model_constraint import FunctionalDependency, 
 from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
-from app_framework.olap.builder.bridges import join_bridge, name_bridge, read_bridged_level
+from app_framework.olap.builder.bridges import join_bridge, list_referenced, name_bridge, read_bridged_level
 from app_framework.olap.calendars.membership import CalendarFinder, CalendarRoles
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, Argument
 from app_framework.olap.model.calendar import PARTS, STANDARD
@@ -184,7 +184,8 @@ class ModelBuilder:
             for hierarchy in (one for one in dimension.hierarchies if one.through is not None):
                 bridge = join_bridge(dimension.name, hierarchy, joins, self._database)
                 if isinstance(bridge, Join):
-                    joins = joins.plus(bridge)
+                    for join in (bridge, *list_referenced(bridge, hierarchy, self._database)):
+                        joins = joins.plus(join)
                 elif bridge not in self.problems:
                     self.problems.append(bridge)
         return rows if joins is rows.tree else RowReader(self._reader, joins), trees
@@ -553,7 +554,7 @@ class DimensionBuilder:
         alias = name_bridge(dimension.name, hierarchy.name)
         bridge = next((join for join in self._tree.joins.values() if join.is_bridge and join.alias == alias), None)
         # Without a bridge, its problem is already reported.
-        return None if bridge is None else read_bridged_level(level, bridge, self._reader)
+        return None if bridge is None else read_bridged_level(level, bridge, self._reader.database, self._reader)
 
     def _order(self, level: LevelDefinition, members: RowValue) -> LevelOrder:
         order = level.order

@@ -23,6 +23,7 @@ from app_framework.olap.query import (
     Between,
     Filter,
     FilterShapeError,
+    HasMembers,
     In,
     MemberError,
     NotIn,
@@ -111,6 +112,8 @@ def _convert_members(filter_: Filter, column: Column) -> In | NotIn | Between | 
     """Return the filter with members converted to the type of the column."""
     if isinstance(filter_, AtPath):
         raise FilterShapeError("a path filters a hierarchy; a column has none")
+    if isinstance(filter_, HasMembers):
+        raise FilterShapeError("`all` and `none` filter a level with `through`; a column has one value")
     if isinstance(filter_, StartsWith):
         if column.type.family != "text":
             raise FilterShapeError(f"column {column.name!r} is {column.type.name}, not text")

@@ -32,6 +32,7 @@ from app_framework.olap.model.dimension import (
     Hierarchy,
     JoinTree,
     Level,
+    Membership,
     Path,
     Predicate,
     Subtrees,
@@ -42,6 +43,7 @@ from app_framework.olap.query import (
     AtPath,
     Between,
     Filter,
+    HasMembers,
     In,
     MemberError,
     NotIn,
@@ -260,6 +262,8 @@ class NameReader:
         """Return the condition for a filter on a level or a hierarchy."""
         if isinstance(filter_, AtPath):
             return self._any_path(field, name, filter_)
+        if isinstance(filter_, HasMembers):
+            return self._read_membership(field, name, filter_)
         if (tree := self.find_tree(name)) is not None:
             return Subtrees.of(tree.levels, self._predicate(field, name, filter_, tree.levels[0]).filter, field)
         level = self.level(field, name)
@@ -280,6 +284,18 @@ class NameReader:
             return Predicate(level, self._between(field, typed, level))
         within = f"{field}.not" if isinstance(filter_, NotIn) else field
         return Predicate(level, type(filter_)(self._members(within, filter_.members, level)))
+
+    def _read_membership(self, field: str, name: str, filter_: HasMembers) -> Membership | None:
+        tree = self.find_tree(name)
+        level = tree.levels[0] if tree else self.level(field, name)
+        if level is None:
+            return None
+        if not level.has_many:
+            text = f"`all` and `none` need a level with `through`. A fact has one member of {name!r}: list members, or"
+            self._refuse(INVALID_QUERY, field, f"{text} exclude them with `not`.", ())
+            return None
+        required = self._members(f"{field}.all", filter_.all, level)
+        return Membership(level, HasMembers(required, self._members(f"{field}.none", filter_.none, level)))
 
     def _between(self, field: str, bounds: Between, level: Level) -> In | NotIn | Between:
         """Return a filter that keeps the members between two members, in the order of their level."""

@@ -88,7 +88,7 @@ class HierarchyDefinition:
     visible: bool = True
     date: str | None = None  # for a date hierarchy, the column or expression whose parts are the levels
     tree: TreeDefinition | None = None  # for a tree, the table whose depths are the levels
-    through: str | None = None  # the bridge table that has its level, in which a row of the facts may have several rows
+    through: str | None = None  # the bridge table from which its levels are read. A fact may have several rows in it.
     has_many: bool = False  # whether a row may have several members. A query cube knows this without the table.
 
 

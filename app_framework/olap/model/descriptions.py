@@ -35,7 +35,7 @@ HIERARCHY = {
     "default": "Member of a slicing hierarchy that a query reads unless it chooses one.",
     "levels": "Levels from coarse to fine.",
     "slicing": "Whether the members must not be added up, such as the versions of a budget.",
-    "through": "Bridge table with the level, in which a fact may have several rows, such as the tags of its account.",
+    "through": "Bridge table in which a fact may have several rows, such as its tags. The levels are read from there.",
 }
 TREE = {
     "key": "Column to which `parent` refers, if it is not the key of the table.",

@@ -26,7 +26,7 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calendar import ABOVE, WEEKS, TimeGrain
 from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.tree import FlatTree, NodeNames, Tree
-from app_framework.olap.query import Between, In, NotIn, StartsWith, member_text
+from app_framework.olap.query import Between, HasMembers, In, NotIn, StartsWith, member_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,11 +299,12 @@ class Join:
     reference: Reference | None = None
     flat: FlatTree | None = None  # the tree whose levels the join has instead of the columns of the table
     is_bridge: bool = False  # whether a row may find several rows in it. Only `BridgedRows` joins such a table.
+    is_behind_bridge: bool = False  # whether the way to it leads through a bridge
 
     @property
     def has_columns(self) -> bool:
         """Whether expressions can name the columns of its table."""
-        return not self.flat and not self.is_bridge
+        return not (self.flat or self.is_bridge or self.is_behind_bridge)
 
     @property
     def tree(self) -> str:
@@ -354,6 +355,10 @@ class JoinTree:
         """Return the joins for the tables at `paths`, in an order in which they can be written."""
         wanted = {path[:length] for path in paths for length in range(1, len(path) + 1)}
         return tuple(join for path, join in self.joins.items() if path in wanted)
+
+    def list_bridges(self, paths: Iterable[Path]) -> list[Join]:
+        """Return the bridge tables at `paths`, and on the way to them."""
+        return [join for join in self.needed(paths) if join.is_bridge]
 
     def at(self, sources: Mapping[str, str]) -> JoinTree:
         """Return the tree over other rows of its tables, such as those of an older version."""
@@ -426,6 +431,10 @@ class JoinTree:
             root: the path of the table.
             joins: the tables that are read, all of them reached from it.
         """
+        return self.from_table(root, joins)
+
+    def from_table(self, root: Path, joins: Iterable[Join]) -> str:
+        """Return the same as `from_referenced`, also with the rows that no readable fact refers to."""
         lines = [self._named(self.joins[root])]
         lines += [self._joined(join) for join in joins if len(join.path) > len(root)]
         return "\n".join(lines)
@@ -482,7 +491,8 @@ class JoinTree:
             if name in join.table._unsupported or join.table._renamed.get(name) in join.table.columns:
                 raise UnresolvedNameError(join.table._explain_absence(name), ())
         for join in self.joins.values():
-            if join.is_bridge and name in join.table.columns and path in ([], [join.table.name]):
+            is_bridged = join.is_bridge or join.is_behind_bridge
+            if is_bridged and name in join.table.columns and path in ([], [join.table.name]):
                 text = f"a fact may have several rows in {join.table.name!r}, so only `through` reads {written!r}"
                 raise UnresolvedNameError(f"table {self.base.name!r} reaches no column {written!r}: {text}", ())
         near = near_matches(written, self._spellings(parts))
@@ -520,6 +530,14 @@ class Predicate:
 
     level: Level
     filter: In | NotIn | Between | StartsWith
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """A filter on all members that a fact has in a bridge table. It keeps a fact with all of them, or not at all."""
+
+    level: Level
+    filter: HasMembers
 
 
 @dataclass(frozen=True, slots=True)
@@ -589,7 +607,7 @@ class Subtrees(AnyOf):
         return tuple(dict.fromkeys(member for member in listed if member is not None))
 
 
-Condition = Predicate | AnyPath | FirstMember | Slice | AnyOf
+Condition = Predicate | Membership | AnyPath | FirstMember | Slice | AnyOf
 
 
 def levels_of(condition: Condition) -> tuple[Level, ...]:
@@ -602,6 +620,11 @@ def levels_of(condition: Condition) -> tuple[Level, ...]:
 def find_bridged(conditions: Iterable[Condition]) -> Level | None:
     """Return a level of some conditions of which a row may have several members, None if there is none."""
     return next((level for condition in conditions for level in levels_of(condition) if level.has_many), None)
+
+
+def chooses_members(condition: Condition) -> bool:
+    """Return whether a condition can be tested on members alone, without the facts that have them."""
+    return not isinstance(condition, Membership)
 
 
 def explain_bridged(level: Level, consequence: str) -> str:

@@ -366,13 +366,13 @@ class DimensionReader(ShapeReader):
     def _check_bridge(
         self, entries: Mapping[str, object], levels: Sequence[LevelDefinition], path: ConfigurationPath
     ) -> bool:
-        """Return whether a hierarchy with `through` has one level that is a column, and report it otherwise."""
+        """Return whether a hierarchy with `through` has only levels that are columns, and report it otherwise."""
         if conflicting := [key for key in ("date", "slicing") if entries.get(key)]:
             text = f"a row has several members of a hierarchy with `through`, so it cannot have `{conflicting[0]}`."
             self.add((*path, conflicting[0]), "INVALID_BRIDGE", text, of_key=True)
             return False
-        if len(levels) > 1 or any(level.of or level.part or not _COLUMN.fullmatch(level.text) for level in levels):
-            text = "a hierarchy with `through` has one level, which is a column of that table: `levels: [tag]`."
+        if any(level.of or level.part or not _COLUMN.fullmatch(level.text) for level in levels):
+            text = "a level with `through` is a column of that table, or of one that it refers to: `levels: [tag]`."
             self.add((*path, "levels"), "INVALID_BRIDGE", text)
             return False
         for order in (level.order for level in levels if level.order and level.order.by):

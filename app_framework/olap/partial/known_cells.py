@@ -9,8 +9,9 @@ import pyarrow as pa
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import received
-from app_framework.olap.model.dimension import Level, Path, levels_of, place_of
-from app_framework.olap.planner.cells import ConditionWriter, RowSource, is_first_mark, sort_key
+from app_framework.olap.model.dimension import Level, Path, chooses_members, levels_of, place_of
+from app_framework.olap.planner.bridges.first_marks import is_first_mark
+from app_framework.olap.planner.cells import ConditionWriter, RowSource, sort_key
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -26,8 +27,8 @@ def list_published(cursor: Cursor, cuboid: BoundCuboid, published: Mapping[str, 
     hierarchies = {".".join(place_of(level)) for level in (*cuboid.levels, *filtered)}
     if cuboid.time_zone or cuboid.node_names or not _has_only_members(cuboid) or len(hierarchies) != 1:
         return None
-    if any(map(is_first_mark, cuboid.levels)):  # only the rows say which member is the first one of a fact
-        return None
+    if any(map(is_first_mark, cuboid.levels)) or not all(map(chooses_members, cuboid.where)):
+        return None  # only the rows say which members belong to the same fact
     if (paths := published.get(hierarchies.pop())) is None or not len(paths):
         return None
     table = paths.table

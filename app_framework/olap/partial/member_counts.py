@@ -114,7 +114,7 @@ class MemberCounts:
     def _correct(self, known: _Counts, cursor: Cursor, view: DataView) -> _Counts | None:
         """Return the counts in a later version, None if all rows must be read."""
         changed = ChangedRows(self._database, known.version, view)
-        if any(self._tree.joins[path].is_bridge for path in self._joins):
+        if self._tree.list_bridges(self._joins):
             is_changed = any(changed.may_differ(name) for name in {self._tree.base.name, *self._joined.tables})
             return None if is_changed else replace(known, version=view.version)
         if not self._joined.allow_correction(changed, cursor.rows):

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 from datetime import datetime
 from decimal import Decimal
 from itertools import groupby
@@ -35,9 +34,11 @@ from app_framework.olap.model.dimension import (
     FirstMember,
     JoinTree,
     Level,
+    Membership,
     Path,
     Predicate,
     Slice,
+    chooses_members,
     levels_of,
     place_of,
     read_by,
@@ -227,6 +228,7 @@ class ConditionWriter:
 
     def write(self, condition: Condition) -> str:
         """Return a condition as SQL."""
+        assert not isinstance(condition, Membership), "only `BridgedRows` knows all members of a fact"
         if isinstance(condition, Slice):
             return self.write(condition.default)
         if isinstance(condition, FirstMember):
@@ -385,25 +387,6 @@ EMPTY = "#empty"
 """The column that marks cells without rows at which a window ends. Their values do not count in windows."""
 ROW = "#row"
 """The column with the number of a cell in the order of its levels, among the columns for Python functions."""
-
-
-FIRST_MARK = " #first"
-"""The end of the name of the level that `first_mark_of` returns."""
-
-
-def first_mark_of(level: Level) -> Level:
-    """Return the level that is true for one of the several members that a row has of a level in a bridge table."""
-    return replace(level, name=level.name + FIRST_MARK, type=DataType.parse("BOOLEAN"), order=NATURAL)
-
-
-def is_first_mark(level: Level) -> bool:
-    """Return whether a level is one that `first_mark_of` has returned."""
-    return level.has_many and level.name.endswith(FIRST_MARK)
-
-
-def list_first_marks(cuboid: Cuboid, grouping: int) -> list[Level]:
-    """Return the marks that a row must have to count in the cells of a grouping: those of the rolled-up bridges."""
-    return [first_mark_of(key.level) for i, key in enumerate(cuboid.keys) if key.level.has_many and grouping >> i & 1]
 
 
 def key_expressions(keys: Iterable[Key], facts: RowSource) -> list[str]:
@@ -649,7 +632,7 @@ def with_rowless_members(
         alone: whether `cells` are left out if a referenced table has the members. They must not have bound values.
     """
     place = place_of(keys[0].level)
-    own = [condition for condition in conditions if {place_of(level) for level in read_by(condition)} == {place}]
+    own = [one for one in conditions if {*map(place_of, read_by(one))} == {place} and chooses_members(one)]
     # Measures move in the whole of a declared calendar, but a query lists only the periods that the rule admits.
     if tree.rule is not None and not alone and (ruled := find_ruled_periods(tree.rule, [key.level for key in keys])):
         own.append(ruled)

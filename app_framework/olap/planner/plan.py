@@ -56,8 +56,9 @@ from app_framework.olap.model.dimension import (
 )
 from app_framework.olap.model.tree import find_owner
 from app_framework.olap.planner.along_time import CalendarSource
-from app_framework.olap.planner.bridged_rows import BridgedRows
-from app_framework.olap.planner.cells import BaseRows, RowSource, list_first_marks
+from app_framework.olap.planner.bridges.bridged_rows import BridgedRows
+from app_framework.olap.planner.bridges.first_marks import list_first_marks
+from app_framework.olap.planner.cells import BaseRows, RowSource
 from app_framework.olap.planner.cuboids import (
     Cuboid,
     Key,
@@ -80,6 +81,7 @@ from app_framework.olap.query import (
     Between,
     CubeQuery,
     Filter,
+    HasMembers,
     In,
     MemberError,
     NotIn,
@@ -196,7 +198,10 @@ class QueryPlan:
             if any(level.derived for level in read):
                 tables = {level: plan.keys for level, plan in self.measured if level in read}
                 facts = MeasuredRows(facts, {level: [key.level for key in keys] for level, keys in tables.items()})
-        return BridgedRows(facts, self.tree, (key.level for key in frame.keys)) if joins_bridge else facts
+        if not joins_bridge:
+            return facts
+        marks = (mark for grouping in sorted(self.groupings_of(frame)) for mark in list_first_marks(frame, grouping))
+        return BridgedRows(facts, self.tree, [*(key.level for key in frame.keys), *marks])
 
     @property
     def has_bridge(self) -> bool:
@@ -625,6 +630,8 @@ class _Planner:
         kind = measure.type
         if isinstance(filter_, AtPath):
             problem = "`path` filters a hierarchy; a measure has none."
+        elif isinstance(filter_, HasMembers):
+            problem = "`all` and `none` filter a level with `through`; a measure has one value."
         elif kind.family in ("array", "other"):
             problem = f"measure {name!r} is {kind.name}; filter a measure over it, such as its sum."
         elif isinstance(filter_, StartsWith) and kind.family != "text":

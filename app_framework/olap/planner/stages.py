@@ -53,8 +53,10 @@ from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeas
 from app_framework.olap.model.dimension import (
     Condition,
     JoinTree,
+    place_of,
 )
 from app_framework.olap.planner.along_time import CalendarSource
+from app_framework.olap.planner.bridges.first_marks import list_first_marks
 from app_framework.olap.planner.cells import (
     COMBINATIONS_MAX,
     EMPTY,
@@ -66,12 +68,10 @@ from app_framework.olap.planner.cells import (
     RowSource,
     columns_of,
     element_cells,
-    first_mark_of,
     in_level_order,
     indented,
     join_arrays,
     key_expressions,
-    list_first_marks,
     listed,
     select_cells,
     sort_key,
@@ -980,14 +980,17 @@ def _part(place: int, column: str) -> str:
 def _write_grouping_sets(cuboid: Cuboid, keys: Sequence[str], groupings: Sequence[int], facts: RowSource) -> str:
     """Write the text after GROUP BY. A total over a level in a bridge table keeps only the group of first members."""
     sets = []
+    by_hierarchy: dict[tuple[str, str], dict[str, None]] = {}
     for grouping in groupings:
-        marks = map(facts.level, list_first_marks(cuboid, grouping))
-        sets.append([*(key for i, key in enumerate(keys) if not grouping >> i & 1), *marks])
+        marks = list_first_marks(cuboid, grouping)
+        sets.append([*(key for i, key in enumerate(keys) if not grouping >> i & 1), *map(facts.level, marks)])
+        for mark in marks:
+            by_hierarchy.setdefault(place_of(mark), {})[facts.level(mark)] = None
     tests = []
-    for i, key in enumerate(cuboid.keys):
-        if key.level.has_many and any(grouping >> i & 1 for grouping in groupings):
-            mark = facts.level(first_mark_of(key.level))
-            tests.append(f"CASE WHEN GROUPING({mark}) = 0 THEN {mark} ELSE GROUPING({keys[i]}) = 0 OR count(*) = 0 END")
+    for hierarchy, written_marks in by_hierarchy.items():
+        member = next(sql for key, sql in zip(cuboid.keys, keys, strict=True) if place_of(key.level) == hierarchy)
+        cases = " ".join(f"WHEN GROUPING({sql}) = 0 THEN {sql}" for sql in written_marks)
+        tests.append(f"CASE {cases} ELSE GROUPING({member}) = 0 OR count(*) = 0 END")
     if tests and (1 << len(keys)) - 1 in groupings:
         sets.append([])  # without rows, there is no group of first members, but there is a grand total
     written = ", ".join(f"({', '.join(grouping_set)})" for grouping_set in sets)

@@ -43,7 +43,14 @@ class MemberPath(TypedDict):
     path: list[list[Scalar]]
 
 
-Filter = TypeAliasType("Filter", Scalar | list[Scalar] | Not | Range | Prefix | Relative | MemberPath)
+class HasMembers(TypedDict, total=False):
+    """For a level with `through`: facts by all the members that they have."""
+
+    all: Annotated[list[Scalar], about("The members that a fact must have.")]
+    none: Annotated[list[Scalar], about("The members that it must not have.")]
+
+
+Filter = TypeAliasType("Filter", Scalar | list[Scalar] | Not | Range | Prefix | Relative | MemberPath | HasMembers)
 Filters = dict[str, Filter]
 LIST_FORM = "In an address, names have commas between them."
 JSON_FORM = "In an address, it is JSON."

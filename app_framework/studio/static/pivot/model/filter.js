@@ -39,6 +39,7 @@ export const describeFilter = (filter, field, most = MEMBERS_NAMED, write = writ
     const { from, to, above, below, prefix, path, relative } = filter;
     if (relative !== undefined) return String(relative);
     if (prefix !== undefined) return `begins with ${prefix}`;
+    if ("all" in filter || "none" in filter) return [["with", filter.all], ["without", filter.none]].filter(([, members]) => members !== undefined).map(([word, members]) => `${word} ${[members].flat().map(write).join(" and ")}`).join(", ");
     if (path) return path.map((members) => members.join(" \u203a ")).join(", ");
     if (above !== undefined || below !== undefined) return Object.entries(filter).map(([end, bound]) => `${end === "to" ? "up to" : end} ${write(bound)}`).join(", ");
     return from === undefined ? `up to ${write(to)}` : to === undefined ? `from ${write(from)}` : `${write(from)} to ${write(to)}`;

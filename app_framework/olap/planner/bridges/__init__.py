@@ -1,0 +1,1 @@
+"""Levels in bridge tables, of which a fact may have several members."""
