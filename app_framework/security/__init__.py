@@ -24,6 +24,7 @@ from app_framework.security.errors import (
 from app_framework.security.password import PasswordHash
 from app_framework.security.principal import Principal, Role
 from app_framework.security.secret import ClusterSecret
+from app_framework.security.viewer_tokens import ViewerTokens
 
 __all__ = [
     "ANYONE",
@@ -48,6 +49,7 @@ __all__ = [
     "TooManyAttemptsError",
     "UnauthenticatedError",
     "User",
+    "ViewerTokens",
     "actuator_rules",
 ]
 

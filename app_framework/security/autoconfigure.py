@@ -14,7 +14,9 @@ from app_framework.boot import (
     Outcome,
     auto_configuration,
     bean,
+    configuration_check,
     failure_analyzer,
+    on_component,
     on_condition,
     on_missing_component,
     on_property,
@@ -28,15 +30,44 @@ from app_framework.security.credentials import Credentials
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.errors import RulesWithoutUsersError, SecretTooShortError
 from app_framework.security.properties import AuditProperties, SecurityProperties
+from app_framework.security.secret import ClusterSecret
+from app_framework.security.viewer_tokens import ViewerTokens
+
+VIEWER_SECRET = "security.viewers.secret"  # noqa: S105 - the name of a setting
+CLUSTER_SECRET = "cluster.secret"  # noqa: S105
 
 
 def somebody_logs_in(context: ConditionContext) -> Outcome:
-    """Match when users or tokens are configured. The message contains only their number."""
+    """Match when users, tokens or viewers are configured. The message contains only their number."""
     for key in ("security.users", "security.tokens"):
         if found := context.environment.get(key):
             count = len(found) if isinstance(found, Mapping) else 1
             return Outcome(True, f"found {count} of {key}", context.environment.origin(key))
+    if context.environment.contains("security.viewers") and (secret := has_viewer_secret(context)).matched:
+        return secret
     return Outcome(False, "found neither users nor tokens", remedy="set security.users or security.tokens")
+
+
+def has_viewer_secret(context: ConditionContext) -> Outcome:
+    """Match when a secret can sign the tokens of viewers."""
+    for key in (VIEWER_SECRET, CLUSTER_SECRET):
+        if context.environment.get(key) is not None:
+            return Outcome(True, f"found {key}", context.environment.origin(key))
+    remedy = f"set {VIEWER_SECRET} to a secret from `af security secret`"
+    return Outcome(False, f"found neither {VIEWER_SECRET} nor {CLUSTER_SECRET}", remedy=remedy)
+
+
+def read_viewer_secrets(environment: Environment) -> list[ClusterSecret]:
+    """Return the secrets of viewers' tokens, the one that signs first.
+
+    Raises:
+        SecretTooShortError: one could be guessed.
+    """
+    own = environment.bind(SecurityProperties).viewers.secret
+    if own is None:
+        return [ClusterSecret(str(environment.get(CLUSTER_SECRET)))]
+    secrets = own if isinstance(own, tuple) else (own,)
+    return [ClusterSecret(secret.get_secret_value(), name=VIEWER_SECRET) for secret in secrets]
 
 
 async def configured_credentials(properties: SecurityProperties) -> Credentials:
@@ -88,6 +119,18 @@ class SecurityAutoConfiguration:
         finally:
             await asyncio.to_thread(known.close)
 
+    # A node without a login would ignore the tokens, and show everything.
+    @bean(on_condition(has_viewer_secret, late=False), on_component(Authenticator), on_missing_component(ViewerTokens))
+    def viewer_tokens(self, environment: Environment) -> ViewerTokens:
+        """Return the issuer of viewers' tokens."""
+        return ViewerTokens(read_viewer_secrets(environment), environment.bind(AppProperties).name)
+
+    @configuration_check
+    def check_viewer_secrets(self, environment: Environment) -> None:
+        """Refuse a secret that is too short, as the start does."""
+        if environment.get(VIEWER_SECRET) is not None:
+            read_viewer_secrets(environment)
+
     @bean(on_missing_component(CubeRules))
     def cube_rules(self, properties: SecurityProperties, authenticator: Authenticator | None) -> CubeRules:
         """Return the rules for the rows, levels and measures that users may read."""
@@ -101,7 +144,10 @@ class SecurityAutoConfiguration:
     @failure_analyzer
     def explain_rules_without_users(self, error: RulesWithoutUsersError, environment: Environment) -> FailureAnalysis:
         """Explain why cube rules need a login."""
-        return FailureAnalysis(f"{environment.origin('security.cube-rules')}: {error}", "Configure security.users.")
+        return FailureAnalysis(
+            f"{environment.origin('security.cube-rules')}: {error}",
+            "Configure security.users, or security.viewers.secret for viewers.",
+        )
 
     @failure_analyzer
     def explain_short_secret(self, error: SecretTooShortError, environment: Environment) -> FailureAnalysis:

@@ -335,6 +335,11 @@ class AuditProperties(ConfigProperties, prefix="management.audit"):
 class ViewerProperties(ConfigProperties):
     """Viewers, who read cubes from the pages of customers. The limits hold for each tenant in each process."""
 
+    secret: SecretStr | Annotated[tuple[SecretStr, ...], Field(min_length=1)] | None = Field(
+        default=None,
+        description="Secret that signs the tokens of viewers, from `af security secret`. Of a list, the first one "
+        "signs and all are accepted. Default: `cluster.secret`.",
+    )
     timeout: Duration = Field(
         default=timedelta(seconds=VIEWER_TIMEOUT_S),
         gt=timedelta(0),

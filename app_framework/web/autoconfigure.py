@@ -40,6 +40,7 @@ from app_framework.security import (
     Authenticator,
     CubeRules,
     DataUse,
+    ViewerTokens,
     actuator_rules,
 )
 from app_framework.security.access_rules import LOGIN
@@ -52,6 +53,7 @@ from app_framework.security.properties import AuditProperties
 from app_framework.security.rule_owners import ApplicationRules, NodeRules
 from app_framework.security.sessions import Sessions
 from app_framework.security.viewer_routes import NodeAuthorization
+from app_framework.security.viewer_tokens import ViewerAuthenticator
 from app_framework.web.app import (
     RouterLifespans,
     Routes,
@@ -203,6 +205,7 @@ class WebAutoConfiguration(RequestComponents):
         authenticator: Authenticator | None,
         sessions: Sessions | None,
         cube_rules: CubeRules | None,
+        viewer_tokens: ViewerTokens | None,
         audited: AuditProperties,
         management: ManagementServerProperties,
     ) -> WebApp:
@@ -252,6 +255,10 @@ class WebAutoConfiguration(RequestComponents):
             rules._warn_of_incomplete()
         cors = _build_cors_policy(properties, is_secured=authenticator is not None)
         loopback_guard = LoopbackGuard(f"{registry.base_path}/health", registry.additional_paths)
+        # The routes of the application keep its own authenticator, so that a viewer's token means nothing there.
+        of_node = (
+            ViewerAuthenticator(viewer_tokens, authenticator) if viewer_tokens and authenticator else authenticator
+        )
         settings = MiddlewareSettings(
             guard=RequestGuard((*properties.allowed_hosts, *_list_own_names(context.environment)), cors),
             cors=cors,
@@ -261,7 +268,7 @@ class WebAutoConfiguration(RequestComponents):
             timeout_s=properties.request_timeout.total_seconds(),
             access_log=properties.access_log,
             timer=_create_request_timer(metrics) if metrics else None,
-            authorization=NodeAuthorization(authenticator, rules) if authenticator else None,
+            authorization=NodeAuthorization(of_node, rules) if of_node else None,
             owners=owners,
             check_restored=_create_restore_check(context, registry),
             application_rules=ApplicationRules(every),

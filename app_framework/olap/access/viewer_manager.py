@@ -18,7 +18,6 @@ from app_framework.olap.model.aggregation import AGGREGATIONS
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.relative_dates import dates_of
 from app_framework.olap.restricted_manager import ReadableManager
-from app_framework.olap.scenarios.level import BRANCH_LEVEL
 from app_framework.security.closed_tables import ClosedBranches, ClosedTables
 from app_framework.security.cube_rules import CubeRules
 
@@ -97,7 +96,7 @@ class ViewerManager(ReadableManager):
     @override
     def _add_branch_level(self, cube: str) -> Queryable:
         self.cube(cube)
-        raise refuse(BRANCH_LEVEL, "a viewer reads only master.")
+        raise refuse("branch", "a viewer reads only master.")
 
     @override
     async def _exchange(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:

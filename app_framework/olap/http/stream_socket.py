@@ -26,6 +26,7 @@ from app_framework.security.audit import AuditedRead
 from app_framework.web.access import access_of
 from app_framework.web.content.encoding import dump_answer, dumps, loads_exact
 from app_framework.web.errors import BodyTooLargeError, InvalidBodyError, StreamIdError, TooManyFollowedError
+from app_framework.web.logins.socket_tokens import PROTOCOL
 from app_framework.web.problems import problem_of
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 
@@ -98,7 +99,7 @@ class StreamSocket:
 
     async def serve(self) -> None:
         """Serve the client until it disconnects or stops reading."""
-        await self.websocket.accept()
+        await self.websocket.accept(PROTOCOL if PROTOCOL in self.websocket.scope.get("subprotocols", ()) else None)
         tasks = [asyncio.create_task(work) for work in (self._read(), self._write())]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

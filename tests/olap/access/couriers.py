@@ -14,6 +14,7 @@ import yaml
 
 from app_framework import Application
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
+from app_framework.security import ClusterSecret, ViewerTokens
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.testing import ContextRunner, DistributionTestHelper
 from tests.olap.access.ruled_shop import AUTO
@@ -23,6 +24,7 @@ SECRET = "secret"
 """Every text that `ant` may not read contains this word."""
 NEW_YEAR = date(2025, 1, 1)
 SERVICES = {"bike": "fast", "van": "fast", "boat": "slow", "mule": "slow"}
+VIEWER_ZONE = "Asia/Tokyo"
 MAY_DIFFER = re.compile(r"(.*_)?ms|heard_s|versions?|dataVersion|model|bytes|request_?[iI]d|trace_?[iI]d")
 """The keys of responses that are not compared. A leak through one of them is not found."""
 
@@ -106,7 +108,7 @@ def run_node(folder, world, **properties):
         runner.properties(properties).run() as context,
         httpx.Client(base_url=context.addresses["http"], trust_env=False, timeout=120) as client,
     ):
-        yield Node(client)
+        yield Node(client, context[ViewerTokens])
 
 
 @contextmanager
@@ -118,7 +120,9 @@ def run_cluster(folder, world, **properties):
     write_world(folder, world, json.loads(json.dumps(settings)))
     with chdir(folder), DistributionTestHelper() as helper:
         *_, forwarding = helper.cluster(Application("couriers"), 3, properties=properties)
-        yield Node(forwarding.client)
+        yield Node(
+            forwarding.client, ViewerTokens([ClusterSecret(settings["security"]["viewers"]["secret"])], "couriers")
+        )
 
 
 def find_token(user):
@@ -128,13 +132,16 @@ def find_token(user):
 class Node:
     """Sends requests, each a path and a body or None, and returns responses without the values that may differ."""
 
-    def __init__(self, client):
+    def __init__(self, client, tokens):
+        viewer = {"groups": ["firms"], "attributes": {"firm": ["ant"]}, "time_zone": VIEWER_ZONE}
+        self.viewer_token = tokens.issue("viewer", tenant="ant", lifetime_s=3600, **viewer)
         self.client = client
         self.url = str(client.base_url)
 
     def send(self, request, user="ant"):
         path, body = request
-        headers = {"Authorization": f"Bearer {find_token(user)}"}
+        token = self.viewer_token if user == "viewer" else find_token(user)
+        headers = {"Authorization": f"Bearer {token}"}
         response = self.client.request("GET" if body is None else "POST", path, json=body, headers=headers)
         text = response.text.replace(self.url.rstrip("/"), "")
         content = json.loads(text) if "json" in response.headers.get("content-type", "") else text

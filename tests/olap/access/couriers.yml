@@ -169,6 +169,7 @@ schemas:
           before_promotion: {date_shift: shipped, level: promoted, by: P9D}
 security:
   component-queries: as-user
+  viewers: {secret: the-secret-of-the-viewers, timeout: 2m}
   tokens:
     ant: {token: the-token-of-ant-0123456789, roles: [reader], groups: [firms], attributes: {firm: [ant]}}
     bee: {token: the-token-of-bee-0123456789, roles: [reader], groups: [firms], attributes: {firm: [bee]}}
@@ -181,4 +182,4 @@ security:
     - {cube: targets, groups: [hosts]}
     - {cube: targets, groups: [firms], where: {firm: {user: firm}, approval: approved}, hide: [stretch, approver]}
     - {cube: tracking, groups: [hosts]}
-    - {cube: tracking, groups: [firms], where: {firm: {user: firm}}, hide: [fees, wages]}
+    - {cube: tracking, groups: [firms], where: {firm: {user: firm}}, hide: [fees, wages], columns: [state, pieces]}

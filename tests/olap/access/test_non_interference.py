@@ -11,7 +11,7 @@ from urllib.parse import quote
 import pytest
 
 from app_framework.client import Client
-from tests.olap.access.couriers import SECRET, call_tool, find_token, make_tables, run_cluster, run_node
+from tests.olap.access.couriers import SECRET, VIEWER_ZONE, call_tool, find_token, make_tables, run_cluster, run_node
 
 pytestmark = pytest.mark.slow
 WORLDS = (0, 1)
@@ -166,6 +166,20 @@ def test_a_firm_cannot_tell_the_worlds_apart(nodes, kind):
     assert_same(requests, *([node.send(request) for request in requests] for node in nodes))
 
 
+@pytest.mark.parametrize("kind", ["pages", "measures", "hidden_names", "levels", "trees"])
+def test_a_viewer_cannot_tell_the_worlds_apart(nodes, kind):
+    requests = [request for request in list_requests(nodes[0], kind) if request[0].startswith("/cubes")]
+    assert_same(requests, *([node.send(request, "viewer") for request in requests] for node in nodes))
+
+
+def test_a_viewer_gets_the_numbers_of_a_reader_with_the_same_rule(nodes):
+    for cube in ("shipping", "targets", "tracking"):
+        for request in Requests(nodes[0], cube).list_measures():
+            assert nodes[0].send(request, "viewer") == nodes[0].send(
+                (request[0], request[1] | {"time-zone": VIEWER_ZONE})
+            )
+
+
 def test_every_listed_measure_was_computed(nodes):
     """Otherwise the worlds might agree only on an error."""
     for cube in ("platform", "shipping"):
@@ -204,6 +218,10 @@ def test_a_node_that_forwards_to_copies_shows_no_more(tmp_path):
         requests += [*Requests(node, "tracking").list_trees()][::2]
         requests += [("/cubes/platform/query", {"measures": [name]}) for name in ("quota", "litres", "offered")]
         requests = [request for request in requests if request[0] != "/sql"]
-        responses = [node.send(request) for request in requests]
+        sent = [(request, "ant") for request in requests]
+        sent += [(request, "viewer") for request in requests[::3] if request[0].startswith("/cubes")]
+        sent += [(("/cubes/tracking/drillthrough", {}), "viewer")]
+        responses = [node.send(*request) for request in sent]
+        assert responses[-1][1]["rows"]
     with run_cluster(tmp_path / "1", 1) as node:
-        assert_same(requests, responses, [node.send(request) for request in requests])
+        assert_same(sent, responses, [node.send(*request) for request in sent])
