@@ -13,6 +13,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.shared_places import Holder, NoPlaceError, SharedPlaces
 from app_framework.database.commits.checkpoints import Checkpoints
 from app_framework.database.commits.commit_listener import CommitNews
 from app_framework.database.commits.commit_log import CommitLog, Sender
@@ -37,6 +38,7 @@ from app_framework.database.errors import (
     ResultTooLargeError,
     SharedBranchError,
     TooManyStreamsError,
+    TooManyViewerStreamsError,
 )
 from app_framework.database.feeding.source_status import FollowedTables, SourceStatuses
 from app_framework.database.limits import DatabaseLimits
@@ -115,7 +117,8 @@ class DatabaseCore:
         self.log: CommitLog | None = None  # None without logged tables, and early in the start
         self._has_other_nodes: Callable[[], bool] = lambda: False
         self.discarded: Sequence[str] = ()  # the names in `database.discard`
-        self.streams: set[RowStream] = set()
+        self.streams = SharedPlaces[RowStream]()
+        self._find_holder: Callable[[], Holder | None] = lambda: None
         self.commits = (
             InlineCommitQueue(engine, self.writer)
             if pool is InlinePool
@@ -267,11 +270,16 @@ class DatabaseCore:
         """Queue a query for which a table is empty if only other nodes have a copy."""
         return self.submit_job(lambda cursor: cursor.rows(sql))
 
+    def share_streams_by(self, find_holder: Callable[[], Holder | None]) -> None:
+        """Keep restricted users from taking all streams. `find_holder` returns the current user if it is one."""
+        self._find_holder = find_holder
+
     def submit_stream(
         self, opened: Callable[[RowStream, DataView], T], timeout_s: float | None, version: int | None, branch: str
     ) -> PendingResult[T]:
         """Put a job into the queue of queries that opens a stream. See `Database.submit_stream`."""
         seconds = timeout_s or self.limits.query_timeout_s
+        holder = self._find_holder()  # the thread of the job does not know the user
 
         def job(cursor: Cursor) -> T:
             self.snapshots.prepare_ledger()
@@ -280,7 +288,7 @@ class DatabaseCore:
                 view = self.snapshots.view(cursor, version, branch)
                 self.snapshots.note_report(branch, view.version)
                 result = opened(stream, view)
-                self._keep(stream)
+                self._keep(stream, holder)
             except BaseException:
                 stream.close()
                 raise
@@ -532,15 +540,18 @@ class DatabaseCore:
     def _notify_listeners(self, news: Iterable[CommitNews]) -> None:
         self.writer.feed.tell(news)
 
-    def _keep(self, stream: RowStream) -> None:
+    def _keep(self, stream: RowStream, holder: Holder | None) -> None:
         """Count a stream that stays open. Results that are already complete do not count."""
         if not stream.is_open:
             return
-        with self._catalog_lock:
-            if len(self.streams) >= self.limits.streams_max:
-                raise TooManyStreamsError(self.limits.streams_max)
-            self.streams.add(stream)
+        try:
+            evicted = self.streams.add(stream, holder, self.limits.streams_max)
+        except NoPlaceError as error:
+            refusal = TooManyViewerStreamsError if error.is_of_viewers else TooManyStreamsError
+            raise refusal(error.limit) from None
         stream.when_closed(lambda: self.streams.discard(stream))
+        if evicted is not None:
+            evicted.close()
 
     @contextmanager
     def _reopening(self) -> Iterator[None]:

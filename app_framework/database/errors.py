@@ -187,6 +187,12 @@ class TooManyStreamsError(OverloadedError):
     reason = "answers are being streamed already (`database.max-streams`)"
 
 
+class TooManyViewerStreamsError(TooManyStreamsError):
+    """Raised when viewers read too many results row by row."""
+
+    reason = "results are being streamed to viewers already, who get half of `database.max-streams`"
+
+
 class TooManyCommitsError(OverloadedError):
     """Raised when too many commits are waiting, so that this one was not started."""
 

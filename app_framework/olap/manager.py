@@ -117,6 +117,7 @@ class Manager:
         self._seen = RecentValues[object, Manager](SEEN_MAX)
         self._seen_by_viewers = RecentValues[object, Manager](SEEN_MAX)  # so that tenants do not evict the staff
         self._viewer_timeout_s = VIEWER_TIMEOUT_S
+        self._tenant = ""  # of the viewers whom this manager serves
         self.batch_max = batch_max
         self.batch_rows_max = batch_rows_max
         self._current = _Cubes.of(catalogs)

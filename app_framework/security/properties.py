@@ -345,6 +345,11 @@ class ViewerProperties(ConfigProperties):
         gt=timedelta(0),
         description="Longest time of a query or a download. Longer timeouts of queries are shortened.",
     )
+    max_queries: int = Field(
+        default=2, ge=1, description="Requests that run at the same time. 48 more wait, and further ones get 429."
+    )
+    max_streams: int = Field(default=2, ge=1, description="Drillthroughs at the same time. Further ones get 429.")
+    max_connections: int = Field(default=50, ge=1, description="Open WebSockets. Further ones get 429.")
 
 
 class SecurityProperties(ConfigProperties, prefix="security"):

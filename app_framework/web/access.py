@@ -11,6 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote, unquote, urlsplit
 
+from app_framework._internal.concurrency.shared_places import Holder
+from app_framework._internal.current_user import identify_user
 from app_framework.security import ANYONE, AccessRules, Principal
 from app_framework.security.access_rules import WEBSOCKET, Needs
 from app_framework.security.audit import AuditedRead
@@ -123,6 +125,13 @@ class AccessCheck:
     def is_restricted(self) -> bool:
         """Whether cube rules keep the sender from some data. They do not keep administrators."""
         return bool(self._protected.restricting_cubes(self._principal))
+
+    @property
+    def holder(self) -> Holder | None:
+        """The sender as the holder of streams and connections; None if no cube rule restricts it."""
+        if self._principal is not None and self._principal.is_viewer:
+            return Holder(self._principal.tenant, is_viewer=True)
+        return Holder(identify_user(self._principal)) if self.is_restricted else None
 
     def check_endpoint(self, method: str, path: str, endpoint: str | None) -> None:
         """Refuse a request of a restricted user to an actuator endpoint that describes all data."""

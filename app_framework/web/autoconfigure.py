@@ -49,7 +49,7 @@ from app_framework.security.errors import TlsFileError
 from app_framework.security.health import CertificateHealth
 from app_framework.security.lineage import CubeSources, Lineage
 from app_framework.security.node_certificate import NodeCertificate
-from app_framework.security.properties import AuditProperties
+from app_framework.security.properties import AuditProperties, SecurityProperties
 from app_framework.security.rule_owners import ApplicationRules, NodeRules
 from app_framework.security.sessions import Sessions
 from app_framework.security.viewer_routes import NodeAuthorization
@@ -216,6 +216,7 @@ class WebAutoConfiguration(RequestComponents):
         from app_framework.web.serving.handler_threads import limit_threads
         from app_framework.web.serving.request_context import is_before_response
         from app_framework.web.serving.request_middleware import MiddlewareSettings
+        from app_framework.web.serving.tenant_limits import TenantLimits
 
         inner = actuator_rules(registry.base_path, registry.endpoints, registry.additional_paths)
         inner += LOGIN if sessions is not None else ()
@@ -269,6 +270,7 @@ class WebAutoConfiguration(RequestComponents):
             access_log=properties.access_log,
             timer=_create_request_timer(metrics) if metrics else None,
             authorization=NodeAuthorization(of_node, rules) if of_node else None,
+            tenant_limits=TenantLimits(context.environment.bind(SecurityProperties).viewers) if authenticator else None,
             owners=owners,
             check_restored=_create_restore_check(context, registry),
             application_rules=ApplicationRules(every),

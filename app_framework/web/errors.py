@@ -204,6 +204,18 @@ class TooManyFollowedError(FrameworkError):
 
 
 @dataclass(eq=False)
+class TenantLimitError(ServiceUnavailableError):
+    """Raised when the viewers of a tenant use their whole share."""
+
+    code = "OVERLOADED"
+    limit: int
+    setting: str  # its name in `security.viewers`
+
+    def __str__(self) -> str:
+        return f"your organisation has {self.limit} such requests open (security.viewers.{self.setting}); try again"
+
+
+@dataclass(eq=False)
 class OverloadedError(FrameworkError):
     """Raised when the node already serves the allowed number of requests."""
 
@@ -242,9 +254,10 @@ class RequestTimeoutError(FrameworkError):
     retryable = True
     timeout_s: float  # the time limit
     obstacle: str = ""  # why the handler was waiting, if that is known
+    setting: str = dataclass_field(default="server.request-timeout", kw_only=True)  # the property that sets the limit
 
     def __str__(self) -> str:
-        text = f"no response began within {self.timeout_s:g} s (server.request-timeout)"
+        text = f"no response began within {self.timeout_s:g} s ({self.setting})"
         return f"{text}: {self.obstacle}" if self.obstacle else text
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import threading
+import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, TypeVar
@@ -34,6 +35,7 @@ class RowStream:
 
     def __init__(self, cursor: Cursor, timeout_s: float) -> None:
         self.timeout_s = timeout_s
+        self.active_s = time.monotonic()  # when its reader last took rows
         self._cursor: Cursor | None = cursor
         self._batches: Generator[object] | None = None
         self._closed: list[Callable[[], None]] = []
@@ -118,6 +120,7 @@ class RowStream:
             self.close()
 
     def _next(self, batches: Iterator[T]) -> T | None:
+        self.active_s = time.monotonic()
         with self._lock:
             self._open_cursor()
             return next(batches, None)

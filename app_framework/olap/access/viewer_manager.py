@@ -54,6 +54,7 @@ class ViewerManager(ReadableManager):
         super().__init__(whole, {cube: replace(part, closed=_ALL) for cube, part in found.items() if part}.get)
         self.batch_max = min(self.batch_max, BATCH_MAX)
         self._closed_branches = _ONLY_MASTER
+        self._tenant = viewer.tenant
         self._time_zone = viewer.time_zone
         self._timeout_s = timeout_s
 

@@ -14,9 +14,10 @@ import itertools
 import json
 import logging
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from datetime import date
+from weakref import WeakValueDictionary
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.commits.commit_listener import CommitListener, CommitNews
@@ -202,6 +203,7 @@ class ContinuousQueries:
         self._sources: dict[str, _Source] = {}
         self._names = map(str, itertools.count(1))
         self._slots = asyncio.Semaphore(ABREAST)
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
@@ -371,7 +373,7 @@ class ContinuousQueries:
 
     async def _run(self, followed: _FollowedQuery, effect: RunQuery) -> None:
         try:
-            async with self._slots:
+            async with self._find_turn(followed.manager._tenant), self._slots:
                 event: Event = await self._run_query(followed, effect)
         except Exception as error:
             passing = isinstance(error, ServiceUnavailableError) or getattr(error, "code", "") in PASSING
@@ -379,6 +381,10 @@ class ContinuousQueries:
                 _logger.exception("a continuous query of cube %r failed", followed.cube)
             event = Failed(error, passing)
         self._happened(followed, event)
+
+    def _find_turn(self, tenant: str) -> AbstractAsyncContextManager[object]:
+        """Return the lock by which a tenant's queries take turns, so that they cannot fill the queue of all users."""
+        return self._turns.setdefault(tenant, asyncio.Lock()) if tenant else nullcontext()
 
     async def _run_query(self, followed: _FollowedQuery, effect: RunQuery) -> Answered | Untouched:
         cube = followed.manager._route_query(followed.cube, followed.query)

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.concurrency.shared_places import Holder
+from app_framework._internal.current_user import CURRENT_USER, NoUser
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, Environment, Metrics, auto_configuration, bean, on_component
 from app_framework.olap.http.answer_cache import AnswerCache
@@ -85,6 +87,13 @@ class ColumnAccess:
 
         return AccessCheck(self.app.settings.access_rules, principal).may(method, path)
 
+    def find_holder(self) -> Holder | None:
+        """Return the current user as the holder of streams, None if no cube rule restricts it."""
+        from app_framework.web.access import AccessCheck
+
+        user = CURRENT_USER.get()
+        return None if isinstance(user, NoUser) else AccessCheck(self.app.settings.access_rules, user).holder
+
     def find_closed_tables(self, principal: Principal | None) -> ClosedTables:
         """Return the tables of which a user may read only the columns that a model uses."""
         from app_framework.web.access import find_closed_tables
@@ -149,6 +158,10 @@ class OlapHttpAutoConfiguration:
                 tables = [name for database in databases for name in database.tables]
                 cubes = [name for manager in managers for name in manager.unrestricted().cubes]
                 check_access_rules(rules, tables, table_beans, cubes, environment)
+            from app_framework.database.database import core_of
+
+            for database in databases:
+                core_of(database).share_streams_by(access.find_holder)
             for manager in managers:
                 manager._find_closed_tables = lru_cache(USERS_MAX)(access.find_closed_tables)
                 manager._find_closed_branches = lru_cache(USERS_MAX)(access.find_closed_branches)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -89,6 +90,8 @@ class StreamSocket:
     queries: ContinuousQueries  # the continuous queries of all clients
     settings: StreamSettings  # the limits
     encoder: Encoder  # encodes the messages for all clients
+    active_s: float = field(default_factory=time.monotonic, init=False)  # the time of the last message
+    _evicted: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     _closing: bool = field(default=False, init=False)
     _registrations: dict[str, _Registration] = field(default_factory=dict, init=False)
     _outbox: _Outbox = field(default_factory=_Outbox, init=False)
@@ -100,7 +103,7 @@ class StreamSocket:
     async def serve(self) -> None:
         """Serve the client until it disconnects or stops reading."""
         await self.websocket.accept(PROTOCOL if PROTOCOL in self.websocket.scope.get("subprotocols", ()) else None)
-        tasks = [asyncio.create_task(work) for work in (self._read(), self._write())]
+        tasks = [asyncio.create_task(work) for work in (self._read(), self._write(), self._close_when_evicted())]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -118,6 +121,14 @@ class StreamSocket:
         """Close the connection because the node stops."""
         await self._close(GOING_AWAY, "the node stops")
 
+    def evict(self) -> None:
+        """Close the connection, because another user needs its place."""
+        self._evicted.set()
+
+    async def _close_when_evicted(self) -> None:
+        await self._evicted.wait()
+        await self._close(TRY_LATER, "another user needs this connection (server.streams.max-connections)")
+
     # ---- messages from the client -----------------------------------------------------------------------------------
 
     async def _read(self) -> None:
@@ -125,6 +136,7 @@ class StreamSocket:
             received = await self.websocket.receive()
             if received["type"] == "websocket.disconnect":
                 return
+            self.active_s = time.monotonic()
             text = received.get("text")
             await self._outbox.slots.acquire()
             reply = await self._handle_message(text if text is not None else received.get("bytes") or b"")
@@ -274,6 +286,7 @@ class StreamSocket:
         if not self._closing:
             async with asyncio.timeout(self.settings.send_timeout_s):
                 await self.websocket.send_text(text)
+            self.active_s = time.monotonic()
 
     async def _close(self, code: int, reason: str) -> None:
         """Close the connection.

@@ -10,9 +10,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from app_framework._internal.concurrency.shared_places import NoPlaceError, SharedPlaces
 from app_framework.boot import Lifecycle, Metrics
 from app_framework.errors import UserError
-from app_framework.web.access import principal_of
+from app_framework.web.access import access_of, principal_of
 from app_framework.web.defaults import (
     STREAM_CONNECTIONS_MAX,
     STREAM_MESSAGE_BYTES_MAX,
@@ -55,7 +56,7 @@ class CubeStreams(Lifecycle):
     limits: Callable[[], FollowLimits]  # returns the limits of continuous queries. It is called on first use
     _queries: ContinuousQueries | None = field(default=None, init=False)
     _encoder: Encoder | None = field(default=None, init=False)
-    _sockets: set[StreamSocket] = field(default_factory=set, init=False)
+    _sockets: SharedPlaces[StreamSocket] = field(default_factory=SharedPlaces, init=False)
     _stopping: bool = field(default=False, init=False)
 
     @property
@@ -87,20 +88,27 @@ class CubeStreams(Lifecycle):
             manager.cube(cube)
             if self._stopping:
                 raise StoppingError
-            if len(self._sockets) >= self.settings.connections_max:
-                most = self.settings.connections_max
-                raise TooManyFollowedError("connections", most, "server.streams.max-connections")
+            if self._encoder is None:
+                self._encoder = Encoder()
+            socket = StreamSocket(websocket, cube, manager, self.queries, self.settings, self._encoder)
+            self._add(socket)
         except (UserError, TooManyFollowedError, StoppingError) as error:
             await refuse_websocket(websocket, problem_of(error))
             return
-        if self._encoder is None:
-            self._encoder = Encoder()
-        socket = StreamSocket(websocket, cube, manager, self.queries, self.settings, self._encoder)
-        self._sockets.add(socket)
         try:
             await socket.serve()
         finally:
             self._sockets.discard(socket)
+
+    def _add(self, socket: StreamSocket) -> None:
+        try:
+            evicted = self._sockets.add(socket, access_of(socket.websocket).holder, self.settings.connections_max)
+        except NoPlaceError as error:
+            share = "half of " if error.is_of_viewers else ""
+            what = "connections of viewers" if error.is_of_viewers else "connections"
+            raise TooManyFollowedError(what, error.limit, f"{share}server.streams.max-connections") from None
+        if evicted is not None:
+            evicted.evict()
 
     async def start(self) -> None:
         """Do nothing, because the first connection creates what is needed."""

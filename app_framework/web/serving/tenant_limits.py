@@ -1,0 +1,112 @@
+"""The share of each tenant in one process. Limits count by tenant, because a tenant can create any number of users."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from contextvars import Context
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from app_framework.security.access_rules import WEBSOCKET
+from app_framework.web.errors import TenantLimitError
+
+if TYPE_CHECKING:
+    from app_framework.security.properties import ViewerProperties
+
+WAITING_MAX = 48
+"""The requests of a tenant that wait for their turn. The cards of a dashboard load at the same time."""
+GRACE_S = 2.0
+"""The time after the timeout in which a query can still report its own."""
+
+_QUERIES = "max-queries"
+_STREAMS = "max-streams"
+_CONNECTIONS = "max-connections"
+
+
+@dataclass(eq=False)
+class _Tenant:
+    """The open requests of a tenant."""
+
+    turns: asyncio.Semaphore
+    counts: Counter[str] = field(default_factory=Counter)  # by the setting that limits them
+
+
+@dataclass(eq=False, slots=True)
+class TenantPlace:
+    """The place of one request among those of its tenant."""
+
+    timeout_s: float
+    release: Callable[[], None]
+    has_expired: bool = False
+
+
+class TenantLimits:
+    """Lets queries wait for their turn, and refuses further lists of rows and connections."""
+
+    def __init__(self, properties: ViewerProperties) -> None:
+        self._timeout_s = properties.timeout.total_seconds()
+        self._queries_max = properties.max_queries
+        self._limits = {
+            _QUERIES: properties.max_queries + WAITING_MAX,
+            _STREAMS: properties.max_streams,
+            _CONNECTIONS: properties.max_connections,
+        }
+        self._tenants: dict[str, _Tenant] = {}  # only those with open requests
+
+    async def admit(self, name: str, method: str, path: str, cut_off: Callable[[], None]) -> TenantPlace:
+        """Return a place for a request, which the caller releases at its end.
+
+        Args:
+            name: the tenant.
+            method: the method of the request.
+            path: its path.
+            cut_off: ends the request. The timeout of a query does not end a response that nobody reads.
+
+        Raises:
+            TenantLimitError: the tenant has all its places.
+        """
+        setting = _find_setting(method, path)
+        tenant = self._tenants.get(name) or self._tenants.setdefault(
+            name, _Tenant(asyncio.Semaphore(self._queries_max))
+        )
+        if tenant.counts[setting] >= self._limits[setting]:
+            raise TenantLimitError(self._limits[setting], setting)
+        tenant.counts[setting] += 1
+        if setting == _QUERIES:
+            try:
+                await tenant.turns.acquire()
+            except BaseException:
+                self._leave(name, setting)
+                raise
+
+        def expire() -> None:
+            place.has_expired = True
+            cut_off()
+
+        timer = None
+        if setting != _CONNECTIONS:
+            timer = asyncio.get_running_loop().call_later(self._timeout_s + GRACE_S, expire, context=Context())
+
+        def release() -> None:
+            if timer is not None:
+                timer.cancel()
+            if setting == _QUERIES:
+                tenant.turns.release()
+            self._leave(name, setting)
+
+        place = TenantPlace(self._timeout_s, release)
+        return place
+
+    def _leave(self, name: str, setting: str) -> None:
+        counts = self._tenants[name].counts
+        counts[setting] -= 1
+        if not counts.total():
+            del self._tenants[name]
+
+
+def _find_setting(method: str, path: str) -> str:
+    if method == WEBSOCKET:
+        return _CONNECTIONS
+    return _STREAMS if method == "POST" and path.removesuffix("\n").endswith("/drillthrough") else _QUERIES
