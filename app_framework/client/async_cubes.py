@@ -131,6 +131,7 @@ def _write_cell(
     where: Where | None = None,
     limit: int | None = None,
     order: Order = (),
+    offset: int | None = None,
     **more: Unpack[ReadOptions],
 ) -> Document:
     """Return the document of a drillthrough. The methods for it have these parameters."""
@@ -140,6 +141,7 @@ def _write_cell(
         where=where,
         limit=limit,
         order=read_order(order or ()) or None,
+        offset=offset,
         **more,
     )
 
@@ -230,6 +232,7 @@ class AsyncCube:
             where: the filters of the query that returned the cell.
             limit: the most rows.
             order: a column to sort by before `limit` applies, or several. ``"-day"`` is descending.
+            offset: the number of rows to skip. With it, also with 0, the order is the same in each request.
             **more: ``branch``, ``version``, ``timeout``.
         """
         return await self._access.drillthrough(self.name, cell)

@@ -35,6 +35,7 @@ class ReadOptions(TypedDict, total=False):
     min_version: Mapping[str, int] | None
     fresh: bool | None
     timeout: float | str | None
+    captions: Mapping[str, str] | None  # the header of a workbook, by column
 
 
 class CubeQueryOptions(ReadOptions, total=False):

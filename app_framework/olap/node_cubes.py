@@ -182,22 +182,26 @@ class NodeCubeAccess(CubeAccess):
     @in_node
     async def _export(self, cube: str, endpoint: str, query: Document, accept: str) -> tuple[bytes, str]:
         from app_framework.olap.execution import arrow
+        from app_framework.olap.execution.captions import caption_cells, caption_rows, split_captions
 
         manager = self._manager
         if endpoint not in ("query", "explain", "drillthrough") or accept not in (JSON, CSV, ARROW, XLSX):
             raise UserError(f"Only a remote client can ask {endpoint!r} for {accept}.")
         if endpoint == "explain":
             return _write_json(await manager.explain(cube, manager.read(cube, query))), ""
+        plain, captions = split_captions(query, accept)
         if endpoint == "drillthrough":
-            with await manager.drillthrough(cube, manager.read_drillthrough(cube, query)) as rows:
+            with caption_rows(
+                await manager.drillthrough(cube, manager.read_drillthrough(cube, plain)), captions
+            ) as rows:
                 body = await asyncio.to_thread(_encode_rows, rows, accept)
                 missing = rows.missing
         elif accept == ARROW:
-            with closing(await manager.query_stream(cube, manager.read(cube, query))) as stream:
+            with closing(await manager.query_stream(cube, manager.read(cube, plain))) as stream:
                 body = await asyncio.to_thread(b"".join, arrow.cell_pieces(stream))
                 missing = stream.missing
         else:
-            cells = await manager.query(cube, manager.read(cube, query))
+            cells = caption_cells(await manager.query(cube, manager.read(cube, plain)), captions)
             body = await asyncio.to_thread(_encode_cells, cells, accept)
             missing = cells.missing
         return body, missing_text(to_json_value(missing)) if missing and accept != JSON else ""

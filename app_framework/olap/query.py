@@ -74,7 +74,8 @@ class CubeQuery:
         measures: the measures to compute, at least one.
         levels: the levels to group by: ``level``, ``Hierarchy.level`` or ``Dimension.Hierarchy.level``.
         where: the filter for each level: a member, a list of members, None for rows without a member, or one of
-            ``{"not": …}``, ``{"from": …, "to": …}`` and ``{"prefix": …}``; for a hierarchy ``{"path": [[…], …]}``.
+            ``{"not": …}``, ``{"from": …, "to": …}``, ``{"prefix": …}`` and ``{"contains": …}``, which ignores case; for
+            a hierarchy ``{"path": [[…], …]}``.
             The bounds ``above`` and ``below`` are like ``from`` and ``to``, but leave out the bound itself.
             Dates can be counted from today: ``{"relative": "last 7 days"}``. A level with `through` also takes
             ``{"all": […], "none": […]}``: the members that a fact must have, and those that it must not have.
@@ -702,9 +703,36 @@ class StartsWith:
 
     prefix: str
 
+    def matches(self, member: object) -> bool:
+        """Return whether the filter keeps a member."""
+        return isinstance(member, str) and member.startswith(self.prefix)
+
     def to_json(self) -> object:
         """Return the filter as JSON writes it."""
         return {"prefix": self.prefix}
+
+
+@dataclass(frozen=True, slots=True)
+class Contains:
+    """Keep members that contain `text`, whatever the case of their letters. The members must be text."""
+
+    text: str
+
+    def matches(self, member: object) -> bool:
+        """Return whether the filter keeps a member."""
+        return isinstance(member, str) and _lower(self.text) in _lower(member)
+
+    def to_json(self) -> object:
+        """Return the filter as JSON writes it."""
+        return {"contains": self.text}
+
+
+def _lower(text: str) -> str:
+    """Return a text in lower case as DuckDB does, one letter for each. Python has special rules for two letters."""
+    return text.replace("\u03a3", "\u03c3").replace("\u0130", "i").lower()
+
+
+TextFilter = StartsWith | Contains
 
 
 @dataclass(frozen=True, slots=True)
@@ -731,7 +759,7 @@ class HasMembers:
         return {key: members for key, members in lists.items() if members} or {"all": []}
 
 
-Filter = In | NotIn | Between | StartsWith | AtPath | HasMembers
+Filter = In | NotIn | Between | TextFilter | AtPath | HasMembers
 
 
 class FilterShapeError(ValueError):
@@ -814,7 +842,9 @@ def _read_mapping(value: Mapping[object, object]) -> Filter:
     if keys and keys <= {"from", "above", "to", "below"}:
         return _read_range(value, keys)
     if keys == {"prefix"}:
-        return StartsWith(_read_prefix(value["prefix"]))
+        return StartsWith(_read_text(value["prefix"], "a prefix", ".prefix"))
+    if keys == {"contains"}:
+        return Contains(_read_text(value["contains"], "`contains`", ".contains"))
     if keys == {"path"}:
         return AtPath(_read_paths(value["path"]))
     if keys and keys <= {*_MEMBERSHIP_KEYS}:
@@ -825,7 +855,7 @@ def _read_mapping(value: Mapping[object, object]) -> Filter:
 
 
 _MEMBERSHIP_KEYS = ("all", "none")
-_KEYS = ("not", "from", "above", "to", "below", "prefix", "path", *_MEMBERSHIP_KEYS)
+_KEYS = ("not", "from", "above", "to", "below", "prefix", "contains", "path", *_MEMBERSHIP_KEYS)
 
 
 def _read_members(value: object, within: str) -> tuple[object, ...]:
@@ -856,12 +886,12 @@ def _read_bound(value: Mapping[object, object], key: str) -> object:
     return bound
 
 
-def _read_prefix(prefix: object) -> str:
-    if not isinstance(prefix, str):
-        raise FilterShapeError("a prefix is a text.", ".prefix")
-    if not is_unicode(prefix):
-        raise FilterShapeError("a prefix is a text of whole characters.", ".prefix")
-    return prefix
+def _read_text(text: object, subject: str, within: str) -> str:
+    if not isinstance(text, str):
+        raise FilterShapeError(f"{subject} is a text.", within)
+    if not is_unicode(text):
+        raise FilterShapeError(f"{subject} is a text of whole characters.", within)
+    return text
 
 
 def _read_paths(value: object) -> tuple[tuple[object, ...], ...]:

@@ -103,6 +103,8 @@ def _build_level_condition(level: NaiveLevel, wanted: object) -> NaiveCondition:
         return NaiveCondition(sql, frozenset([level]))
     if "prefix" in wanted:
         return NaiveCondition(f"starts_with({column}, {written(wanted['prefix'])})", frozenset([level]))
+    if "contains" in wanted:
+        return NaiveCondition(f"strpos(lower({column}), lower({written(wanted['contains'])})) > 0", frozenset([level]))
     if level.unordered:
         raise NotVerifiedError(f"a range of {level.name}: {level.unordered}")
     return _build_range(level, tuple(wanted.items()))

@@ -17,7 +17,7 @@ from itertools import product
 from typing import Protocol
 
 from app_framework.olap.partial.query import AnyRestriction
-from app_framework.olap.query import MEMBERS_MAX, AtPath, Between, Filter, HasMembers, In, NotIn, StartsWith
+from app_framework.olap.query import MEMBERS_MAX, AtPath, Between, Contains, Filter, HasMembers, In, NotIn, StartsWith
 
 Members = frozenset[object]
 MembersByLevel = Mapping[str, Members] | None
@@ -390,7 +390,8 @@ def _find_filters(level: DistributingLevel, where: Sequence[NamedFilter]) -> lis
             # A path that ends above this level does not restrict it.
             if condition.name == level.hierarchy and all(len(path) > level.ordinal for path in filter_.paths):
                 found.append(_Paths(frozenset(path[level.ordinal] for path in filter_.paths)))
-        elif condition.name == level.name and not isinstance(filter_, HasMembers):
+        elif condition.name == level.name and not isinstance(filter_, HasMembers | Contains):
+            # Python and an engine may know the case of different letters, so `contains` leaves no data cube out.
             found.append(filter_)
     return found
 
@@ -407,7 +408,7 @@ def _filter_members(members: Members, test: _Test) -> Members:
     if isinstance(test, NotIn):
         return members.difference(test.members)
     if isinstance(test, StartsWith):
-        return frozenset(m for m in members if isinstance(m, str) and m.startswith(test.prefix))
+        return frozenset(filter(test.matches, members))
     if isinstance(test, _Either):
         return frozenset().union(*(_passing(members, tests) for tests in test.alternatives))
     return frozenset(member for member in members if _is_within(member, test))

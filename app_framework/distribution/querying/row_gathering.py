@@ -13,6 +13,7 @@ from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.model.common_types import widen_type
 from app_framework.distribution.model.shared_model import fitted
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.protocol.json_documents import WHOLE_MAX
 from app_framework.distribution.querying.scatter_gather import (
     ApplicationPlan,
     ScatterGather,
@@ -22,7 +23,7 @@ from app_framework.distribution.querying.scatter_gather import (
     missing_in,
     requested_versions,
 )
-from app_framework.distribution.serving.row_reading import RowsQuery, read_directions
+from app_framework.distribution.serving.row_reading import RowsQuery, has_tie_breakers, read_directions
 from app_framework.olap.errors import (
     INVALID_QUERY,
     QueryError,
@@ -78,7 +79,7 @@ class RowGatherer:
         ]
         came = [node_rows for several in await all_of(coming) for node_rows in several]
         came = came or await self._fetch_columns(view, plans, drillthrough, deadline_s)
-        is_long = bool(drillthrough.order) and sum(len(rows) for _, _, rows in came) > SORTED_IN_LOOP_MAX
+        is_long = _is_sorted(drillthrough) and sum(len(rows) for _, _, rows in came) > SORTED_IN_LOOP_MAX
         return await run_off_loop(lambda: self._merged(name, came, drillthrough), if_long=is_long)
 
     async def _fetch_columns(
@@ -121,18 +122,22 @@ class RowGatherer:
         rows_query = RowsQuery(
             fitted(share.restricted, shared, contribution.published_model).where,
             tuple(drillthrough.columns),
-            query.limit,
+            _find_end(drillthrough),
             view.branch_of(share.data_cube.id, query.branch),
             requested_versions(query).get(contribution.id.node, view.version_of(share.data_cube.id, query.branch)),
             left_s(deadline_s, query.timeout_s),
             order=query.orders,
+            breaks_ties=drillthrough.offset is not None,
         )
         rows = await self._client.rows(contribution, rows_query)
+        if rows_query.breaks_ties and not has_tie_breakers(rows.columns):
+            text = f"node {contribution.id.node!r} runs an earlier release. Upgrade it, or leave out `offset`."
+            raise QueryError.of([QueryProblem(INVALID_QUERY, "offset", text)])
         return contribution.id.node, rows.versions.get("", 0), rows
 
     def _merged(self, name: str, came: list[NodeRows], drillthrough: Drillthrough) -> RowSet:
         came.sort(key=lambda node_rows: node_rows[0])
-        limit = drillthrough.query.limit
+        limit = _find_end(drillthrough)
         columns = came[0][2].columns if came else ()
         for node, _, rows in came:
             if (wider := _widen(columns, rows.columns)) is None:
@@ -149,8 +154,8 @@ class RowGatherer:
         rows = ArrowRows.together(parts, limit)
         if len(rows) > self._rows_max:
             raise TooLargeError(self._rows_max)
-        if drillthrough.order and came:
-            rows = ArrowRows.together(parts, None).sort(read_directions(columns), limit)
+        if _is_sorted(drillthrough) and came:
+            rows = ArrowRows.together(parts, None).sort(read_directions(columns), limit, drillthrough.offset or 0)
         versions = {node: version for node, version, _ in came}
         return RowSet(
             name,
@@ -163,6 +168,16 @@ class RowGatherer:
 
     def __repr__(self) -> str:
         return f"<RowGatherer of {self._registry}>"
+
+
+def _is_sorted(drillthrough: Drillthrough) -> bool:
+    return bool(drillthrough.order) or drillthrough.offset is not None
+
+
+def _find_end(drillthrough: Drillthrough) -> int | None:
+    """Return the number of rows up to the end of a page. Any one data cube may have them all."""
+    limit = drillthrough.query.limit
+    return None if limit is None else min(limit + (drillthrough.offset or 0), WHOLE_MAX)
 
 
 def _widen(known: Sequence[RowSetColumn], others: Sequence[RowSetColumn]) -> tuple[RowSetColumn, ...] | None:

@@ -18,6 +18,7 @@ from app_framework.olap.execution.drillthrough import (
     RowPlan,
     RowSet,
     RowSetColumn,
+    SortKey,
     delivered,
     open_rows,
     plan_rows,
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
 _SORT_KEY = {False: "#sort ascending ", True: "#sort descending "}
 """The beginnings of the columns that follow the requested ones, by which a query cube merges sorted rows."""
+_TIE_BREAKER = " for pages"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,7 @@ class RowsQuery:
     closed: ClosedTables = NO_TABLES  # the tables whose unused columns the user must not see
     order: tuple[Order, ...] = ()  # with an order, the rows are sent with their sort keys
     viewer_columns: tuple[str, ...] = ()  # those that a viewer may see even if the model does not use them
+    breaks_ties: bool = False  # whether all columns follow `order`. The last release ignores it
 
     def to_bytes(self) -> bytes:
         """Return the query as it is sent."""
@@ -65,6 +68,7 @@ class RowsQuery:
                 **({"closed": self.closed} if self.closed else {}),
                 **({"order": self.order} if self.order else {}),
                 **({"viewer_columns": self.viewer_columns} if self.viewer_columns else {}),
+                **({"breaks_ties": True} if self.breaks_ties else {}),
             }
         )
 
@@ -89,6 +93,7 @@ class RowsQuery:
             found.closed,
             found.order,
             found.viewer_columns,
+            found.breaks_ties,
         )
 
 
@@ -106,6 +111,7 @@ class _RowsDocument:
     closed: ClosedTables = NO_TABLES
     order: tuple[Order, ...] = ()
     viewer_columns: tuple[str, ...] = ()
+    breaks_ties: bool = False
 
 
 class DataCubeRowReader:
@@ -153,8 +159,11 @@ class DataCubeRowReader:
         shown = drillable_part(
             self._whole, conceal_parts(self._concealed), query.hide, query.closed, query.viewer_columns
         )
-        plan = plan_rows(shown, Drillthrough(columns=query.columns, limit=query.limit, order=query.order))
-        keys = (replace(key.column, name=f"{_SORT_KEY[key.descending]}{i}") for i, key in enumerate(plan.order))
+        offset = 0 if query.breaks_ties else None  # the query cube skips rows after it has merged them
+        plan = plan_rows(
+            shown, Drillthrough(columns=query.columns, limit=query.limit, order=query.order, offset=offset)
+        )
+        keys = (replace(key.column, name=_name_sort_key(key, position)) for position, key in enumerate(plan.order))
         plan = replace(plan, columns=(*plan.columns, *keys))
         # Only the conditions of the query apply. They already contain the defaults of slicing hierarchies.
         joins = self._tree.needed(bound.joins)
@@ -165,6 +174,15 @@ class DataCubeRowReader:
 
     def __repr__(self) -> str:
         return f"<DataCubeRowReader of cube {self._whole.name!r}>"
+
+
+def _name_sort_key(key: SortKey, position: int) -> str:
+    return f"{_SORT_KEY[key.descending]}{position}{_TIE_BREAKER if key.breaks_ties else ''}"
+
+
+def has_tie_breakers(columns: Sequence[RowSetColumn]) -> bool:
+    """Return whether a data cube has followed `RowsQuery.breaks_ties`."""
+    return any(column.name.startswith(_SORT_KEY[False]) and column.name.endswith(_TIE_BREAKER) for column in columns)
 
 
 def read_directions(columns: Sequence[RowSetColumn]) -> list[bool]:

@@ -350,10 +350,10 @@ class ArrowRows:
 
         columns = parts[0].columns if parts else ()
         table = pa.concat_tables([part._table for part in parts]) if parts else pa.table({})
-        return ArrowRows(columns, sum(part.count for part in parts), {}, table.slice(0, limit))
+        return ArrowRows(columns, sum(part.count for part in parts), {}, table[:limit])
 
-    def sort(self, descending: Sequence[bool], limit: int | None) -> ArrowRows:
-        """Return the first rows in the order of their last columns, one for each direction, without these columns."""
+    def sort(self, descending: Sequence[bool], limit: int | None, start: int = 0) -> ArrowRows:
+        """Return the rows from `start` up to `limit`, sorted by their last columns, which are left out."""
         import pyarrow.compute as pc
 
         shown = len(self.columns) - len(descending)
@@ -365,7 +365,7 @@ class ArrowRows:
                 for i, is_descending in enumerate(descending, shown)
             ],
         )
-        table = self._table.select([*range(shown)]).take(places[:limit])
+        table = self._table.select([*range(shown)]).take(places[start:limit])
         return ArrowRows(self.columns[:shown], self.count, self.versions, table)
 
     def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:

@@ -21,6 +21,7 @@ from app_framework.olap.query import (
     ENTRIES_MAX,
     AtPath,
     Between,
+    Contains,
     Filter,
     FilterShapeError,
     HasMembers,
@@ -114,6 +115,8 @@ def _convert_members(filter_: Filter, column: Column) -> In | NotIn | Between | 
         raise FilterShapeError("a path filters a hierarchy; a column has none")
     if isinstance(filter_, HasMembers):
         raise FilterShapeError("`all` and `none` filter a level with `through`; a column has one value")
+    if isinstance(filter_, Contains):
+        raise FilterShapeError("`contains` is for queries; delete by values, a range or a prefix")
     if isinstance(filter_, StartsWith):
         if column.type.family != "text":
             raise FilterShapeError(f"column {column.name!r} is {column.type.name}, not text")

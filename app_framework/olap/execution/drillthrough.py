@@ -52,7 +52,7 @@ _SHARED = (
 )  # fmt: skip
 """The fields with the same meaning in a query."""
 
-_FIELDS = ("coordinates", "columns", *_SHARED)
+_FIELDS = ("coordinates", "columns", "offset", *_SHARED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +75,8 @@ class Drillthrough:
         fresh: whether tables read their sources first.
         order: the columns to sort the rows by before `limit` applies: ``{"by": …, "descending": …}``. They are named
             as in `columns`, and need not be among them.
+        offset: the number of rows to skip. With it, also with 0, the columns break the ties of `order`, so that the
+            pages of one version neither repeat nor miss a row.
     """
 
     coordinates: Mapping[str, object] = field(default_factory=dict)
@@ -90,6 +92,7 @@ class Drillthrough:
     min_version: Mapping[str, int] = field(default_factory=dict)
     fresh: bool = False
     order: Sequence[Order | Mapping[str, object]] = ()
+    offset: int | None = None
     query: CubeQuery = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -111,6 +114,8 @@ class Drillthrough:
         document: dict[str, object] = {"coordinates": dict(self.coordinates)}
         if self.columns:
             document["columns"] = list(self.columns)
+        if self.offset is not None:
+            document["offset"] = self.offset
         shared = self.query.to_dict()
         return document | {name: shared[name] for name in _SHARED if name in shared}
 
@@ -152,9 +157,11 @@ def _fill(drillthrough: Drillthrough, given: Mapping[str, object]) -> list[Query
     coordinates, columns, own_problems = read_cell(given.get("coordinates"), given.get("columns"), COLUMNS_MAX)
     # A query must name a measure. Any name will do, because nothing is computed.
     as_query = {"measures": ["-"], **{name: given[name] for name in _SHARED if name in given}}
-    query, problems = read_query(as_query)
+    offset = given.get("offset")
+    query, problems = read_query(as_query | {"offset": 0 if offset is None else offset})
     values = {name: getattr(query, name) for name in (shared.replace("-", "_") for shared in _SHARED)}
-    values |= {"coordinates": coordinates, "columns": columns, "query": query}
+    values |= {"coordinates": coordinates, "columns": columns, "query": query._copy_with(offset=0)}
+    values["offset"] = None if offset is None else query.offset
     for name, value in values.items():
         object.__setattr__(drillthrough, name, value)
     return [*own_problems, *problems]
@@ -194,6 +201,7 @@ class SortKey:
 
     column: RowColumn
     descending: bool
+    breaks_ties: bool = False  # whether only `offset` asks for it
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +213,7 @@ class RowPlan:
     joins: tuple[Join, ...]  # all joins, including those of the columns
     limit: int | None
     order: tuple[SortKey, ...] = ()
+    offset: int = 0
 
     def at(self, sources: Mapping[str, str]) -> RowPlan:
         """Return the plan over other rows of the same tables, such as those of an older version."""
@@ -220,10 +229,12 @@ def plan_rows(model: CubeModel, drillthrough: Drillthrough, known: Sequence[Quer
     problems = ProblemList(known)
     columns = _resolve_columns(model, drillthrough.columns, problems)
     order = tuple(_list_sort_keys(model, drillthrough.query.orders, problems))
+    if drillthrough.offset is not None:  # rows that are equal in all columns can change places without notice
+        order += tuple(map(_build_tie_breaker, columns))
     cell = plan_cell(model, drillthrough.coordinates, drillthrough.query, problems)
     read = (*columns, *(key.column for key in order))
     wanted = {join.path for join in cell.joins}.union(*(column.joins for column in read))
-    return RowPlan(cell, columns, model.joins.needed(wanted), drillthrough.query.limit, order)
+    return RowPlan(cell, columns, model.joins.needed(wanted), drillthrough.query.limit, order, drillthrough.offset or 0)
 
 
 def write_count(plan: RowPlan) -> Statement:
@@ -238,7 +249,8 @@ def write_rows(plan: RowPlan) -> Statement:
     terms = [f"{key.column.sql}{' DESC' * key.descending} NULLS LAST" for key in plan.order]
     order = f"\nORDER BY {', '.join(terms)}" if terms else ""
     limit = "" if plan.limit is None else f"\nLIMIT {plan.limit}"
-    return Statement(statement.text + order + limit, statement.parameters, grouped=False)
+    offset = f"\nOFFSET {plan.offset}" if plan.offset else ""
+    return Statement(statement.text + order + limit + offset, statement.parameters, grouped=False)
 
 
 def _write(plan: RowPlan, select: str, joins: Sequence[Join]) -> Statement:
@@ -313,6 +325,12 @@ def _list_sort_keys(model: CubeModel, orders: Sequence[Order], problems: list[Qu
                 text = f"rows cannot be sorted by {order.by!r} of type {key.column.type.name}. Choose another column."
                 problems.append(QueryProblem(INVALID_QUERY, field, text))
             yield replace(key, column=_make_comparable(key.column))
+
+
+def _build_tie_breaker(column: RowColumn) -> SortKey:
+    if column.type.family in ("array", "other"):
+        column = replace(column, type=VARCHAR)  # any order will do, so it is that of their texts
+    return SortKey(_make_comparable(column), descending=False, breaks_ties=True)
 
 
 def _expand_order(column: RowColumn, *, reverse: bool) -> Iterator[SortKey]:
@@ -564,6 +582,12 @@ def _discard(future: Future[C]) -> None:
         future.result().close()
 
 
+def count_page(count: int, offset: int | None, limit: int | None) -> int:
+    """Return how many of the rows of a cell a drillthrough returns."""
+    left = max(0, count - (offset or 0))
+    return left if limit is None else min(left, limit)
+
+
 def open_rows(plan: RowPlan, stream: CellRowInput, view: DataView, node: str, rows_max: int) -> RowSet:
     """Return the rows of a plan after counting them, so that too many rows are refused instead of cut off.
 
@@ -578,7 +602,7 @@ def open_rows(plan: RowPlan, stream: CellRowInput, view: DataView, node: str, ro
     stream.use_time_zone(plan.cell.time_zone)
     counted = write_count(plan)
     count = int(str(stream.query(counted.text, counted.parameters)[0][0]))
-    if min(count, count if plan.limit is None else plan.limit) > rows_max:
+    if count_page(count, plan.offset, plan.limit) > rows_max:
         raise TooLargeError(rows_max)
     statement = write_rows(plan)
     if isinstance(stream, PrefetchingInput):

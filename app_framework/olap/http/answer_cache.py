@@ -199,11 +199,14 @@ class ParsedQuery:
         cube: the cube.
         query: the parsed query.
         media_type: the media type of the response.
+        captions: the header of a download, by column.
     """
 
-    __slots__ = ("_fields", "_seen", "_tag", "cube", "has_periods", "is_long", "media_type", "query")
+    __slots__ = ("_fields", "_seen", "_tag", "captions", "cube", "has_periods", "is_long", "media_type", "query")
 
-    def __init__(self, cube: Queryable, query: CubeQuery, media_type: str) -> None:
+    def __init__(
+        self, cube: Queryable, query: CubeQuery, media_type: str, captions: Mapping[str, str] | None = None
+    ) -> None:
         from app_framework.olap.relative_dates import has_periods  # not needed at the start
 
         self.cube = cube
@@ -212,6 +215,9 @@ class ParsedQuery:
         self.is_long = is_long(query)
         self.media_type = media_type
         self._fields = {key: value for key, value in query.to_dict().items() if key not in ("timeout", "version")}
+        self.captions = captions or {}
+        if captions:
+            self._fields["captions"] = captions
         self._seen: tuple[str, Mapping[str, int]] | None = None
         self._tag = ""
 

@@ -15,10 +15,10 @@ from app_framework.web.content.encoding import loads_exact
 from app_framework.web.errors import InvalidBodyError
 
 LISTS = ("measures", "levels", "all-members")
-OBJECTS = ("where", "any", "having", "define", "top")
+OBJECTS = ("where", "any", "having", "define", "top", "captions")
 FILTERS = ("where", "having")
 """The fields whose entries may be parameters of their own: ``where.month=7``, ``having.flights.above=100``."""
-BOUNDS = ("from", "above", "to", "below", "prefix", "relative")
+BOUNDS = ("from", "above", "to", "below", "prefix", "contains", "relative")
 NUMBERS = ("limit", "offset", "version")
 FORMAT = "format"
 """The parameter that chooses the media type. It is not part of the query."""
@@ -70,7 +70,7 @@ def _add_filter(filters: dict[str, object], name: str, column: str, value: str, 
     if not isinstance(bounds, dict) or bound in bounds:
         text = "is there twice" if isinstance(bounds, dict) else "has members and a bound; write one of them"
         raise InvalidBodyError(f"{known!r} {text}", field=name)
-    bounds[bound] = value if bound in ("prefix", "relative") else _member(value, type_of(known))
+    bounds[bound] = value if bound in ("prefix", "contains", "relative") else _member(value, type_of(known))
 
 
 def type_in(description: Mapping[str, Any], name: str) -> str:

@@ -23,6 +23,8 @@ from app_framework.olap import CellSet, CellStream, CubeQuery, Manager, QueryErr
 from app_framework.olap.change_explanation import ChangeQuery, explain_change
 from app_framework.olap.errors import INVALID_REQUEST, QueryProblem, TooManyQuestionsError
 from app_framework.olap.execution import arrow
+from app_framework.olap.execution.captions import Captions, caption_cells, caption_rows, split_captions
+from app_framework.olap.execution.drillthrough import Drillthrough, count_page
 from app_framework.olap.freshness import catch_up, has_same_rows, is_cacheable, list_result_warnings, read_state
 from app_framework.olap.http import query_address
 from app_framework.olap.http.answer_cache import AnswerCache, EncodedAnswer, ParsedQuery, QueryCache
@@ -336,10 +338,15 @@ async def drill_through(cube: CubeName, request: Request, manager: Autowired[Man
     """
     media_type = negotiate(", ".join(request.headers.getlist("accept")), FORMS)
     manager.cube(cube)
-    drillthrough = await read_document(request, partial(manager.read_drillthrough, cube))
+
+    def parse(document: object) -> tuple[Drillthrough, Captions]:
+        plain, captions = split_captions(document, media_type)
+        return manager.read_drillthrough(cube, plain), captions
+
+    drillthrough, captions = await read_document(request, parse)
     read = access_of(request).check_drillthrough(cube, drillthrough)
-    rows = await while_connected(request, manager.drillthrough(cube, drillthrough))
-    read.note(rows.count if drillthrough.limit is None else min(rows.count, drillthrough.limit))
+    rows = caption_rows(await while_connected(request, manager.drillthrough(cube, drillthrough)), captions)
+    read.note(count_page(rows.count, drillthrough.offset, drillthrough.limit))
     return await rows_response(rows, media_type, f"{cube} rows")
 
 
@@ -353,14 +360,14 @@ async def _respond_to_query(cube: str, request: Request, manager: Manager, cache
     read = access_of(request).check_query(cube, query)
     if is_comparison := uses_branch_level(query):  # users who share a parsed query may see different branches
         target = manager._route_query(cube, query)
-        parsed = ParsedQuery(target, query, parsed.media_type)
+        parsed = ParsedQuery(target, query, parsed.media_type, parsed.captions)
     if query.fresh or (is_comparison and parsed.has_periods):  # each branch finds the days of its periods
         return await _respond_uncached(parsed, request, read)
     await catch_up(target, query)
     if parsed.has_periods:
         # With their dates in the query, tag and cached response belong to one day.
         query = await while_connected(request, pin_periods(target, query))
-        parsed = ParsedQuery(target, query, parsed.media_type)
+        parsed = ParsedQuery(target, query, parsed.media_type, parsed.captions)
     await read_ahead(lambda: target.check(query), if_long=parsed.is_long)
     try:
         tag = parsed.tag()
@@ -432,7 +439,8 @@ async def _parse_cached(cube: str, request: Request, manager: Manager, cache: Qu
 
         def parse() -> ParsedQuery:
             document = _read_address(cube, request, manager) if is_address else read_json(source)
-            return ParsedQuery(target, manager.read(cube, document), media_type)
+            plain, captions = split_captions(document, media_type)
+            return ParsedQuery(target, manager.read(cube, plain), media_type, captions)
 
         parsed = await run_off_loop(parse, if_long=len(source) > LONG_BYTES)
         cache.keep(source, parsed)
@@ -537,7 +545,7 @@ async def _compute(parsed: ParsedQuery) -> EncodedAnswer:
     Its tag belongs to the data that was read, which may have changed after the request arrived.
     """
     model = read_state(parsed.cube)
-    cells = await parsed.cube.query(parsed.query)
+    cells = caption_cells(await parsed.cube.query(parsed.query), parsed.captions)
     # If the data cubes of a query cube changed during the query, the result belongs to no known state.
     tag = None if not is_cacheable(cells) or read_state(parsed.cube) != model else parsed.tag_at(cells.versions)
     media_type = parsed.media_type

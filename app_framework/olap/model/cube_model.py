@@ -42,12 +42,13 @@ from app_framework.olap.model.tree import find_owner
 from app_framework.olap.query import (
     AtPath,
     Between,
+    Contains,
     Filter,
     HasMembers,
     In,
     MemberError,
     NotIn,
-    StartsWith,
+    TextFilter,
     in_time_zone,
     parse_member,
 )
@@ -269,10 +270,11 @@ class NameReader:
         level = self.level(field, name)
         return None if level is None else self._predicate(field, name, filter_, level)
 
-    def _predicate(self, field: str, name: str, filter_: In | NotIn | Between | StartsWith, level: Level) -> Predicate:
-        if isinstance(filter_, StartsWith):
+    def _predicate(self, field: str, name: str, filter_: In | NotIn | Between | TextFilter, level: Level) -> Predicate:
+        if isinstance(filter_, TextFilter):
             if level.type.family != "text":
-                self._refuse(INVALID_QUERY, f"{field}.prefix", f"level {name!r} is {level.type.name}, not text.", ())
+                key = "contains" if isinstance(filter_, Contains) else "prefix"
+                self._refuse(INVALID_QUERY, f"{field}.{key}", f"level {name!r} is {level.type.name}, not text.", ())
             return Predicate(level, filter_)
         if isinstance(filter_, Between):
             low, high = filter_.keys

@@ -26,7 +26,7 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calendar import ABOVE, WEEKS, TimeGrain
 from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.tree import FlatTree, NodeNames, Tree
-from app_framework.olap.query import Between, HasMembers, In, NotIn, StartsWith, member_text
+from app_framework.olap.query import Between, HasMembers, In, NotIn, TextFilter, member_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -529,7 +529,7 @@ class Predicate:
     """A filter on one level, with members of the level's type."""
 
     level: Level
-    filter: In | NotIn | Between | StartsWith
+    filter: In | NotIn | Between | TextFilter
 
 
 @dataclass(frozen=True, slots=True)
@@ -584,11 +584,11 @@ class Subtrees(AnyOf):
     """A filter on the nodes of a tree, at any depth and with everything below them, as conditions on its levels."""
 
     levels: tuple[Level, ...] = field(compare=False)
-    filter: In | NotIn | Between | StartsWith = field(compare=False)
+    filter: In | NotIn | Between | TextFilter = field(compare=False)
     place: str = field(compare=False)  # its place in the query
 
     @staticmethod
-    def of(levels: tuple[Level, ...], filter_: In | NotIn | Between | StartsWith, place: str) -> Subtrees:
+    def of(levels: tuple[Level, ...], filter_: In | NotIn | Between | TextFilter, place: str) -> Subtrees:
         """Return the condition that any level has one of the nodes, or that none has an excluded one."""
         tests = tuple(Predicate(level, filter_) for level in levels)
         return Subtrees(

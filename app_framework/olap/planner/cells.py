@@ -44,7 +44,17 @@ from app_framework.olap.model.dimension import (
     read_by,
 )
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
-from app_framework.olap.query import Between, In, NotIn, StartsWith, at_scale, has_width, member_fits, member_text
+from app_framework.olap.query import (
+    Between,
+    Contains,
+    In,
+    NotIn,
+    StartsWith,
+    at_scale,
+    has_width,
+    member_fits,
+    member_text,
+)
 
 
 class RowSource(Protocol):
@@ -254,6 +264,8 @@ class ConditionWriter:
             return self._not_in(level, filter_.members)
         if isinstance(filter_, StartsWith):
             return f"starts_with({self._facts.level(level)}, {self.bind(filter_.prefix)})"
+        if isinstance(filter_, Contains):
+            return f"contains(lower(CAST({self._facts.level(level)} AS VARCHAR)), lower({self.bind(filter_.text)}))"
         return self._between(level, filter_)
 
     def _in(self, level: Level, members: Sequence[object]) -> str:

@@ -87,6 +87,7 @@ from app_framework.olap.query import (
     NotIn,
     Order,
     StartsWith,
+    TextFilter,
     Totals,
     in_time_zone,
     parse_member,
@@ -113,7 +114,7 @@ class MeasureCondition:
     """A filter on the values of a measure, which leaves out detail rows."""
 
     measure: Measure
-    filter: In | NotIn | Between | StartsWith
+    filter: In | NotIn | Between | TextFilter
 
     def __str__(self) -> str:
         return f"Keep {shown(self.over(self.measure.name)).removeprefix('..')}"
@@ -634,7 +635,7 @@ class _Planner:
             problem = "`all` and `none` filter a level with `through`; a measure has one value."
         elif kind.family in ("array", "other"):
             problem = f"measure {name!r} is {kind.name}; filter a measure over it, such as its sum."
-        elif isinstance(filter_, StartsWith) and kind.family != "text":
+        elif isinstance(filter_, TextFilter) and kind.family != "text":
             problem = f"measure {name!r} is {kind.name}, not text."
         else:
             try:
@@ -911,14 +912,14 @@ def _list_aggregated(measure: Measure) -> Sequence[str]:
 
 
 def _convert_filter(
-    filter_: In | NotIn | Between | StartsWith, kind: DataType, zone: str
-) -> In | NotIn | Between | StartsWith:
+    filter_: In | NotIn | Between | TextFilter, kind: DataType, zone: str
+) -> In | NotIn | Between | TextFilter:
     """Return a filter with values of a type.
 
     Raises:
         MemberError: a value can never have this type.
     """
-    if isinstance(filter_, StartsWith):
+    if isinstance(filter_, TextFilter):
         return filter_
     if isinstance(filter_, Between):
         if kind.family == "integer":

@@ -11,7 +11,7 @@ from app_framework._internal.result_warnings import merge_warnings
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.cellset import CellColumn, CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.query import AtPath, Between, CubeQuery, Filter, In, NotIn, StartsWith, Top
+from app_framework.olap.query import AtPath, Between, Contains, CubeQuery, Filter, In, NotIn, StartsWith, Top
 from app_framework.olap.scenarios.level import BRANCH_LEVEL
 
 T = TypeVar("T")
@@ -39,8 +39,8 @@ def filter_names(wanted: Filter, listed: Iterable[str]) -> set[str]:
             return {*map(str, members)}
         case NotIn(members) if all(isinstance(member, str | None) for member in members):
             return {name for name in listed if name not in members}
-        case StartsWith(prefix):
-            return {name for name in listed if name.startswith(prefix)}
+        case StartsWith() | Contains():
+            return {*filter(wanted.matches, listed)}
         case Between(str() | None, str() | None):
             return {*filter(wanted.contains, listed)}
         case AtPath(paths) if all(len(path) == 1 for path in paths):

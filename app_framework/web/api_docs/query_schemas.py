@@ -31,6 +31,12 @@ class Prefix(TypedDict):
     prefix: str
 
 
+class Contains(TypedDict):
+    """Texts that contain this one, ignoring case."""
+
+    contains: str
+
+
 class Relative(TypedDict):
     """Days counted from today: `last 7 days`, `this month`, `last complete week`, `year to date`."""
 
@@ -50,7 +56,9 @@ class HasMembers(TypedDict, total=False):
     none: Annotated[list[Scalar], about("The members that it must not have.")]
 
 
-Filter = TypeAliasType("Filter", Scalar | list[Scalar] | Not | Range | Prefix | Relative | MemberPath | HasMembers)
+Filter = TypeAliasType(
+    "Filter", Scalar | list[Scalar] | Not | Range | Prefix | Contains | Relative | MemberPath | HasMembers
+)
 Filters = dict[str, Filter]
 LIST_FORM = "In an address, names have commas between them."
 JSON_FORM = "In an address, it is JSON."

@@ -36,9 +36,10 @@ export const describeOnly = (only, fields) => only.map((filters) => {
 // Returns a filter in a few words.
 export const describeFilter = (filter, field, most = MEMBERS_NAMED, write = writerOf({ role: "level", ...field })) => {
   if (!listsMembers(filter)) {
-    const { from, to, above, below, prefix, path, relative } = filter;
+    const { from, to, above, below, prefix, contains, path, relative } = filter;
     if (relative !== undefined) return String(relative);
     if (prefix !== undefined) return `begins with ${prefix}`;
+    if (contains !== undefined) return `contains ${contains}`;
     if ("all" in filter || "none" in filter) return [["with", filter.all], ["without", filter.none]].filter(([, members]) => members !== undefined).map(([word, members]) => `${word} ${[members].flat().map(write).join(" and ")}`).join(", ");
     if (path) return path.map((members) => members.join(" \u203a ")).join(", ");
     if (above !== undefined || below !== undefined) return Object.entries(filter).map(([end, bound]) => `${end === "to" ? "up to" : end} ${write(bound)}`).join(", ");
