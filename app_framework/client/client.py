@@ -26,7 +26,7 @@ from app_framework.client.answer import Rows
 from app_framework.client.background_loop import BACKGROUND, in_thread, iterate
 from app_framework.client.cluster import Cluster
 from app_framework.client.cubes import Cubes
-from app_framework.client.errors import problem_error
+from app_framework.client.errors import ProblemError, problem_error
 from app_framework.client.failover import (
     NOT_A_NODE,
     Attempt,
@@ -70,7 +70,7 @@ def connect(
         token: a bearer token, instead of `auth`; or a function that returns a valid one. It is called for each request,
             so it should keep a token until this ends. Without both, the login of `af login` is used.
         timeout_s: the time limit for one call, including all attempts.
-        failover: whether to continue with another node when one fails.
+        failover: whether to continue with another node when one fails. A viewer never learns of other nodes.
         cache: stores the known clusters; by default in the user's cache folder.
         ca: a file with the certificates of the authorities that sign those of the nodes, for ``https``; or an
             `ssl.SSLContext`, which can also have a certificate of the client. By default, the public authorities
@@ -85,8 +85,10 @@ def connect(
     client = Client(url, auth=auth, token=token, timeout_s=timeout_s, failover=failover, cache=cache, ca=ca)
     try:
         client.read_cluster()
-    except BaseException:
+    except BaseException as error:
         client.close()
+        if isinstance(error, ProblemError) and error.status == 403 and "closed to viewers" in error.detail:
+            return Client(url, auth=auth, token=token, timeout_s=timeout_s, failover=False, cache=cache, ca=ca)
         raise
     return client
 

@@ -17,6 +17,8 @@ VIEWER_ROUTES = frozenset(
         ("GET", "/cubes/{cube}/query"),
         ("POST", "/cubes/{cube}/query"),
         (WEBSOCKET, "/cubes/{cube}/stream"),
+        ("GET", "/embed/client.d.ts"),
+        ("GET", "/embed/client.js"),
     }
 )
 

@@ -22,9 +22,9 @@ from app_framework.boot import (
 )
 from app_framework.documents.properties import DocumentsProperties
 from app_framework.olap.http.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, cube_url, overview_url
-from app_framework.security import AccessRule, DataUse, Role
+from app_framework.security import ANYONE, AccessRule, DataUse, Role
 from app_framework.studio.properties import OpenedProperties, StudioProperties
-from app_framework.web.app import Later, Routes
+from app_framework.web.app import Later, Routes, import_later
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -125,6 +125,16 @@ class StudioAutoConfiguration:
             access_rules=ACCESS_RULES,
             data_use=DATA_USE,
             assets=Path(__file__).parent / "static",
+        )
+
+    @bean
+    def client_routes(self) -> Routes:
+        """The JavaScript client."""
+        paths = ("/embed/client.js", "/embed/client.d.ts")
+        return Routes(
+            import_later("app_framework.studio.embed.client_routes:router", paths),
+            access_rules=[AccessRule(path, ANYONE, frozenset({"GET"})) for path in paths],
+            data_use={DataUse.NOTHING: [f"GET {path}" for path in paths]},
         )
 
     @bean(on_condition(has_opened_files))

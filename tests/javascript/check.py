@@ -13,6 +13,7 @@ HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 TOOLS = ROOT / ".make/javascript"
 BIN = TOOLS / "node_modules/.bin"
+PATTERNS = ("*.js", "*.mjs", "*.cjs", "*.ts")
 UNCHECKED = frozenset((HERE / "unchecked.txt").read_text().splitlines())
 
 
@@ -28,7 +29,7 @@ def main() -> int:
 
 
 def find_scripts() -> list[str]:
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.js", "*.mjs", "*.cjs"]
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", *PATTERNS]
     paths = subprocess.check_output(command, cwd=ROOT, text=True).split("\0")
     return [path for path in paths if path not in UNCHECKED and (ROOT / path).is_file()]
 
@@ -41,7 +42,7 @@ def find_type_errors(scripts: list[str]) -> list[str]:
         "noImplicitAny": False,  # values from unchecked scripts and from JSON have no declared types
         "target": "es2023",
         "module": "preserve",
-        "skipLibCheck": True,
+        "skipDefaultLibCheck": True,
         "types": [],
         # A node serves all of these as one folder, /assets.
         "rootDirs": [str(folder) for folder in ROOT.glob("app_framework/**/static")],

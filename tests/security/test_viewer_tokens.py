@@ -8,11 +8,13 @@ from decimal import Decimal
 from uuid import UUID
 
 import pytest
+from click.testing import CliRunner
 from fastapi import APIRouter
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
 from app_framework import Application, Autowired
+from app_framework.cli.program import program
 from app_framework.security import ClusterSecret, ViewerTokens
 from app_framework.testing import Client, ContextRunner
 from tests.olap.access.viewer_shop import ALP, connect_as, prepare
@@ -147,3 +149,12 @@ def test_a_secret_alone_makes_the_node_require_a_login(tmp_path, settings):
     with create_runner(tmp_path, **settings).run() as context:
         assert Client(context).get("/studio").status_code == 401
         assert "closed to viewers" in Client(context, token=issue()).get("/studio").text
+
+
+def test_typescript_gets_only_the_names_of_a_viewer(node, golden):
+    """`make check-javascript` checks the client's types with this model."""
+    result = CliRunner().invoke(
+        program, ["cubes", "--url", node.addresses["http"], "-o", "typescript"], env={"AF_TOKEN": issue()}
+    )
+    assert result.exit_code == 0, result.output
+    golden("model.d.ts", result.stdout)

@@ -87,8 +87,8 @@ def test_pages_are_refused_if_a_node_of_the_last_release_ignores_the_ties(client
 @pytest.mark.parametrize("cube", KINDS)
 @pytest.mark.parametrize(
     ("text", "found"),
-    [("tEa", [0, 1]), ("οδοσ", [2]), ("IZ", [3]), ("äR", [4]), ("%", [5]), ("_", [5]), ("'b\\", [6]), ("", range(7)), ("x", [])],
-)  # fmt: skip
+    {"tEa": [0, 1], "δοσ": [2], "IZ": [3], "äR": [4], "%": [5], "_": [5], "'b\\": [6], "": range(7), "x": []}.items(),
+)
 def test_contains_ignores_case_and_has_no_wildcards(client, cube, text, found):
     where = {"name": {"contains": text}}
     expected = sorted(NAMES[at] for at in found)

@@ -1,0 +1,1 @@
+"""Analytics in the pages of other sites: the JavaScript client, and dashboards in a frame."""

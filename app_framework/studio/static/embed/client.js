@@ -1,0 +1,186 @@
+// The client for browsers: import { connect } from "https://node.example/embed/client.js";
+// client.d.ts describes it. It imports nothing, so a bundler can also take a copy.
+
+const EXACT_JSON = "application/json; numbers=text"; // numbers that a browser would round arrive as texts
+const CSV = "text/csv; formulas=text";
+const XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
+const PAGE_ROWS = 100;
+const BUSY_RETRIES = 4;
+
+export class ProblemError extends Error {
+  code = "";
+  status = 0;
+  retryable = false;
+  errors = [];
+
+  constructor(problem) {
+    super(problem.detail ?? `The request has failed with status ${problem.status}.`);
+    Object.assign(this, problem, { name: "ProblemError" });
+  }
+}
+
+const findDelayMs = (tries) => Math.min(250 * 2 ** tries, 10_000) * (0.5 + Math.random() / 2);
+
+// A token is used until the node refuses it, so the clock of the browser does not count. Requests share one renewal.
+const cacheToken = (getToken) => {
+  let token = "";
+  let renewal = null;
+  const renew = async () => {
+    const found = await getToken();
+    if (typeof found !== "string" || !found) throw new TypeError("The function `token` must return a token as a string.");
+    token = found;
+    return found;
+  };
+  return (refused = "") => {
+    if (!renewal && (!token || token === refused)) {
+      renewal = renew().finally(() => {
+        renewal = null;
+      });
+    }
+    return renewal ?? Promise.resolve(token);
+  };
+};
+
+// A partial result is an error unless the caller has said that the page shows it.
+const checkComplete = ({ partial, missing }, allowPartial) => {
+  if (partial && !allowPartial) throw new ProblemError({ code: "PARTIAL", detail: "Some data is missing or behind.", retryable: true, missing });
+};
+
+const readResult = (result, allowPartial) => {
+  if (!result.rows) throw new ProblemError(result); // in the place of one query of a batch
+  checkComplete(result, allowPartial);
+  const rows = result.rows.map((row) => Object.fromEntries(result.columns.map(({ name }, at) => [name, row[at]])));
+  return { partial: false, missing: [], hints: [], ...result, rows };
+};
+
+// Lists of members have no texts for large numbers, so their digits are taken from the source.
+const keepDigits = (_, value, { source = "" } = {}) => (/^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? source : value);
+
+const saveFile = (content, name) => {
+  const href = URL.createObjectURL(content);
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+};
+
+/** @type {typeof import("./client.js").connect} */
+export const connect = ({ token, url = new URL("..", import.meta.url).href }) => {
+  const readToken = cacheToken(token);
+  const root = new URL(url.replace(/\/?$/, "/"), import.meta.url);
+  const addressOf = (cube, step) => new URL(`cubes/${encodeURIComponent(cube)}/${step}`, root);
+
+  const send = async (address, body, signal, accept = EXACT_JSON) => {
+    const request = body ? { method: "POST", body: JSON.stringify(body) } : {};
+    let bearer = await readToken();
+    let isRenewed = false;
+    for (let tries = 0; ; tries += 1) {
+      const headers = { Accept: accept, Authorization: `Bearer ${bearer}`, "Content-Type": "application/json" };
+      const response = await fetch(address, { ...request, headers, signal, credentials: "omit" });
+      if (response.ok) return response;
+      const problem = new ProblemError({ status: response.status, ...(await response.json().catch(() => ({}))) });
+      if (response.status === 401 && !isRenewed) {
+        isRenewed = true;
+        bearer = await readToken(bearer);
+      } else if (response.status === 429 && tries < BUSY_RETRIES) {
+        await new Promise((resolve) => setTimeout(resolve, findDelayMs(tries)));
+      } else {
+        throw problem;
+      }
+    }
+  };
+
+  const read = async (cube, step, body, options) => readResult(await (await send(addressOf(cube, step), body, options?.signal)).json(), options?.allowPartial);
+
+  // Messages of the WebSocket are only signals to query again, so every result has the same form and the same checks.
+  const follow = (cube, query, onResult, options) => {
+    const onError = options?.onError ?? reportError;
+    const stopping = new AbortController();
+    const { signal } = stopping;
+    let socket = null;
+    let shown = "";
+    let tries = 0;
+    let isLoading = false;
+    let isStale = false;
+    const describeState = ({ versions, periods, missing }) => JSON.stringify([versions, periods, missing ?? []]);
+    const reopen = () => setTimeout(open, findDelayMs(tries++));
+
+    const load = async () => {
+      isStale = true;
+      if (isLoading) return true;
+      isLoading = true;
+      try {
+        while (isStale) {
+          isStale = false;
+          const result = await read(cube, "query", query, { allowPartial: options?.allowPartial, signal });
+          shown = describeState(result);
+          queueMicrotask(() => signal.aborted || onResult(result)); // an error of the page is no reason to reconnect
+        }
+        return true;
+      } catch (error) {
+        if (!signal.aborted) fail(error);
+        return false;
+      } finally {
+        isLoading = false;
+      }
+    };
+
+    const fail = (error) => {
+      if (error instanceof ProblemError && !error.retryable && error.status < 500) stopping.abort();
+      queueMicrotask(() => onError(error));
+    };
+
+    const receive = async ({ data }) => {
+      const message = JSON.parse(data);
+      if (message.type === "problem") return fail(new ProblemError(message.problem));
+      const isKnown = message.type === "seen" || describeState(message) === shown;
+      if (isKnown || (await load())) tries = 0;
+      else socket.close();
+    };
+
+    // A browser hides why a WebSocket is refused. The request before it renews the token, and brings the reason.
+    const open = async () => {
+      if (signal.aborted) return;
+      if (!(await load())) return void reopen();
+      const bearer = await readToken().catch(() => "");
+      if (signal.aborted) return;
+      const encoded = btoa(bearer).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+      socket = new WebSocket(addressOf(cube, "stream").href.replace(/^http/, "ws"), ["af.v1", `af.bearer.${encoded}`]);
+      socket.onopen = () => socket.send(JSON.stringify({ type: "register", id: "query", query }));
+      socket.onmessage = receive;
+      socket.onclose = reopen;
+    };
+
+    signal.addEventListener("abort", () => socket?.close());
+    options?.signal?.addEventListener("abort", () => stopping.abort());
+    if (!options?.signal?.aborted) open();
+    return () => stopping.abort();
+  };
+
+  return {
+    query: (cube, query, options) => read(cube, "query", query, options),
+    rows: (cube, request, options) => read(cube, "drillthrough", { ...request, limit: request?.limit ?? PAGE_ROWS, offset: request?.offset ?? 0 }, options),
+    follow,
+
+    async batch(queries, options) {
+      const results = await (await send(new URL("cubes/query", root), queries, options?.signal)).json();
+      return results.map((result) => readResult(result, options?.allowPartial));
+    },
+
+    async members(cube, level, options) {
+      const given = Object.entries({ level, prefix: options?.prefix, limit: options?.limit }).filter(([, value]) => value !== undefined);
+      const parameters = new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
+      const response = await send(addressOf(cube, `members?${parameters}`), null, options?.signal);
+      const result = JSON.parse(await response.text(), keepDigits);
+      checkComplete(result, options?.allowPartial);
+      return result.members;
+    },
+
+    async download(cube, request, fileName, options) {
+      const isWorkbook = /\.xlsx$/i.test(fileName);
+      const response = await send(addressOf(cube, "measures" in request ? "query" : "drillthrough"), request, options?.signal, isWorkbook ? XLSX : CSV);
+      const missing = JSON.parse(response.headers.get("X-Missing") ?? "[]");
+      checkComplete({ partial: response.headers.get("X-Partial") === "true", missing }, options?.allowPartial);
+      const content = await response.blob(); // fails if the response breaks off, so no cut file is saved
+      saveFile(isWorkbook ? content : new Blob(["\ufeff", content], { type: "text/csv" }), fileName); // Excel needs the mark
+    },
+  };
+};
