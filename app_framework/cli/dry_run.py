@@ -216,8 +216,9 @@ class DryRun:
         check = partial(
             rule_problems, rules, others=rules.by_cube if sources else (), origins=self._list_origins(rules)
         )
-        for built, _ in admit_models(cubes, database, outside=outside, known=problems, check=check):
-            log_warnings(built)
+        models = [built for built, _ in admit_models(cubes, database, outside=outside, known=problems, check=check)]
+        for built in models:
+            log_warnings(built, models)
         return None if sources else names
 
     def _find_cube_rules(self) -> CubeRules:

@@ -75,16 +75,7 @@ class AnswerSource:
             except (UserError, BlockedLoopError):  # a user may have no right to list members
                 return list(answer[level])
 
-        additive = {name for name, field in fields.items() if _is_additive(field, cube)}
-        return ChartModel(fields, list_members, " \u00b7 ".join(words), notes, additive)
-
-
-def _is_additive(field: Document, cube: Document) -> bool:
-    """Return whether a field is a measure whose total is the sum of its cells."""
-    if "aggregations" in cube:
-        return field.get("kind") in cube["aggregations"]["additive"]
-    # Older nodes name only the parts of the partial state, from which newer ones derive that list.
-    return field.get("partial", {}).get("parts") in (["sum"], ["count"])
+        return ChartModel(fields, list_members, " \u00b7 ".join(words), notes)
 
 
 def _describe(kept: object) -> str:

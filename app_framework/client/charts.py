@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
+from app_framework._internal.additivity import adds_up, read_exceptions
 from app_framework.client.errors import MissingLibraryError
 
 if TYPE_CHECKING:
@@ -46,7 +47,6 @@ class ChartModel:
     list_members: Callable[[str], Sequence[Any]]  # returns the first members of a level
     filters: str = ""  # the filters of the query, in a few words
     notes: Sequence[str] = ()  # the rows that the query has left out
-    additive: Collection[str] = ()  # the measures whose cells add up, by each of their names
 
 
 @dataclass(slots=True)
@@ -218,10 +218,13 @@ class _Chart:
             if self._kind == "stacked":
                 self._notes.append(f"The members of {self._caption(shared[0])} share rows, so they are not stacked.")
             return False
-        adds_up = panel[0].measure.name in self._model.additive
-        if not adds_up and self._kind == "stacked":
-            self._notes.append(f"{self._caption(panel[0].measure)} is not a sum or a count, so it is not stacked.")
-        return adds_up
+        measure = self._model.fields.get(panel[0].measure.name, {})
+        obstacles = [level for level in self._others if not adds_up(measure, self._model.fields.get(level.name))]
+        if obstacles and self._kind == "stacked":
+            why = f"does not add up along {self._caption(obstacles[0])}"
+            why = "is not a sum or a count" if read_exceptions(measure) is None else why
+            self._notes.append(f"{self._caption(panel[0].measure)} {why}, so it is not stacked.")
+        return not obstacles
 
     def _draw_panels(self) -> tuple[list[Settings], Settings]:
         panels = self._split_into_panels()

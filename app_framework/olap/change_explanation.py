@@ -13,16 +13,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from decimal import localcontext
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
+from app_framework._internal.additivity import read_exceptions
 from app_framework._internal.result_warnings import write_warnings
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.manager import Manager
-from app_framework.olap.model.aggregation import ADDITIVE
+from app_framework.olap.model.additivity import Additivity
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
-from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, built_on
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, built_on
 from app_framework.olap.planner.foreign_levels import ForeignLevels
 from app_framework.olap.query import DEFINED_MAX, is_period
 from app_framework.olap.relative_dates import dates_of, pin_periods
@@ -84,7 +85,7 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
         text = f"measure {change_query.measure!r} is {measure['type']}; only a number has a change to explain."
         raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
     model = await _read_model(manager, cube, change_query)
-    explainer = _Explainer(manager, cube, change_query, measure["kind"], model)
+    explainer = _Explainer(manager, cube, change_query, measure, model)
     asked = [(level, False) for level in change_query.levels] or _find_other_levels(described, change_query)
     with localcontext(prec=80):  # decimals have up to 38 digits, and Python would round their differences to 28
         before, after = await explainer.totals()
@@ -143,11 +144,11 @@ def _reads_other_times(model: CubeModel, name: str) -> bool:
 async def _describe_measure(
     manager: Manager, cube: str, change_query: ChangeQuery, described: Mapping[str, Any]
 ) -> Mapping[str, Any]:
-    """Return the type and the kind of the measure. Only a result shows the type of one that the query defines."""
+    """Return the description of the measure. Only a result shows the type of one that the query defines."""
     if known := next((measure for measure in described["measures"] if measure["name"] == change_query.measure), None):
-        return {"type": known["type"], "kind": known["kind"]}
+        return cast("Mapping[str, Any]", known)
     cells = await manager.query(cube, manager.read(cube, {**change_query.query_of(change_query.after), "limit": 0}))
-    kind = next((key for key in change_query.scope["define"][change_query.measure] if key in ADDITIVE | ESTIMATED), "")
+    kind = next((key for key in change_query.scope["define"][change_query.measure] if key in ESTIMATED), "")
     return {"type": cells.columns[-1].type, "kind": kind}
 
 
@@ -169,7 +170,12 @@ class _Explainer:
     """Asks the cube for the values behind one explanation, all of the same version of the data."""
 
     def __init__(
-        self, manager: Manager, cube: str, change_query: ChangeQuery, kind: str, model: CubeModel | None
+        self,
+        manager: Manager,
+        cube: str,
+        change_query: ChangeQuery,
+        described: Mapping[str, Any],
+        model: CubeModel | None,
     ) -> None:
         self._manager = manager
         self._cube = cube
@@ -177,12 +183,9 @@ class _Explainer:
         self._model = model
         self._measure = model._resolve_measure(change_query.measure) if model else change_query.measure
         self._reads_other_times = model is not None and _reads_other_times(model, self._measure)
-        self._is_additive = kind in ADDITIVE or self._reads_other_times
-        # With several fact tables, `replication` may repeat a sum for each member.
-        self._checks_sums = self._reads_other_times or (model is not None and len(model._foreign_levels) > 1)
-        self._is_estimated = kind in ESTIMATED
-        bounds = MEMBERS_MAX if self._is_additive or self._is_estimated else COMPUTED_MAX
-        self._members_max = bounds[bool(change_query.levels)]
+        self._described = described
+        self._is_estimated = described["kind"] in ESTIMATED
+        self._members_max = 0  # of the level that is being explained
         # Reading only the rows of the periods is faster, but would change the members of levels from measures.
         dates = dates_of(manager.cube(cube))
         has_cohorts = dates is not None and any(level.measured for level in dates.read_levels().model.levels)
@@ -226,6 +229,9 @@ class _Explainer:
         if self._is_foreign(level):
             self.unfit.append(level)
             return None
+        is_additive = self._reads_other_times or self._may_add(level)
+        bounds = MEMBERS_MAX if is_additive or self._is_estimated else COMPUTED_MAX
+        self._members_max = bounds[bool(self._change_query.levels)]
         cells = await self._ask_both([level])
         if len(cells) > self._members_max:
             self.left_out.append(level)
@@ -233,7 +239,7 @@ class _Explainer:
             return None
         if may_name_periods and not any(row[3] and row[4] for row in cells.rows):
             return None
-        if self._is_additive and self._checks_sums and not self._adds_up(cells):
+        if self._reads_other_times and not self._adds_up(cells):
             self.unfit.append(level)
             return None
         if not self._change_query.levels and await self._renames(level, cells):
@@ -241,7 +247,7 @@ class _Explainer:
         rows = [row for row in cells.rows if row[1] is not None or row[2] is not None]
         values = {row[0]: row[1:3] for row in rows}
         effects = {member: _difference(*both) for member, both in values.items()}
-        if not self._is_additive:
+        if not is_additive:
             likely = [*values]
             if self._is_estimated:
                 ranked = sorted(rows, key=self._estimate(rows), reverse=True)
@@ -257,7 +263,7 @@ class _Explainer:
             if effects[member]
         ]
         members = [entry["member"] for entry in listed]
-        if self._is_additive:
+        if is_additive:
             rest = _difference(*self._totals) - sum(entry["effect"] for entry in listed)
         else:
             rest = _difference(self._totals[0], *await self._without_change(level, members))
@@ -267,8 +273,19 @@ class _Explainer:
         """Return whether a fact table behind the measure lacks a level."""
         if self._model is None:
             return False
+        levels = self._model.find_levels(level)
+        measure = self._model.measures[self._measure]
+        lacks = measure.lacks if isinstance(measure, AggregateMeasure) else ()  # also where `replication` repeats it
         foreign = ForeignLevels(self._model._foreign_levels, self._model.measures)
-        return bool(foreign.find(self._measure, self._model.find_levels(level), ()))
+        is_lacked = any(one.full_name in lacks and not one.derived for one in levels)
+        return is_lacked or bool(foreign.find(self._measure, levels, ()))
+
+    def _may_add(self, level: str) -> bool:
+        """Return whether the values of the measure for the members of a level make up its total."""
+        if self._model is None:  # a cube of user code, whose description names exceptions only by their full names
+            return read_exceptions(self._described) == frozenset()
+        additivity = Additivity(self._model.measures)
+        return all(additivity.adds_up(self._measure, one) for one in self._model.find_levels(level))
 
     def _adds_up(self, cells: CellSet) -> bool:
         """Return whether the values of the members add up to the totals of both periods."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.text.relative_period import span_of
 from app_framework.olap.model.calendar import PARTS, STANDARD, read_part
+from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.query import AtPath, Between
 
 if TYPE_CHECKING:
@@ -172,6 +173,34 @@ class DateLevels:
             return None
         named = levels or hierarchies[0].levels
         return self._find_for(named[0]) if named else None
+
+    def find_coarsest(self, finest: DayLevels, first: date, last: date) -> DayLevels:
+        """Return the coarsest levels that keep exactly some days, so that a monthly budget has a value for a year."""
+        exact = (
+            levels
+            for levels in self.list_coarser(finest)
+            if (span_of(first, levels.unit)[0], span_of(last, levels.unit)[1]) == (first, last)
+        )
+        # A path ends as early as it can, so it is never finer than a level of dates with its unit.
+        return max(exact, key=lambda levels: (_rank_unit(levels), bool(levels.parts)), default=finest)
+
+    def list_coarser(self, finest: DayLevels) -> Iterator[DayLevels]:
+        """Yield the levels that say in which week, month, quarter or year the date of some levels is.
+
+        There are none if every fact table has the date itself, because a range of dates is the fastest filter.
+        """
+        aggregates = (measure for measure in self.model.measures.values() if isinstance(measure, AggregateMeasure))
+        if not any(finest.levels[-1].full_name in measure.lacks for measure in aggregates):
+            return
+        for hierarchy in self.model.hierarchies:
+            for level in hierarchy.levels:
+                if level.derived or self._find_for(level) != finest:
+                    continue
+                if own := self._as_dates(level):
+                    yield own
+                elif not level.ordinal and (path := self._as_path(hierarchy, level)):
+                    ends = [length for length, (_, unit) in enumerate(path.parts, 1) if unit in _UNITS]
+                    yield from (DayLevels(path.levels[:end], path.parts[end - 1][1], path.parts[:end]) for end in ends)
 
     def expression_of(self, level: Level) -> str:
         """Return the expression of a level over the rows."""

@@ -13,8 +13,8 @@ from itertools import groupby, pairwise
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.text.relative_period import RelativePeriod, span_of
-from app_framework.olap.calendars.levels import is_date
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
+from app_framework.olap.model.time_levels import is_date
 from app_framework.olap.query import FilterShapeError
 
 if TYPE_CHECKING:

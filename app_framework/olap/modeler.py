@@ -305,7 +305,7 @@ def build_cubes(
                 outside=outside_rows,
                 rewrites=rewrites,
             )
-            log_warnings(model)
+            log_warnings(model, (other for other, _ in models))
         cubes.append(cube)
     return cubes
 

@@ -299,6 +299,7 @@ class _Expander:
         try:
             first, last = period.days(day)
             first, last = span_of(first, levels.unit)[0], span_of(last, levels.unit)[1]
+            levels = self._dates.find_coarsest(levels, first, last)
             plain = levels.filter_days(first, last)
         except (ValueError, OverflowError):
             raise FilterShapeError(f"{period.words!r} as of {day} is not within the years 1 to 9998.") from None

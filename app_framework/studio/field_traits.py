@@ -14,6 +14,7 @@ from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import Cube
 from app_framework.olap.builder.computed_levels import has_row_values
 from app_framework.olap.model.calendar import PARTS, read_part
+from app_framework.olap.model.cube_model import AggregateMeasure, built_on
 from app_framework.olap.relative_dates import dates_of
 from app_framework.olap.scenarios.level import BRANCH_LEVEL
 
@@ -24,8 +25,6 @@ if TYPE_CHECKING:
     from app_framework.olap.model.dimension import Level
 
 UNITS = ("day", "week", "month", "quarter", "year")
-KEEP_SUMS = frozenset({"filter", "date_shift", "closing", "opening"})
-"""The calculations that add up if the measure does that they read."""
 
 _OTHER_PART = re.compile(r"(dayofweek|weekday|hour|minute)\s*\([^()]*\)", re.IGNORECASE)
 _SAME = {"weekofyear": "week", "weekday": "dayofweek"}
@@ -41,6 +40,8 @@ class CubeDate:
     unit: str  # the finest unit of time that it has
     day: str  # the first day of this unit, as an expression over levels
     days: str  # the level by which measures run along its days; "" for separate columns of year, month and day
+    # If a fact table lacks that unit: for coarser ones, their first day as an expression over the coarsest levels.
+    coarser: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,9 @@ def _read_traits(dates: DateLevels, *, keeps_keys: bool) -> FieldTraits:
         names = tuple(name for name in reversed(last.names) if len(model.find_levels(name)) == 1)
         levels = (candidate.levels[-1] for candidate in (finest, *candidates) if candidate.unit == "day")
         days = next((level.full_name for level in levels if _has_whole_days(level)), "")
-        described.append(CubeDate(last.full_name, names, finest.unit, _write_day(finest), days))
+        described.append(
+            CubeDate(last.full_name, names, finest.unit, _write_day(finest), days, _write_coarser(dates, finest))
+        )
         for level in members[key]:
             traits[level.full_name]["date"] = last.full_name
     has_main_date = model.definition is None or model.definition.trends
@@ -130,6 +133,15 @@ def _write_day(levels: DayLevels) -> str:
     return f"TRY({first})"  # columns may have a month 0 for "unknown"
 
 
+def _write_coarser(dates: DateLevels, finest: DayLevels) -> dict[str, str]:
+    """Return for months, quarters and years the expression of a day in them that a monthly budget has, too."""
+    found = {}
+    for levels in sorted(dates.list_coarser(finest), key=lambda levels: UNITS.index(levels.unit)):
+        units = ["week"] if levels.unit == "week" else UNITS[UNITS.index(levels.unit) :]
+        found |= dict.fromkeys(units, _write_day(levels)) if levels.unit != finest.unit else {}
+    return found
+
+
 def _write_member(level: Level) -> str:
     name = quote(level.full_name)
     return f"CAST({name} AS BIGINT)" if level.type.family in ("decimal", "float") else name
@@ -142,16 +154,15 @@ def _number_names(level: str, part: str) -> str:
 
 
 def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
-    """Return for each measure the keys from which the page determines whether it adds up, and whether it has ranges."""
+    """Return for each measure whether it has ranges, and in a query cube its fact tables and the levels they lack."""
     found: dict[str, dict[str, object]] = {}
-    if model.definition:
-        for measure in model.definition.measures:
-            if measure.kind in KEEP_SUMS:
-                found[measure.name] = {"like": measure.argument}
-            elif measure.kind == "per" and measure.options.get("aggregate") == "sum":
-                found[measure.name] = {"additive": True}
-            if has_row_values(model.measures.get(measure.name)):
-                found[measure.name] = {"has_rows": True}
+    for name in model.measure_names:
+        own = found[name] = {"has_rows": True} if has_row_values(model.measures[name]) else {}
+        if len(model._foreign_levels) > 1:
+            aggregates = (one for one in built_on([name], model.measures) if isinstance(one, AggregateMeasure))
+            applications = sorted({application for one in aggregates for application in one.applications})
+            own["applications"] = applications
+            own["lacks"] = sorted({level for one in applications for level in model._foreign_levels.get(one, ())})
     return found
 
 

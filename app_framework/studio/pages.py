@@ -13,6 +13,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
+from app_framework._internal.additivity import read_exceptions
 from app_framework._internal.recent import RecentValues
 from app_framework.boot import ApplicationContext
 from app_framework.errors import ServiceUnavailableError
@@ -26,7 +27,7 @@ from app_framework.olap.http.section import (
     widest_first,
 )
 from app_framework.olap.http.workbook import XLSX
-from app_framework.olap.model.aggregation import ADDITIVE, AGGREGATIONS, describe_aggregations
+from app_framework.olap.model.aggregation import AGGREGATIONS, describe_aggregations
 from app_framework.olap.model.level_names import level_names, named_levels
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX
 from app_framework.security.access_rules import VIEWS_DATABASE
@@ -235,9 +236,14 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
         return {"tree": name} if hierarchy.get("tree") else {}
 
     def describe_measure(measure: Mapping[str, Any]) -> dict[str, object]:
-        own = {key: measure[key] for key in (*shown, "folder", "kind")} | {"additive": measure["kind"] in ADDITIVE}
+        exceptions = read_exceptions(measure)
+        own = {key: measure[key] for key in (*shown, "folder", "kind")} | {"additive": exceptions is not None}
+        own |= traits.measures.get(measure["name"], {})
+        for key, levels in (("except", exceptions), ("lacks", own.pop("lacks", None))):
+            own |= {key: sorted(names[level] for level in levels if level in names)} if levels else {}
+        parts = [name for name in own.pop("applications", ()) if name in cube.get("parts", ())]
         formula = {"formula": measure["expression"]} if measure["kind"] == "formula" else {}
-        return {**own, **formula, **traits.measures.get(measure["name"], {})}
+        return {**own, **formula, **({"parts": parts} if parts else {})}
 
     dates = [
         {
@@ -246,6 +252,7 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
             "unit": date.unit,
             "day": date.day,
             "days": names.get(date.days),
+            **({"coarser": date.coarser} if date.coarser else {}),
         }
         for date in traits.dates
     ]

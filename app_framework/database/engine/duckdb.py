@@ -292,6 +292,9 @@ class Engine:
         with _translating_errors(self.path):
             root = duckdb.connect(self.path, config=config)
             root.execute("SET GLOBAL TimeZone = 'UTC'")
+            # For few rows, DuckDB 2.0 turns an ASOF join into an aggregation. If the rows have the exported state of a
+            # median, this fails with an internal error, after which the database refuses all work.
+            root.execute("SET GLOBAL asof_loop_join_threshold = 0")
         return root
 
     def _mark_lost(self, cursor: Cursor, error: DatabaseError) -> None:

@@ -20,8 +20,8 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.access.hidden_fields import Concealed
 from app_framework.olap.access.restricted_model import read_rule, readable_model
 from app_framework.olap.builder.query_measures import DefinedMeasures
-from app_framework.olap.calendars.levels import find_ruled_periods, is_date
 from app_framework.olap.model.dimension import AnyOf, Condition, keep_filters, levels_of, place_of
+from app_framework.olap.model.time_levels import find_ruled_periods, is_date
 from app_framework.olap.partial.plan_splitter import restrictions
 from app_framework.olap.partial.query import changes_members
 from app_framework.security.cube_rules import ALL_ROWS, ReadablePart

@@ -23,6 +23,7 @@ from app_framework.distribution.model.published_model import (
     PublishedLevel,
     PublishedMeasure,
     PublishedModel,
+    merge_decided,
     merge_periods,
     own_dimensions,
     own_measures,
@@ -161,6 +162,8 @@ class FederatedModel:
             for hierarchy in _get_dicts(dimension, "hierarchies"):
                 hierarchy["applications"] = list(self.knowing(f"{dimension['name']}.{hierarchy['name']}"))
                 for level in _get_dicts(hierarchy, "levels"):
+                    if (having := list(self.knowing(str(level["full_name"])))) != hierarchy["applications"]:
+                        level["applications"] = having
                     level["expression"] = texts.get(str(level["full_name"]), level["expression"])
         for measure in _get_dicts(described, "measures"):
             measure["applications"] = list(self.knowing(str(measure["name"])))
@@ -297,6 +300,7 @@ class MergedModel:
     calendars: the levels of calendars, each with the level of its dates.
     listed: those of them whose members are read from a calendar table.
     periods: what the rows of calendar tables have shown about levels.
+    decided: for each `per`, the levels that its own ones decide.
     """
 
     dimensions: Mapping[str, PublishedDimension]
@@ -307,6 +311,7 @@ class MergedModel:
     calendars: Mapping[str, str]
     listed: frozenset[str]
     periods: Mapping[str, PeriodTraits]
+    decided: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @staticmethod
     def of(published_models: Iterable[PublishedModel]) -> MergedModel:
@@ -345,7 +350,10 @@ class MergedModel:
         )
         columns = widen_columns(published_models)
         periods = merge_periods(published_models)
-        return MergedModel(dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed, periods)
+        decided = merge_decided(published_models)
+        return MergedModel(
+            dimensions, hierarchies, measures, frozenset(concealed), columns, calendars, listed, periods, decided
+        )
 
     def without(self, measure: str) -> MergedModel:
         """Return the merged model with a measure concealed."""
@@ -486,6 +494,7 @@ class RowlessCube:
         return MeasureDefinition(
             measure.name, measure.kind, argument, (*self.path, "measures", measure.name, measure.kind),
             measure.caption, measure.format, measure.description, measure.folder, measure.visible, options,
+            _decided=frozenset(self.merged.decided.get(measure.name, ())),
         )  # fmt: skip
 
     def _column(self, name: str, kind: str) -> str:

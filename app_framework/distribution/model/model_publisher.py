@@ -35,6 +35,7 @@ from app_framework.olap.model.calculation import (
     DateShift,
     Filtered,
     Lookup,
+    Per,
     Rank,
     Shift,
 )
@@ -148,6 +149,7 @@ class _ModelPublisher:
             self._concealed.measures,
             {name: _type(column.type) for name, column in self._columns.items() if column.type.family != "other"},
             alike(visible),
+            decided=_list_decided(visible),
         )
         return add_calendars(published_model, [*visible.levels])
 
@@ -203,6 +205,17 @@ class _ModelPublisher:
 
     def _level(self, name: object) -> str:
         return self._model.find_levels(str(name))[0].full_name
+
+
+def _list_decided(model: CubeModel) -> dict[str, tuple[str, ...]]:
+    """Return for each `per` the further levels that its own ones decide, if there are any."""
+    found = {}
+    for name, measure in model.measures.items():
+        per = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if isinstance(per, Per):
+            others = (level for level in model.levels if level not in per.levels)
+            found[name] = tuple(level.full_name for level in others if level.full_name in per.decided)
+    return {name: levels for name, levels in found.items() if levels}
 
 
 def _publish_dimension(dimension: Dimension) -> PublishedDimension:

@@ -211,6 +211,8 @@ class PublishedModel:
     # The hierarchies in which a row may have several members, each with its position. They are sent apart and listed as
     # concealed, because query cubes of the last release would count such a row several times in their totals.
     bridged: tuple[tuple[int, PublishedHierarchy], ...] = field(default=(), compare=False)
+    # For each `per`, the levels that its own levels decide. A query cube has no joins from which it could tell.
+    decided: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
 
     def __post_init__(self) -> None:
         if self.bridged:
@@ -315,6 +317,7 @@ class PublishedModel:
             **({"calendars": dict(self.calendars)} if self.calendars else {}),
             **({"listed": list(self.listed)} if self.calendars and self.listed is not None else {}),
             **({"merged-measures": dict(self.merged_measures)} if self.merged_measures else {}),
+            **({"decided": {name: list(levels) for name, levels in self.decided.items()}} if self.decided else {}),
             **({"periods": {name: asdict(traits) for name, traits in self.periods.items()}} if self.periods else {}),
         }
 
@@ -378,6 +381,15 @@ def merge_periods(models: Sequence[PublishedModel]) -> dict[str, PeriodTraits]:
                 merged[level] = first if is_same else replace(first, day_part="", order_part="")
             elif first.is_public != traits.is_public:
                 merged[level] = replace(first, is_public=False, day_part="", order_part="")
+    return merged
+
+
+def merge_decided(models: Sequence[PublishedModel]) -> dict[str, tuple[str, ...]]:
+    """Return the levels that a `per` decides in all models that have it."""
+    merged = {name: levels for model in models for name, levels in model.decided.items()}
+    for model in models:
+        for name in merged.keys() & model.measure.keys():
+            merged[name] = tuple(level for level in merged[name] if level in model.decided.get(name, ()))
     return merged
 
 

@@ -12,7 +12,12 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
 from app_framework.distribution.model.common_types import widen_columns
-from app_framework.distribution.model.published_model import PublishedMeasure, PublishedModel, merge_periods
+from app_framework.distribution.model.published_model import (
+    PublishedMeasure,
+    PublishedModel,
+    merge_decided,
+    merge_periods,
+)
 from app_framework.olap.partial.query import ANY, AnyRestriction, PartialCuboid, Restriction
 from app_framework.olap.query import AtPath, In
 
@@ -36,7 +41,8 @@ class SharedModel:
         first, *others = models.values()
         texts = {id_: _list_expressions(model) if is_placed else {} for id_, model in models.items()}
         if all(other == first for other in others) and all(a == b for a, b in pairwise(texts.values())):
-            return SharedModel(first)
+            decided = merge_decided([first, *others])
+            return SharedModel(first if decided == first.decided else replace(first, decided=decided))
         comparison = _Comparison(application, models, texts)
         return SharedModel(comparison.shared(), comparison.differences)
 
@@ -90,6 +96,7 @@ class _Comparison:
             listed=models[0].listed,
             periods=merge_periods(models),
             merged_measures=self._share_merged(),
+            decided=merge_decided(models),
         )
 
     def _share_merged(self) -> dict[str, str]:

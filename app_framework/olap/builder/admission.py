@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.olap.builder.advice import list_warnings
+from app_framework.olap.builder.shared_measures import check_shared_measures, list_merged_measures
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ def admit_models(
         checked_version = database.version
         builder = ModelBuilder(database, aggregations)
         models = builder.build(definitions)
-        if problems := [*known, *builder.problems] or [*check(models)]:
+        if problems := [*known, *builder.problems] or [*check_shared_measures(models), *check(models)]:
             raise ModelError(problems)
         admitted = [(model, outside.rows_of(model) if outside is not None else None) for model in models]
         if problems := [problem for model, rows in admitted if rows is not None for problem in _refuse_bridges(model)]:
@@ -80,7 +81,9 @@ def _describe_missing_database(definition: CubeDefinition) -> ModelProblem:
     return ModelProblem(definition.path, "NO_DATABASE", message, of_key=True)
 
 
-def log_warnings(model: CubeModel) -> None:
-    """Log the warnings about the model of a new cube."""
+def log_warnings(model: CubeModel, others: Iterable[CubeModel] = ()) -> None:
+    """Log the warnings about the model of a new cube. `others` are all models that were built with it."""
     for warning in list_warnings(model):
         _log.warning("cube %r, %s", model.name, warning)
+    for whole, warning in list_merged_measures(model, others):
+        _log.warning("cube %r, %s", whole, warning)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from app_framework.olap.model.calculation import Ancestor, Closing, Cumulative, DateShift, Filtered
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, FormulaMeasure, uses_of
 from app_framework.olap.model.definition import MeasureDefinition
-from app_framework.olap.model.dimension import Level, Path, why_cut
+from app_framework.olap.model.dimension import Hierarchy, Level, Path, why_cut
 
 
 def list_warnings(model: CubeModel) -> Iterator[str]:
@@ -17,6 +17,7 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
             yield f"hierarchy {hierarchy.full_name}: {why}"
     yield from _list_doubtful_calendars(model)
     yield from _list_repeated_sums(model)
+    yield from _list_independent_bridges(model)
     written = {definition.name: definition for definition in model.definition.measures} if model.definition else {}
     for name, running in written.items():
         measure = model.measures.get(name)
@@ -31,6 +32,22 @@ def list_warnings(model: CubeModel) -> Iterator[str]:
                 f"100 %. For the share of the running total, write `{inner}: "
                 f"{_spell('cumulative', share.argument, running)}` and `{name}: {_spell(kind, inner, share)}`. "
                 "If the sum is meant, add `aggregate: sum`."
+            )
+
+
+def _list_independent_bridges(model: CubeModel) -> Iterator[str]:
+    """Yield a warning for each bridge table of which several hierarchies read different columns."""
+    by_table: dict[str, list[Hierarchy]] = {}
+    for hierarchy in (one for one in model.hierarchies if one.levels):
+        for bridge in model.joins.list_bridges(hierarchy.levels[0].joins):
+            by_table.setdefault(bridge.table.name, []).append(hierarchy)
+    for table, hierarchies in by_table.items():
+        if len({frozenset(level.expression.text for level in one.levels) for one in hierarchies}) > 1:
+            columns = dict.fromkeys(level.expression.text for one in hierarchies for level in one.levels)
+            yield (
+                f"hierarchies {' and '.join(one.full_name for one in hierarchies)}: each of them chooses its own rows"
+                f" of {table!r}, so queries combine members that are in different rows. To match them in the same row,"
+                f" write one hierarchy: `{{through: {table}, levels: [{', '.join(columns)}]}}`."
             )
 
 

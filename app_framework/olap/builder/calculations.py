@@ -9,7 +9,7 @@ from typing import cast
 from app_framework.database import Database
 from app_framework.database.model.datatype import BIGINT, DOUBLE, DataType
 from app_framework.errors import near_matches
-from app_framework.olap.calendars.levels import determines_time, is_above, is_date, is_placed
+from app_framework.olap.model.additivity import list_decided
 from app_framework.olap.model.aggregation import ADDITIVE, Aggregation, Aggregations
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -40,6 +40,7 @@ from app_framework.olap.model.cube_model import (
 from app_framework.olap.model.definition import ConfigurationPath, CubeDefinition, MeasureDefinition
 from app_framework.olap.model.dimension import AnyOf, Condition, Hierarchy, Level, explain_bridged, find_bridged
 from app_framework.olap.model.expressions import ExpressionReader
+from app_framework.olap.model.time_levels import determines_time, is_above, is_date, is_placed
 from app_framework.olap.model.tree import find_owner
 from app_framework.olap.query import FilterShapeError, In, read_filter
 
@@ -225,9 +226,10 @@ class CalculationBuilder:
         coarser = self._coarser(level)
         if kept is not None:  # December has a year, too
             coarser = tuple(dict.fromkeys((*self._coarser(kept), kept, *coarser)))
-        return Cumulative(
+        running = Cumulative(
             of.name, level, aggregation, window or (first, last), kept, above, ignored, coarser, merged
-        ), kind
+        )
+        return replace(running, is_over_cells="aggregate" in definition.options), kind
 
     def _is_merged(self, of: Measure, *, is_additive: bool = True) -> bool:
         """Return whether a window over a measure is computed from its rows. Sums and counts are simply added up."""
@@ -497,7 +499,8 @@ class CalculationBuilder:
                 self._refuse(definition, "q", "UNKNOWN_KEY", f"`q` belongs to a quantile, not to {aggregation.name}.")
             return None
         fractions = tuple(float(cast("float", definition.options[key])) for key in aggregation.fractions)
-        return Per(of.name, tuple(found.values()), aggregation, fractions=fractions), kind
+        decided = definition._decided | list_decided([*found.values()], self._outline)
+        return Per(of.name, tuple(found.values()), aggregation, fractions=fractions, decided=decided), kind
 
     def _extreme(self, definition: MeasureDefinition, of: Measure) -> Built | None:
         level = self._level(definition)

@@ -16,7 +16,6 @@ from app_framework.database.expressions.parser import Name, UnresolvedNameError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.cube_builder import RESERVED
-from app_framework.olap.calendars.levels import decides, is_in_calendar
 from app_framework.olap.calendars.membership import probe_level
 from app_framework.olap.model.aggregation import COUNTS
 from app_framework.olap.model.calculation import (
@@ -43,6 +42,7 @@ from app_framework.olap.model.dimension import (
     place_of,
 )
 from app_framework.olap.model.expressions import ExpressionReader
+from app_framework.olap.model.time_levels import decides, is_in_calendar
 
 if TYPE_CHECKING:
     from app_framework.database import Database

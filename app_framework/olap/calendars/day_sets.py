@@ -13,11 +13,11 @@ from collections.abc import Mapping, Sequence
 
 from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.calendars.checks import write_is_period
-from app_framework.olap.calendars.levels import decides, determines_time, is_date
 from app_framework.olap.calendars.placeholders import write_is_ordinary, write_is_placeholder
 from app_framework.olap.calendars.table import COUNTS, DATE, HAS_FACTS, NUMBER, TIME, UNDATED, Calendar
 from app_framework.olap.model.calculation import DateShift, LastMember
 from app_framework.olap.model.dimension import Level
+from app_framework.olap.model.time_levels import decides, determines_time, is_date
 
 READ = quote("#read")
 """The column of a pair with the number of the day that is read."""

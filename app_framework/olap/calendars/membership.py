@@ -21,13 +21,13 @@ from app_framework.database.errors import EngineError, ExpressionError
 from app_framework.database.expressions.parser import Name
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.levels import is_date
 from app_framework.olap.calendars.periods import add_traits, list_periods, mark_day_parts, mark_following, reads_only
 from app_framework.olap.calendars.survey import MOST, Run, Survey
 from app_framework.olap.calendars.times_of_day import probe_grain
 from app_framework.olap.model.calendar import ABOVE, CALENDAR, DAY, TIMES, is_truncation, read_date, read_part
 from app_framework.olap.model.definition import PeriodTraits
 from app_framework.olap.model.dimension import Dimension, Hierarchy, Join, JoinTree, Level, Path
+from app_framework.olap.model.time_levels import is_date
 
 if TYPE_CHECKING:
     from app_framework.database import Database

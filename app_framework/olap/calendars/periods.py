@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import Any
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.levels import decides, is_above, is_date, is_placed
 from app_framework.olap.calendars.survey import Survey, names_time
 from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.dimension import Join, Level, Path
+from app_framework.olap.model.time_levels import decides, is_above, is_date, is_placed
 
 
 def reads_only(level: Level, table: Path) -> bool:

@@ -17,15 +17,6 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import write_day_checks, write_period_checks
 from app_framework.olap.calendars.day_parts import DAY_PARTS, needs_table
-from app_framework.olap.calendars.levels import (
-    decides,
-    find_civil_parts,
-    find_named_months,
-    is_date,
-    is_in_calendar,
-    is_truncated,
-    order_in_time,
-)
 from app_framework.olap.calendars.placeholders import (
     FIRST_DAY,
     LAST_DAY,
@@ -36,6 +27,15 @@ from app_framework.olap.calendars.placeholders import (
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.calendar import CALENDAR, DAY, SECOND_US, Period
 from app_framework.olap.model.dimension import Condition, Level, shown
+from app_framework.olap.model.time_levels import (
+    decides,
+    find_civil_parts,
+    find_named_months,
+    is_date,
+    is_in_calendar,
+    is_truncated,
+    order_in_time,
+)
 
 TIME = quote("#time")
 """The column with the time of a row: its date, or the first day of its month. Null for facts without a date."""

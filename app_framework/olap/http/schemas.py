@@ -236,6 +236,9 @@ class Level(Shown):
     aliases: NotRequired[Annotated[list[str], about("Further names that queries may use.")]]
     calendar: NotRequired[Annotated[str, about("Of a level of time: where its members in the calendar come from.")]]
     many: NotRequired[Annotated[bool, about("Whether a fact may have several members, so that cells do not add up.")]]
+    applications: NotRequired[
+        Annotated[list[str], about("Of a query cube: those that have it, if fewer than its hierarchy.")]
+    ]
 
 
 class Hierarchy(Shown):
@@ -264,6 +267,10 @@ class Partial(TypedDict):
     parts: NotRequired[Annotated[list[str], about("The values that a node sends.")]]
 
 
+Exceptions = TypedDict("Exceptions", {"except": Annotated[list[str], about("The full names of the other levels.")]})
+"""Cells may be added along most levels."""
+
+
 class Measure(Shown):
     """A number that a cube computes."""
 
@@ -273,6 +280,7 @@ class Measure(Shown):
     kind: Annotated[str, about("`sum`, `count`, …, `formula`.")]
     expression: Annotated[str, about("The column, expression or formula that it is made of.")]
     partial: Partial
+    adds_up: Annotated[bool | Exceptions, about("Whether its cells may be added along each level of the cube.")]
     aliases: NotRequired[Annotated[list[str], about("Further names that queries may use.")]]
     applications: NotRequired[Annotated[list[str], about("Of a query cube: the applications that have it.")]]
 

@@ -102,6 +102,7 @@ class Cumulative:
     merged: bool = False
     kept: frozenset[str] = frozenset()  # the full names of the levels of time whose members and filters stay
     with_empty: bool = field(default=False, repr=False)  # whether the values of cells without rows count, too
+    is_over_cells: bool = field(default=False, repr=False)  # whether `aggregate` says how its cells are combined
 
     @property
     def counts_members(self) -> bool:
@@ -177,6 +178,8 @@ class Per:
     applications: frozenset[str] = frozenset()  # the applications of a query cube that have the finer cells
     reach: Reach = ()
     fractions: tuple[float, ...] = ()  # the numbers that the aggregation takes, such as `q` of a quantile
+    # the full names of the levels of which each member of `levels` has one member, as an account has one country
+    decided: frozenset[str] = field(default=frozenset(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)

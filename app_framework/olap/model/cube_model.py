@@ -572,6 +572,9 @@ def _write_parts(value: object, known: dict[int, str]) -> str:
 
 def describe_model(model: CubeModel) -> dict[str, object]:
     """Return dimensions, hierarchies, levels with types, and measures with caption, format, kind and partial form."""
+    from app_framework.olap.model.additivity import Additivity  # it needs this module
+
+    adds_up = Additivity(model.measures).describe(model)
     return {
         "name": model.name,
         "caption": model.caption or model.name,
@@ -579,7 +582,10 @@ def describe_model(model: CubeModel) -> dict[str, object]:
         "schema": model.schema,
         "base": model.joins.base.name,
         "dimensions": [_describe_dimension(dimension, model) for dimension in model.dimensions],
-        "measures": [_measure(model.measures[name]) | _describe_aliases(model, name) for name in model.measure_names],
+        "measures": [
+            _measure(model.measures[name]) | {"adds_up": adds_up[name]} | _describe_aliases(model, name)
+            for name in model.measure_names
+        ],
         **({"time_zone": model._time_zone} if model._time_zone else {}),
     }
 

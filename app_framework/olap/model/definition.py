@@ -121,6 +121,7 @@ class MeasureDefinition:
     # The Python function, if it was given itself instead of its import path.
     function: Callable[..., object] | None = field(default=None, repr=False)
     _each: str = field(default="", repr=False)  # the table of which an aggregation counts each row once
+    _decided: frozenset[str] = field(default=frozenset(), repr=False)  # `Per.decided`, as data cubes have published it
 
     @property
     def text(self) -> str:
@@ -145,6 +146,8 @@ class PartOf:
     bases: tuple[tuple[str, str], ...]  # the name and the base table of each of its parts
     shared: tuple[DimensionDefinition, ...] = ()  # its dimensions. A part has those whose columns it reaches.
     dated: frozenset[ConfigurationPath] = frozenset()  # the hierarchies whose `date` names this part
+    shared_measures: tuple[str, ...] = ()  # the measures that are meant to be computed over several parts
+    path: ConfigurationPath = ()  # the place of that cube
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,7 @@ CUBE = {
     "measures": "Measures by name, which queries compute: `revenue: {sum: amount}`.",
     "parts": "For several fact tables: cubes by name, each with its `base`. They share the dimensions that they reach.",
     "replication": "With `parts`: the members at which the values of a part are repeated in a hierarchy that it lacks.",
+    "shared-measures": "With `parts`: the measures of several parts that are meant to count the rows of all of them.",
 }
 DIMENSION = {"hierarchies": "Hierarchies by name, for a dimension that has several."}
 HIERARCHY = {

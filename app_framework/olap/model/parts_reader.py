@@ -16,7 +16,8 @@ from app_framework.olap.model.definition import (
 )
 from app_framework.olap.model.reader import TEXTS, DimensionReader, ShapeReader, lacks
 
-WHOLE_KEYS = ("parts", "dimensions", "measures", "replication", *TEXTS)
+SHARED_MEASURES = "shared-measures"
+WHOLE_KEYS = ("parts", "dimensions", "measures", "replication", SHARED_MEASURES, *TEXTS)
 REPLICATIONS = ("on-slicer", "always", "never")
 _NO_TIME_ZONE = "a cube with `parts` has no time zone of its own. Remove it, and give queries a `time-zone`."
 
@@ -46,9 +47,8 @@ class PartsReader(ShapeReader):
         measured = {key: body for key, body in dimensions.items() if _has_measured_level(key, body)}
         shared = {key: body for key, body in dimensions.items() if key not in measured}
         bases = tuple((part.name, part.base) for part in parts)
-        parts = [
-            replace(part, _part_of=self._share(PartOf(name, bases), part.name, shared, path, bodies)) for part in parts
-        ]
+        part_of = PartOf(name, bases, shared_measures=self._read_shared_measures(entries, path), path=path)
+        parts = [replace(part, _part_of=self._share(part_of, part.name, shared, path, bodies)) for part in parts]
         replication = entries.get("replication", REPLICATIONS[0])
         if replication not in REPLICATIONS:
             self.add((*path, "replication"), "INVALID_SHAPE", f"`replication` is one of {', '.join(REPLICATIONS)}.")
@@ -58,6 +58,13 @@ class PartsReader(ShapeReader):
             name, tuple(bodies), path, schema, measures, measured, str(replication), caption, description
         )
         return whole, parts
+
+    def _read_shared_measures(self, entries: Mapping[str, object], path: ConfigurationPath) -> tuple[str, ...]:
+        names = entries.get(SHARED_MEASURES, ())
+        if isinstance(names, list | tuple) and all(isinstance(name, str) for name in names):
+            return tuple(names)
+        self.add((*path, SHARED_MEASURES), "INVALID_SHAPE", f"`{SHARED_MEASURES}` is a list of names: `[amount]`.")
+        return ()
 
     def _without_time_zone(self, document: Mapping[str, object], path: ConfigurationPath) -> dict[str, object]:
         if "time-zone" in document:

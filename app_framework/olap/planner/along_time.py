@@ -12,7 +12,13 @@ from typing import Literal
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import is_checked
-from app_framework.olap.calendars.levels import (
+from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
+from app_framework.olap.calendars.table import Calendar
+from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Rivals, Shift
+from app_framework.olap.model.calendar import TimeWindow
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, applications_of, built_on
+from app_framework.olap.model.dimension import NATURAL, Condition, Level, Predicate, place_of, read_by
+from app_framework.olap.model.time_levels import (
     determines_time,
     filters_calendar,
     find_named_months,
@@ -24,12 +30,6 @@ from app_framework.olap.calendars.levels import (
     is_placed,
     list_from_day,
 )
-from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
-from app_framework.olap.calendars.table import Calendar
-from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Rivals, Shift
-from app_framework.olap.model.calendar import TimeWindow
-from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, applications_of, built_on
-from app_framework.olap.model.dimension import NATURAL, Condition, Level, Predicate, place_of, read_by
 from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key, is_among
 from app_framework.olap.query import Between, In
 

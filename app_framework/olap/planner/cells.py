@@ -13,7 +13,7 @@ slow part, so the only array of a cell is taken as it is.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from decimal import Decimal
 from itertools import groupby
@@ -23,7 +23,6 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.nanoseconds import FineTimestamp, split_nanoseconds
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.values import NANOSECOND_RANGE
-from app_framework.olap.calendars.levels import find_ruled_periods
 from app_framework.olap.model.aggregation import Argument, PartialState, summand
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import (
@@ -43,6 +42,7 @@ from app_framework.olap.model.dimension import (
     place_of,
     read_by,
 )
+from app_framework.olap.model.time_levels import find_ruled_periods
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key
 from app_framework.olap.query import (
     Between,
@@ -406,12 +406,20 @@ def key_expressions(keys: Iterable[Key], facts: RowSource) -> list[str]:
 
     Two levels that read the same column stay apart, so that a subtotal can roll up only one.
     """
-    return _keep_apart(facts.level(key.level) for key in keys)
+    return _write_keys([key.level for key in keys], facts.level, facts)
 
 
 def write_group_keys(keys: Iterable[Key], facts: RowSource) -> list[str]:
     """Write the expressions by which rows are grouped into cells: the codes of levels, or else their members."""
-    return _keep_apart(facts.code(key.level) or facts.level(key.level) for key in keys)
+    return _write_keys([key.level for key in keys], lambda level: facts.code(level) or facts.level(level), facts)
+
+
+def _write_keys(levels: Sequence[Level], write: Callable[[Level], str], facts: RowSource) -> list[str]:
+    if facts.grouping and any(level.computed for level in levels):
+        # The rows of a total may have members that it rolls up, because another level is computed from them.
+        shown = (f"{facts.grouping} & {1 << i} = 0 THEN {write(level)}" for i, level in enumerate(levels))
+        return [f"CASE WHEN {sql} END" for sql in shown]
+    return _keep_apart(map(write, levels))
 
 
 def write_member(level: Level, group_key: str, facts: RowSource) -> str:

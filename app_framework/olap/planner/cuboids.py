@@ -14,7 +14,6 @@ from typing import TypeVar
 
 from app_framework.database.model.datatype import BIGINT
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.levels import decides, is_along, is_in_calendar
 from app_framework.olap.model.aggregation import COUNT
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -60,6 +59,7 @@ from app_framework.olap.model.dimension import (
     replace_levels,
     why_cut,
 )
+from app_framework.olap.model.time_levels import decides, is_along, is_in_calendar
 
 
 def is_calculated(measure: Measure, known: Mapping[str, Measure]) -> bool:

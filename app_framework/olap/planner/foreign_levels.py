@@ -9,9 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-from app_framework.olap.model.calculation import Ancestor, AnyCalculation, At, Filtered, Per
+from app_framework.olap.model.calculation import (
+    Ancestor,
+    AnyCalculation,
+    At,
+    Closing,
+    Cumulative,
+    DateShift,
+    ExtremeMember,
+    Filtered,
+    Per,
+    Shift,
+)
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, uses_of
-from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, Level, Predicate, place_of, read_by
+from app_framework.olap.model.dimension import Condition, Level, place_of, read_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,29 +84,19 @@ def _move(place: _Place, calculation: AnyCalculation) -> _Place:
         place = replace(place, levels=tuple(level for level in place.levels if place_of(level) not in rolled_up))
     if isinstance(calculation, Filtered | At):
         return replace(place, conditions=(*place.conditions, *calculation.conditions))
-    if isinstance(calculation, Per):
+    if isinstance(calculation, Per | ExtremeMember):
         return replace(place, levels=(*place.levels, *calculation.levels))
+    is_along_finest = isinstance(calculation, Shift) and calculation.hierarchy is not None
+    if isinstance(calculation, Closing | Cumulative | DateShift | Shift) and not is_along_finest:
+        own = calculation.per if isinstance(calculation, Closing) else ()
+        place = replace(place, levels=tuple(dict.fromkeys((*place.levels, calculation.level, *own))))
     ignored: frozenset[str] = getattr(calculation, "ignored", frozenset())
     held = (one for one in place.conditions if not all(level.full_name in ignored for level in read_by(one)))
     return replace(place, conditions=tuple(held))
 
 
 def _find_obstacle(place: _Place, lacked: frozenset[str]) -> Level | None:
-    shown = (level for level in place.levels if level.full_name in lacked)
-    return next(shown, None) or _find_filtered(place.conditions, lacked)
-
-
-def _find_filtered(conditions: Iterable[Condition], lacked: frozenset[str]) -> Level | None:
-    """Return a lacked level without which no row can pass some conditions."""
-    for condition in conditions:
-        ways: list[Level | None] = []  # for each way to pass, its obstacle
-        if isinstance(condition, Predicate):
-            ways = [condition.level if condition.level.full_name in lacked else None]
-        elif isinstance(condition, AnyOf):
-            ways = [_find_filtered(alternative, lacked) for alternative in condition.alternatives]
-        elif isinstance(condition, AnyPath):
-            lengths = sorted({len(path) for path in condition.paths})
-            ways = [_find_obstacle(_Place(condition.levels[:length], ()), lacked) for length in lengths]
-        if ways and all(ways):
-            return ways[0]
-    return None
+    """Return a lacked level that a cell shows or filters, be it in only one alternative or path."""
+    filtered = (level for condition in place.conditions for level in read_by(condition))
+    levels = (level for level in (*place.levels, *filtered) if not level.measured)
+    return next((source for level in levels for source in level.of_rows if source.full_name in lacked), None)

@@ -7,11 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from app_framework.olap.calendars.levels import is_along
-from app_framework.olap.model.calculation import Closing, Cumulative
-from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, built_on
-from app_framework.olap.model.dimension import Condition, Level, read_by
+from app_framework.olap.model.additivity import Additivity
+from app_framework.olap.model.calculation import Closing, Cumulative, Per
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure, built_on
+from app_framework.olap.model.dimension import Condition, Level, Membership, Predicate, place_of, read_by
+from app_framework.olap.model.time_levels import is_along
+from app_framework.olap.planner.each_windows import counts_rows_again
 from app_framework.olap.planner.foreign_levels import ForeignLevels
+from app_framework.olap.query import NotIn
 
 
 def list_hints(
@@ -25,6 +28,8 @@ def list_hints(
     return (
         *_describe_foreign_levels(model, measures, shown, conditions),
         *_describe_omitted_members(model, measures, shown, conditions, complete),
+        *_describe_added_cells(model, measures),
+        *_describe_bridge_filters(model, conditions),
     )
 
 
@@ -39,7 +44,7 @@ def _describe_foreign_levels(
     for level, names in by_level.items():
         yield (
             f"A fact table behind {_join_names(names)} has no level {_name_level(model, level)!r}, so it has no values"
-            " for the members of this level, or under a filter on it."
+            " for the members of this level, along it, or under a filter on it."
         )
 
 
@@ -66,6 +71,56 @@ def _describe_omitted_members(
             f"Members without rows in a period are not shown, although {_join_names(names)} may have a value for them."
             f" To show them, add `all-members: [{option}]`."
         )
+
+
+def _describe_added_cells(model: CubeModel, measures: Sequence[str]) -> Iterator[str]:
+    """Yield a hint for each running total that adds up cells in which the same thing may be counted."""
+    known = model.measures
+    additivity = Additivity(known)
+    for running in built_on(measures, known):
+        walk = running.calculation if isinstance(running, CalculatedMeasure) else None
+        if not isinstance(walk, Cumulative) or walk.is_over_cells or counts_rows_again(walk, known):
+            continue
+        repeating = (part for part in built_on([walk.of], known) if _may_repeat(model, part, walk.level))
+        is_doubtful = any(not additivity.adds_up(part.name, walk.level) for part in repeating)
+        if is_doubtful and not additivity.adds_up(walk.of, walk.level):
+            level = _name_level(model, walk.level)
+            yield (
+                f"{running.name!r} adds up the value of {walk.of!r} for each {level!r}, although the same thing"
+                " may count in several of these values. If that is meant, add `aggregate: sum`."
+            )
+
+
+def _may_repeat(model: CubeModel, measure: Measure, level: Level) -> bool:
+    """Return whether a measure is a `per`, or has a value that `replication` repeats for each member of a level."""
+    if isinstance(measure, AggregateMeasure):
+        foreign = (model._foreign_levels.get(application, ()) for application in measure.applications)
+        return (
+            level.full_name in measure.lacks
+            and not level.derived
+            and not any(level.full_name in own for own in foreign)
+        )
+    return isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Per)
+
+
+def _describe_bridge_filters(model: CubeModel, conditions: Sequence[Condition]) -> Iterator[str]:
+    for condition in conditions:
+        if not isinstance(condition, Predicate | Membership) or not condition.level.has_many:
+            continue
+        level = condition.level
+        name = _name_level(model, level)
+        if isinstance(condition.filter, NotIn) and {*condition.filter.members} - {None}:
+            yield (
+                f"A fact may have several members of {name!r}, and `not` keeps it if it has any other one."
+                " To leave out the facts that have an excluded member, filter with `none`."
+            )
+        others = (other for one in conditions if not isinstance(one, Membership) for other in read_by(one))
+        sibling = next((other for other in others if place_of(other) == place_of(level) and other != level), None)
+        if isinstance(condition, Membership) and sibling is not None:
+            yield (
+                f"`all` and `none` look at every {name!r} of a fact, also at those in rows that the filter on"
+                f" {_name_level(model, sibling)!r} leaves out."
+            )
 
 
 def _list_carrying_ways(model: CubeModel, name: str) -> Iterator[Level]:

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from datetime import date, timedelta
 
-from app_framework.olap.calendars.levels import decides, divides, is_placed
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import TimeWindow
 from app_framework.olap.model.dimension import Condition, Level, Predicate, read_by
+from app_framework.olap.model.time_levels import decides, divides, is_placed
 from app_framework.olap.query import Between, In
 
 Walk = Shift | Cumulative | DateShift | Closing

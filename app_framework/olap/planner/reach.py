@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.levels import is_along, is_in_calendar
 from app_framework.olap.model.aggregation import COUNTS
 from app_framework.olap.model.calculation import (
     Ancestor,
@@ -33,6 +32,7 @@ from app_framework.olap.model.cube_model import (
     uses_of,
 )
 from app_framework.olap.model.dimension import Level, place_of
+from app_framework.olap.model.time_levels import is_along, is_in_calendar
 from app_framework.olap.planner.cells import EMPTY
 
 Measures = Mapping[str, Measure]

@@ -11,17 +11,6 @@ from dataclasses import dataclass, field, replace
 from typing import cast
 
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.levels import (
-    decides,
-    determines_time,
-    divides,
-    filters_calendar,
-    holds_along,
-    is_above,
-    is_along,
-    is_in_calendar,
-    is_placed,
-)
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.aggregation import COUNT_DISTINCT, COUNTS, SINGLE_VALUE, SUM
 from app_framework.olap.model.calculation import (
@@ -66,6 +55,17 @@ from app_framework.olap.model.dimension import (
     read_by,
     shown,
 )
+from app_framework.olap.model.time_levels import (
+    decides,
+    determines_time,
+    divides,
+    filters_calendar,
+    holds_along,
+    is_above,
+    is_along,
+    is_in_calendar,
+    is_placed,
+)
 from app_framework.olap.planner.along_time import (
     CalendarSource,
     TimeOrder,
@@ -90,6 +90,7 @@ from app_framework.olap.planner.cuboids import (
     lifted_hierarchies,
     target,
 )
+from app_framework.olap.planner.each_windows import move_windows_inside
 from app_framework.olap.planner.foreign_levels import ForeignLevels
 from app_framework.olap.planner.look_back_filters import Walk, left_behind
 from app_framework.olap.planner.reach import (
@@ -158,6 +159,7 @@ class CalculationPlan:
         rules: Mapping[str, Condition] | None = None,
     ) -> None:
         names = tuple(names)
+        known = move_windows_inside(names, known)
         applications = [applications_of(name, known) for name in names]
         self.top = CuboidView(Cuboid(keys, applications=beside.union(*applications)), slices)
         self._foreign = foreign or ForeignLevels()

@@ -10,11 +10,11 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework.olap.calendars.day_parts import needs_table
-from app_framework.olap.calendars.levels import is_above, is_date, is_in_calendar, is_placed
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.cube_model import CalculatedMeasure
 from app_framework.olap.model.dimension import Level, filters_of, leave_one, read_by
+from app_framework.olap.model.time_levels import is_above, is_date, is_in_calendar, is_placed
 
 if TYPE_CHECKING:
     from app_framework.olap.planner.requirements import CalculationPlan

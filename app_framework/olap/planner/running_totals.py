@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from app_framework.olap.calendars.levels import is_along
 from app_framework.olap.model.aggregation import SUM
 from app_framework.olap.model.calculation import AnyCalculation, Cumulative
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure
 from app_framework.olap.model.dimension import Level
+from app_framework.olap.model.time_levels import is_along
 
 
 def is_running_total(calculation: AnyCalculation, known: Mapping[str, Measure]) -> bool:

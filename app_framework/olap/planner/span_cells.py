@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.days import Bind, write_list
-from app_framework.olap.calendars.levels import decides, is_above, is_date, is_in_calendar
 from app_framework.olap.calendars.spans import DaySpans, Route
 from app_framework.olap.calendars.table import Calendar
 from app_framework.olap.model.aggregation import ADDITIVE, COUNTS
@@ -30,6 +29,7 @@ from app_framework.olap.model.calculation import (
 from app_framework.olap.model.calendar import ABOVE, WEEKS, TimeWindow
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure, uses_of
 from app_framework.olap.model.dimension import Condition, Level, Path, read_by
+from app_framework.olap.model.time_levels import decides, is_above, is_date, is_in_calendar
 from app_framework.olap.planner.along_time import CalendarSource
 from app_framework.olap.planner.cells import EMPTY, ConditionWriter, RowSource, indented, listed, select_cells, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key

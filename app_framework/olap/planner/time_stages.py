@@ -28,11 +28,11 @@ from app_framework.olap.calendars.day_sets import (
     write_starts,
 )
 from app_framework.olap.calendars.days import DayTable, valued_column
-from app_framework.olap.calendars.levels import divides, filters_calendar, is_in_calendar
 from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, Calendar, Columns, write_calendar
 from app_framework.olap.model.calculation import AtEnd, LastMember
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Level, Path, read_by
+from app_framework.olap.model.time_levels import divides, filters_calendar, is_in_calendar
 from app_framework.olap.planner.along_time import (
     CalendarSource,
     TimeOrder,

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.equality import equals, not_before
 from app_framework.database.model.quoting import literal, quote
-from app_framework.olap.calendars.levels import list_from_day, order_in_time
 from app_framework.olap.calendars.table import write_first_day
 from app_framework.olap.model.aggregation import COUNTS, Argument, StatePart
 from app_framework.olap.model.calculation import (
@@ -34,6 +33,7 @@ from app_framework.olap.model.calculation import (
 from app_framework.olap.model.calendar import ABOVE, TIMES, WEEKS, TimeWindow
 from app_framework.olap.model.cube_model import CalculatedMeasure, Measure
 from app_framework.olap.model.dimension import Hierarchy
+from app_framework.olap.model.time_levels import list_from_day, order_in_time
 from app_framework.olap.planner.along_time import TimeOrder, needs_order
 from app_framework.olap.planner.cells import EMPTY, in_level_order, sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, Key, target

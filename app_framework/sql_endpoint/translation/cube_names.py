@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
 import pyarrow as pa
 
+from app_framework._internal.additivity import adds_up
 from app_framework.olap.execution.arrow import arrow_type
 from app_framework.olap.model.level_names import named_levels
 from app_framework.sql_endpoint.tables import CubeColumn, CubeTable
@@ -28,17 +29,25 @@ class CubeNames:
     kinds: Mapping[str, str]  # the aggregation of the measure of each column
     has_one_base: bool = True  # whether all measures are over the same rows, unlike those of several applications
     time_zone: str = "UTC"  # of queries that name none
+    described: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)  # the level or measure of each column
+    unshown: frozenset[str] = frozenset()  # the columns of levels of which not every row has one member
 
     @staticmethod
     def of(described: Mapping[str, Any]) -> CubeNames:
         """Return the names in the description of a cube, without those that browsers do not offer."""
         levels = {}
         short = {}
+        by_column = {}
+        unshown = set()
+        applications = len(described.get("applications", ()))
         ordered = set()
         columns: list[CubeColumn] = []
         for name, hierarchy, level in named_levels(described):
             if hierarchy["visible"] and level["visible"]:
                 levels[name] = level["full_name"]
+                by_column[name] = level
+                having = level.get("applications", hierarchy.get("applications", ()))
+                unshown |= {name} if level.get("many") or (applications > 1 and len(having) < applications) else set()
                 short[level["full_name"]] = level["name"]
                 ordered |= {name} if level["order"] else set()
                 columns.append(CubeColumn(name, level["type"], False, level["description"] or ""))
@@ -54,13 +63,28 @@ class CubeNames:
             short,
             frozenset(ordered),
             kinds,
-            len(described.get("applications", ())) < 2,
+            applications < 2,
             described.get("time_zone", "UTC"),
+            by_column | {measure["name"]: measure for measure in shown},
+            frozenset(unshown),
         )
+
+    def adds_up(self, measure: str, level: str) -> bool:
+        """Return whether the groups of a measure may be added along a level. Both are given by their columns."""
+        return adds_up(self.described[measure], self.described[level])
+
+    def has_many(self, column: str) -> bool:
+        """Return whether a column is a level of which a row may have several members."""
+        return bool(self.described.get(column, {}).get("many"))
 
     def column(self, name: str) -> CubeColumn | None:
         """Return a column, None if there is none. Names without quotes may have another case."""
         return self._columns.get(name) or self._folded.get(name.casefold())
+
+    @property
+    def first_level(self) -> str:
+        """The column that is read where rows need any. If possible, it is one that single rows have."""
+        return min(self.levels, key=self.unshown.__contains__)
 
     @cached_property
     def schema(self) -> pa.Schema:
@@ -71,7 +95,7 @@ class CubeNames:
     def stored(self) -> StoredTable:
         """The columns with PostgreSQL's types."""
         measures = {name: RowMeasure(name) for name in self.kinds}
-        columns = [(field.name, type_of_arrow(field.type), measures.get(field.name)) for field in self.schema]
+        columns = [(one.name, type_of_arrow(one.type), measures.get(one.name)) for one in self.schema]
         return StoredTable(self.table.name, columns)
 
     @cached_property

@@ -61,5 +61,6 @@ class CubeRead:
     levels: list[LevelRead] = field(default_factory=list)
     columns: list[str] = field(default_factory=list)
     null_measures: list[str] = field(default_factory=list)  # those that rows made of the groups show as null
+    null_levels: list[str] = field(default_factory=list)  # those of `CubeNames.unshown` that single rows show as null
     sets: list[tuple[str, ...]] = field(default_factory=list)  # the groups of each grouping set, if there are several
     first: FirstRows | None = None  # the rows that are enough for the result; None if all are needed

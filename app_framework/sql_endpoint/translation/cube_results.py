@@ -303,8 +303,9 @@ class CubeResults:
         cube = read.cube
         builder = await self.in_thread(lambda: self._begin_query(read, read.conditions, defines=False))
         needed = {name for condition in builder.left for name in _list_columns(condition)}
-        levels = [name for name in dict.fromkeys([*read.columns, *sorted(needed)]) if name in cube.levels]
-        levels = levels or [next(iter(cube.levels))]
+        columns = [name for name in read.columns if name not in read.null_levels]
+        levels = [name for name in dict.fromkeys([*columns, *sorted(needed)]) if name in cube.levels]
+        levels = levels or [cube.first_level]
         shared = [name for name in read.columns if cube.kinds.get(name) in SHARED_KINDS]
         del shared[max(0, COLUMNS_MAX - len(levels)) :]
         while True:
@@ -324,18 +325,22 @@ class CubeResults:
                 left = [name for place, name in enumerate(shared, len(levels)) if f"columns[{place}]" not in refused]
                 shared = left if left != shared else []
         valued = [*levels, *shared]
-        self.null_measures.update(name for name in read.columns if name not in valued)
+        self.null_measures.update(name for name in columns if name not in valued)
+        if read.null_levels:
+            names = ", ".join(read.null_levels)
+            why = "A row has several members of them, or is of a fact table that lacks them"
+            self.hints[f"These levels are null in single rows: {names}. {why}. Use GROUP BY."] = None
         schema = cube.schema
         with rows:
             self._accept_warnings(rows.missing)
             batches = await asyncio.to_thread(lambda: list(rows.record_batches()))
         found = pa.Table.from_batches(batches) if batches else schema.empty_table().select(valued)
         audited.note(found.num_rows)
-        columns = {name: found.column(place).cast(schema.field(name).type) for place, name in enumerate(valued)}
-        columns |= {
-            name: pa.nulls(found.num_rows, schema.field(name).type) for name in read.columns if name not in columns
+        values = {name: found.column(place).cast(schema.field(name).type) for place, name in enumerate(valued)}
+        values |= {
+            name: pa.nulls(found.num_rows, schema.field(name).type) for name in read.columns if name not in values
         }
-        table = pa.table(columns)
+        table = pa.table(values)
         return await self.in_thread(lambda: self._passing(table, builder.left)) if builder.left else table
 
     def _accept_warnings(self, missing: Sequence[ResultWarning]) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.column_names import MARKERS
 from app_framework.sql_endpoint.syntax.syntax_tree import CHECKED, Node, arguments_of, name_of, nodes, uncast
+from app_framework.sql_endpoint.translation.added_groups import check_added_groups
 from app_framework.sql_endpoint.translation.aggregates import SAME_KINDS
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_query_builder import is_beyond_cubes
@@ -56,6 +57,7 @@ def rebuild_rows(select: Node, cubes: Mapping[str, CubeNames], reads: list[CubeR
         cube = cubes[source[CUBE]]
         read = CubeRead(f"result {len(reads) + 1}", cube, _take_conditions(select, alias) if is_preserved else ())
         names = dict.fromkeys(node["column_names"][-1] for node in nodes(select) if table_of(node) == alias)
+        check_added_groups(select, alias, cube, [name for name in names if name in cube.levels])
         read.groups = {f"group {n}": tree.column(name) for n, name in enumerate(names, 1) if name in cube.levels}
         read.measures = [MeasureRead(ROWS, "")]
         if aggregates(select):

@@ -70,6 +70,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
         for query in queries_of(root):
             query["cte_map"]["map"] = [entry for entry in query["cte_map"]["map"] if entry["key"] in used]
     reads: list[CubeRead] = []
+    outermost = root["statements"][0]["node"]
     for select in _list_selects(root):
         source = select["from_table"]
         if CUBE in source and select.get(HAS_INTERVALS) and rebuild_rows(select, cubes, reads):
@@ -79,6 +80,8 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
                 read = CubeRead(f"result {len(reads) + 1}", cubes[source[CUBE]], ())
                 translated = dict(select)
                 _CubeSelect(translated, read, named, statement.budget, is_lenient=is_lenient).translate()
+                if select is outermost:
+                    read.null_levels = _list_null_levels(translated, read)
                 select.update(translated)
                 reads.append(read)
             elif joined := next((node for node in own_nodes(source) if CUBE in node), None):
@@ -87,6 +90,24 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
             if not rebuild_rows(select, cubes, reads):
                 raise
     return reads
+
+
+def _list_null_levels(select: Node, read: CubeRead) -> list[str]:
+    """Return the levels without one member in each row that a `SELECT` of rows only shows, beside other columns.
+
+    A preview of all columns should work, so these are null there. Any other use of them is refused by the cube.
+    """
+    unshown = [name for name in read.columns if name in read.cube.unshown]
+    if read.is_grouped or len(unshown) == len(read.columns):
+        return []
+    items = select["select_list"]
+    terms = [order["expression"] for modifier in select["modifiers"] for order in modifier.get("orders", ())]
+    terms += [term for modifier in select["modifiers"] for term in modifier.get("distinct_on_targets", ())]
+    places = {tree.integer_of(term) for term in terms}
+    computed = [item for place, item in enumerate(items, 1) if place in places or not table_of(tree.uncast(item))]
+    parts = [computed, select["qualify"], select["modifiers"]]
+    used = {node["column_names"][-1] for node in nodes(parts) if table_of(node)}
+    return [name for name in unshown if name not in used]
 
 
 def _list_selects(root: Node) -> list[Node]:
@@ -124,7 +145,7 @@ class _CubeSelect:
         if read.is_grouped and not read.measures and (read.sets or not (read.groups or read.levels)):
             self._aggregates.count_rows(None)  # a result needs a column
         if not read.is_grouped and not read.columns:
-            read.columns.append(next(iter(read.cube.levels)))
+            read.columns.append(read.cube.first_level)
         read.first = first_rows(node, read)
         node["from_table"] = tree.table(read.table, self._table)
 

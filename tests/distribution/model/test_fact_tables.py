@@ -63,7 +63,7 @@ def test_a_monthly_budget_is_empty_by_day_unless_it_repeats(nodes):
     assert [row[-2:] for row in nodes["always"].query(**query).rows] == [(5, 100), (6, 100)]
     assert nodes["both"].query(["sold", "budget"], where={"date": "2024-01-10"}).rows == [(5, None)]
     paths = {"Time": {"path": [[2024, 1, "2024-01-10"], [2024, 2]]}}
-    assert [nodes[name].query(["budget"], where=paths).value for name in ("both", "always")] == [101, 201]
+    assert [nodes[name].query(["budget"], where=paths).value for name in ("both", "always")] == [None, 201]
 
 
 def test_members_are_those_of_the_tables_with_the_level(nodes):

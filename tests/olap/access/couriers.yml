@@ -39,6 +39,7 @@ schemas:
         caption: Platform
         description: Parcels, fuel, quotas and the list of services.
         replication: on-slicer
+        shared-measures: []
         dimensions:
           Firm: [firm]
           Service: [services.speed, services.service]

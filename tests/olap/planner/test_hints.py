@@ -39,6 +39,13 @@ def test_the_row_without_a_date_has_its_own_value(cube):
     assert cube.query_sync(CubeQuery(["mrr"], ["year"])).rows == [(2025, 1420), (None, 7)]  # merged from spans
 
 
+def test_a_running_median_beside_a_running_distinct_count_leaves_the_database_usable(cube):
+    define = {"middle": {"median": "amount"}, "accounts": {"count_distinct": "account"}}
+    define |= {f"{name}_so_far": {"cumulative": name, "level": "account"} for name in define}
+    cells = cube.query_sync(CubeQuery(["middle_so_far", "accounts_so_far"], ["account"], define=define))
+    assert cells.rows == [("large", 900, 1), ("medium", 700, 2), ("small", 260, 3)]
+
+
 @pytest.mark.slow
 def test_the_verification_expects_the_same_of_undated_rows(cube):
     assert verify(cube, questions_max=15).answers
@@ -74,7 +81,7 @@ def test_a_complete_result_has_no_hint(cube, query):
         ("rows", {"where": {"account": "large"}}, True),
         ("rows", {"where": {"Account": {"path": [["large"]]}}}, True),
         ("rows", {"any": [{"account": "large"}, {"account": "small"}]}, True),
-        ("rows", {"any": [{"account": "large"}, {"year": 2025}]}, False),
+        ("rows", {"any": [{"account": "large"}, {"year": 2025}]}, True),
         ("rows", {"levels": ["year"]}, False),
         ("all_rows", {"levels": ["account"]}, False),
         ("all_rows", {"where": {"account": "large"}}, True),

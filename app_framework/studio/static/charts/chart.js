@@ -26,7 +26,7 @@ class Chart {
 
   async draw(kind, table, { cube, shown, hasTitle = true }) {
     const [{ layout, fields }, [answer]] = [table, shown.answers];
-    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints([answer]), ...(table.grid.marks?.notes ?? [])].filter(Boolean);
+    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...(table.grid.marks?.notes ?? [])].filter(Boolean);
     const filters = describeFilters(layout, fields); // the page names the periods above the chart
     const about = [...filters, ...describePeriods(answer)].join(" \u00b7 ");
     const content = { kind, series: readSeries(kind, table), title: describeTitle(layout, fields), about, remarks };

@@ -1,4 +1,5 @@
 // Reads the series of a chart from a shown table: its innermost visible cells, and never a total. Notes say what is left out.
+import { addsUp } from "../pivot/model/fields.js";
 import { isNumeric, writerOf } from "../pivot/model/format.js";
 import { nameOfTop } from "../pivot/model/layout.js";
 import { findGaps, findTime } from "./time_axis.js";
@@ -57,8 +58,7 @@ const collect = ({ grid }, rows, columns, places, others) => {
   return [[...points.values()], [...groups.values()].filter(({ cells }) => cells.size)];
 };
 
-// The members of a slicing level are never added up, nor are members that share facts, or the closing balances of several months.
-const addsUp = ({ additive, derived, like }, levels) => Boolean(additive) && !derived && !levels.some(({ slicing, many, date }) => slicing || many || (like && date));
+const isStackable = (measure, levels, fields) => Boolean(measure.additive) && !measure.derived && levels.every((level) => addsUp(measure, level, fields));
 
 const describeTop = ({ rows, layout, fields, grid }, measure) => {
   const cut = rows.filter(({ isMore }) => isMore);
@@ -125,7 +125,7 @@ export const readSeries = (kind, table) => {
     const base = comparisons[measure] ? fields.get(layout.values[measure - 1]) : field;
     return kept.filter(({ cells }) => cells.has(measure)).map(({ path, cells, incomplete }) => {
       const exact = points.map((point) => cells.get(measure).get(point) ?? null);
-      return { name: nameOfGroup(path) || field.caption, path, field, base, exact, incomplete: points.map((point) => incomplete.has(point)), values: exact.map((value) => (value === null ? null : Number(value))), addsUp: addsUp(base, levels) };
+      return { name: nameOfGroup(path) || field.caption, path, field, base, exact, incomplete: points.map((point) => incomplete.has(point)), values: exact.map((value) => (value === null ? null : Number(value))), addsUp: isStackable(base, levels, fields) };
     });
   });
   const nameOfPoint = namerOf(along);

@@ -100,7 +100,7 @@ export class Card {
     const filters = [...describeFilters({ ...rest, ...unused }, fields), ...describeDefaults({ ...layout, ...unused }, fields)];
     const notes = shown.notes ?? [shown.grid.marks?.notes.join(" ")];
     this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), ...notes].filter(Boolean).join(" \u00b7 ");
-    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints([answer]), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
+    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
     this.element.dispatchEvent(new Event("loaded", { bubbles: true }));

@@ -57,7 +57,7 @@ export const planFigures = (model, wanted, period, plan) => {
     const figures = layout.values.map((name, at) => {
       const field = { ...cube.fields.get(name), type: answers[0].columns[at + (grain ? 1 : 0)].type };
       // A sum without rows is 0. A mean has no value there, and a closing balance has one that the answer lacks.
-      const empty = (field.additive && !field.like && !field.formula) || /count/.test(field.kind) ? 0 : null;
+      const empty = (field.additive && !field.formula && !field.except?.some((level) => cube.fields.get(level).date)) || /count/.test(field.kind) ? 0 : null;
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
       const [total, values] = [now.total[at] ?? empty, valuesOf(now)];
       const change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}` } : null;

@@ -2,7 +2,7 @@
 import { describeDefaults } from "../charts/caption.js";
 import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { entryOf } from "../pivot/model/entries.js";
-import { fieldsOf, splitterOfCaptions } from "../pivot/model/fields.js";
+import { fieldsOf, hasLevel, splitterOfCaptions } from "../pivot/model/fields.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, fromHash, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
@@ -55,7 +55,13 @@ const overTime = (values) => {
   const layout = withTrend(cube, layoutOf(values), state.period, state.period.grain ?? plan?.trend.grain);
   return layout.rows.length ? { ...layout, chart: "line" } : { ...layout, rows: state.levels.slice(0, 1) };
 };
-const byLevel = (level) => layoutOf([rankedBy()], { rows: [level], sort: { by: rankedBy(), at: [], descending: true } });
+// A level is ranked by a measure whose fact tables have it, and if possible also the levels of the filters.
+const measureFor = (level) => {
+  const measures = [rankedBy(), ...state.measures, ...listMeasures(cube.fields).map(({ name }) => name)];
+  const findWith = (levels) => measures.find((name) => levels.every((each) => !cube.fields.has(each) || hasLevel(cube.fields.get(name), cube.fields.get(each), cube.fields)));
+  return findWith([level, ...Object.keys(state.where)]) ?? findWith([level]) ?? rankedBy();
+};
+const byLevel = (level) => layoutOf([measureFor(level)], { rows: [level], sort: { by: measureFor(level), at: [], descending: true } });
 
 const describeDates = ({ days, earlierDays, notes }) => {
   const defaults = describeDefaults({ ...EMPTY, where: state.where }, cube.fields);
@@ -76,10 +82,11 @@ const load = async (signal, hasNewData) => {
     [plan, planned] = [found, key];
     showLinks();
   }
-  const [layout, ranked, lists] = [layoutOf(state.measures), layoutOf([rankedBy()]), [...rankings.values()]];
+  const [layout, lists] = [layoutOf(state.measures), [...rankings.values()]];
+  const ranked = new Map(lists.map((each) => [each, layoutOf([measureFor(each.field.name)])]));
   const { queries, read } = planFigures(cube, layout, state.period, plan);
-  const withChoice = lists.filter((each) => each.queryOfChosen(ranked));
-  const ofLists = [...lists.map((each) => each.queryFor(ranked)), ...withChoice.map((each) => each.queryOfChosen(ranked))].map((query) => ({ cube, query }));
+  const withChoice = lists.filter((each) => each.queryOfChosen(ranked.get(each)));
+  const ofLists = [...lists.map((each) => each.queryFor(ranked.get(each))), ...withChoice.map((each) => each.queryOfChosen(ranked.get(each)))].map((query) => ({ cube, query }));
   let answers = [];
   // On a large cube, the key figures of a click do not wait for the lists.
   if (isSlow && !hasNewData) {
@@ -93,7 +100,7 @@ const load = async (signal, hasNewData) => {
   signal.throwIfAborted();
   isSlow = answers.some(({ elapsed_ms: elapsed }) => elapsed > SLOW_MS);
   showFigures(read(answers.slice(0, queries.length)));
-  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked, withChoice.includes(each) ? answers[queries.length + lists.length + withChoice.indexOf(each)] : null));
+  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked.get(each), withChoice.includes(each) ? answers[queries.length + lists.length + withChoice.indexOf(each)] : null, rankedBy()));
   const marked = answers.find(({ partial }) => partial);
   say("problem", marked ? `These numbers are partial. ${describeMissing(marked)}` : "");
   say("hints", listHints(answers).join(" "));
@@ -104,7 +111,7 @@ const load = async (signal, hasNewData) => {
 const fail = (error) => {
   if (error.status === undefined && !(error instanceof PeriodError)) console.error(error);
   for (const { figure } of figures.values()) figure.clear();
-  for (const each of rankings.values()) each.show({ message: "" }, layoutOf([rankedBy()]));
+  for (const each of rankings.values()) each.show({ message: "" }, layoutOf([rankedBy()]), null, rankedBy());
   const reset = !error.isPassing && location.hash.length > 1 ? [" ", el("button", { type: "button", onclick: () => change(defaultsFor({})) }, "Reset")] : [];
   say("problem", `${describeAway(error)}${error.isPassing ? " Retrying automatically." : ""}`, ...reset);
   root.dataset.ready = "";
@@ -177,7 +184,7 @@ const toDashboard = () => {
   const card = (title, as, layout) => ({ cube: cube.name, title, as, layout: toHash({ ...layout, where: {}, period: null }) });
   const cards = [
     ...state.measures.map((name) => card(cube.fields.get(name).caption, "figure", layoutOf([name]))),
-    ...state.levels.map((level) => card(`${cube.fields.get(rankedBy()).caption} by ${cube.fields.get(level).caption}`, "chart", { ...byLevel(level), top: 10, chart: "horizontal" })),
+    ...state.levels.map((level) => card(`${cube.fields.get(measureFor(level)).caption} by ${cube.fields.get(level).caption}`, "chart", { ...byLevel(level), top: 10, chart: "horizontal" })),
   ];
   location.assign(addressOfPath("/studio/dashboards") + writeState({ ...state, cards }, { cards: [], where: {}, period: COMPARED }));
 };

@@ -1,10 +1,11 @@
 // The top members of a level as bars. A click on one filters the rest of the page, so the list itself ignores its level's filter.
 import { drawLabel, el } from "../pivot/dom.js";
 import { entryOf } from "../pivot/model/entries.js";
-import { splitterOfCaptions } from "../pivot/model/fields.js";
+import { addsUp, splitterOfCaptions } from "../pivot/model/fields.js";
 import { membersOf } from "../pivot/model/filter.js";
 import { writerOf, writerOfColumn } from "../pivot/model/format.js";
 import { makeSplitter } from "../pivot/model/labels.js";
+import { describeEmpty } from "../pivot/query/answer.js";
 import { sharedBy } from "../pivot/query/scope.js";
 
 const TOP = 7;
@@ -22,15 +23,16 @@ export class Ranking {
     this.link = el("a", { title: `Open ${this.field.caption} in the pivot table` }, drawLabel(splitterOfCaptions(cube.fields)(this.field.caption)));
     this.list = el("ul", { class: "bars" });
     this.note = el("p", { class: "small" });
+    this.by = el("span", { class: "small" });
     this.more = el("a", { class: "small", hidden: true, "aria-label": `Show all of ${this.field.caption}` }, "Show all");
-    this.element = el("section", { class: "tile ranking", "aria-label": this.field.caption }, el("header", {}, el("h3", {}, this.link), this.more), this.list, this.note);
+    this.element = el("section", { class: "tile ranking", "aria-label": this.field.caption }, el("header", {}, el("h3", {}, this.link, this.by), this.more), this.list, this.note);
   }
 
   // Returns the query for the first value of a layout. One more row tells that there are more.
   queryFor(layout) {
     const { [this.field.name]: _, ...where } = layout.where;
     const [measure] = layout.values;
-    const totals = this.cube.fields.get(measure).additive ? { totals: "grand" } : {};
+    const totals = addsUp(this.cube.fields.get(measure), this.field, this.cube.fields) ? { totals: "grand" } : {};
     return { measures: [measure], levels: [this.field.name], order: [{ by: measure, descending: true }], limit: TOP + 1, ...totals, ...sharedBy({ ...layout, where }, this.cube) };
   }
 
@@ -42,8 +44,8 @@ export class Ranking {
     return { ...query, ...sharedBy(layout, this.cube), limit: chosen.length };
   }
 
-  // Shows an answer or an error, and below the top those selected members that it lacks.
-  show(answer, layout, ofChosen) {
+  // Shows an answer or an error, and below the top those selected members that it lacks. `usual` is the measure of the other lists.
+  show(answer, layout, ofChosen, usual) {
     const focused = [...this.list.querySelectorAll("button")].find((each) => each === document.activeElement)?.value;
     const measure = this.cube.fields.get(layout.values[0]);
     const rows = answer.rows?.filter((_, at) => !answer.grouping?.[at]) ?? [];
@@ -55,7 +57,7 @@ export class Ranking {
     const values = shown.map(([, value]) => Number(value));
     const [least, most] = [Math.min(0, ...values), Math.max(0, ...values)];
     // With losses among the members, shares would not add up to the whole.
-    const hasShares = measure.additive && !this.field.many && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
+    const hasShares = addsUp(measure, this.field, this.cube.fields) && whole > 0 && least === 0 && values.reduce((sum, value) => sum + value, 0) <= whole * (1 + 1e-9);
     const [name, write] = [writerOf(this.field), writerOfColumn(measure, () => values)];
     const split = makeSplitter(shown.map(([member]) => name(member)));
     this.list.replaceChildren(...shown.map(([member, value], at) => {
@@ -67,7 +69,8 @@ export class Ranking {
       return el("li", {}, el("button", attributes, label, " ", el("span", { class: "value" }, write(value) || "\u2013"), " ", share));
     }));
     this.list.classList.toggle("has-choice", chosen.length > 0);
-    this.note.textContent = answer.message ?? (rows.length ? "" : Object.keys(layout.where).length || layout.period ? "No rows match the filters." : "This cube has no rows yet.");
+    this.by.textContent = measure.name === usual ? "" : ` by ${measure.caption}`;
+    this.note.textContent = answer.message ?? (rows.length ? "" : Object.keys(layout.where).length || layout.period ? "No rows match the filters." : describeEmpty(this.field));
     this.more.hidden = rows.length <= TOP;
     [...this.list.querySelectorAll("button")].find(({ value }) => value === focused)?.focus();
   }

@@ -27,7 +27,7 @@ export class Controls {
       change,
       say: tell,
       versions: () => page.shown.answers[0].versions,
-      showRows: async (cell) => (await import("./drill/rows.js")).showRows(cell),
+      showRows: async (cell, name) => (await import("./drill/rows.js")).showRows(cell, name),
       prove: async (cell) => (await import("./table/export_menu.js")).saveProof(cell, page),
       explain: async (...question) => (await import("./drill/change.js")).explainChange(...question),
     });

@@ -4,7 +4,7 @@ import { el, one, select } from "./dom.js";
 import { fieldsOf } from "./model/fields.js";
 import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter, withRanking } from "./model/layout.js";
 import { OF_LATEST, PeriodError } from "./period/period.js";
-import { answerOf, describeAway, describeMissing, describePeriods, listHints } from "./query/answer.js";
+import { answerOf, describeAway, describeEmpty, describeMissing, describePeriods, listHints } from "./query/answer.js";
 import { RefusedError, keyOf } from "./query/queries.js";
 import { Table } from "./table/table.js";
 
@@ -112,14 +112,14 @@ const draw = () => {
   const size = `${count(table.rows.filter(({ row, isMore }) => row.depth && !isMore).length, "row")} \u00d7 ${count(table.columns.length, "column")}`;
   const hasRows = !layout.rows.length || shown.grid.rows.children.size > 0;
   const isFiltered = Object.keys({ ...layout.where, ...layout.having }).length > 0 || layout.only.length > 0 || Boolean(layout.period?.range);
-  status.textContent = hasRows ? [size, ...describePeriods(answers[0])].join(" \u00b7 ") : isFiltered ? ["No rows match the filters.", ...describePeriods(answers[0])].join(" ") : "This cube has no rows yet.";
+  status.textContent = hasRows ? [size, ...describePeriods(answers[0])].join(" \u00b7 ") : isFiltered ? ["No rows match the filters.", ...describePeriods(answers[0])].join(" ") : describeEmpty(cube.fields.get(layout.rows[0]));
   if (!hasRows && isFiltered) status.append(" ", action("Remove the filters", () => change({ ...layout, where: {}, only: [], having: {}, period: null })));
   const range = layout.period?.range;
   if (!hasRows && typeof range === "string" && !range.includes(" as of ")) status.append(" ", action("Count from the latest data", () => change({ ...layout, period: { ...layout.period, range: range + OF_LATEST } })));
   one("incomplete").textContent = shown.grid.marks?.notes.join(" ") ?? "";
   showZone();
   showMissing(answers[0]);
-  showHints(listHints(answers.slice(0, 1)));
+  showHints(listHints(answers));
   showChart();
   if (controls) root.dataset.ready = "";
 };

@@ -14,7 +14,7 @@ const UNSORTED = { sort: null, toggled: [], opened: [], depth: null, top: null, 
 const without = (members, levels) => Object.fromEntries(Object.entries(members).filter(([level]) => !levels.includes(level)));
 
 export class Questions {
-  // `act` has change(layout), say(text), versions(), showRows(cell), prove(cell) and explain(cell, question).
+  // `act` has change(layout), say(text), versions(), showRows(cell, cube), prove(cell) and explain(cell, question).
   constructor(cube, table, act) {
     Object.assign(this, { cube, table, act });
   }
@@ -32,8 +32,9 @@ export class Questions {
     const cell = new Cell(this.cube, this.table.grid, row, column, this.act.versions());
     const { members, source, value } = cell;
     const since = this.#earlierTimes(cell);
+    const parts = cell.measure.parts?.length ? cell.measure.parts : [this.cube.name];
     openMenu(place, "This number", [
-      source && ["Show rows", () => this.act.showRows(cell)],
+      ...(source ? parts.map((part) => [parts.length > 1 ? `Show rows of ${part}` : "Show rows", () => this.act.showRows(cell, part)]) : []),
       Object.keys(members).length > 0 && [`Keep only ${this.#names(members)}`, () => this.#keep(members)],
       ["Split by\u2026", () => this.#split(place, members, value)],
       since && ["Why did it change since\u2026", async () => openMenu(place, "Since", await since())],

@@ -2,6 +2,9 @@
 import { el, openForm } from "../dom.js";
 import { textCell } from "../table/clipboard.js";
 import { save, toCsv, XLSX } from "../table/export.js";
+import { hasLevel } from "../model/fields.js";
+import { dateOf, filterOf, wordsOf } from "../period/period.js";
+import { askForPlan } from "../period/plan.js";
 import { compare, isNumeric, writerOf } from "../model/format.js";
 import { describeMissing } from "../query/answer.js";
 import { post } from "../query/queries.js";
@@ -12,9 +15,22 @@ await loadStyles("drill/dialogs.css");
 const ROWS_SHOWN = 200;
 const ROWS_SAVED = 100_000;
 
-// Shows the rows of a `Cell`.
-export const showRows = async ({ title, source }) => {
-  const [{ cube }, query] = [source, source.request()];
+// Returns the request for the rows of a cell in a part of its cube. The part may have other last days, and lack the finest date.
+const requestOfPart = async (cell) => {
+  const { cube, layout, measure } = cell;
+  const query = cell.request();
+  if (!layout.period?.range) return query;
+  const { days } = await askForPlan(cube, { ...layout, period: { ...layout.period, compare: undefined } });
+  const [filtered] = Object.keys(filterOf(cube, layout.period, layout.where));
+  const { [filtered]: _, ...where } = query.where;
+  const levels = [...cube.fields.values()].filter((level) => level.date === dateOf(cube, layout.period).name && level.unit && !Object.hasOwn(where, level.name));
+  const name = levels.findLast((level) => hasLevel(measure, level, cube.fields))?.name ?? filtered;
+  return { ...query, where: { ...where, [name]: { relative: wordsOf(days) } } };
+};
+
+// Shows the rows of a `Cell`. `name` is its cube, or the part of that cube which has them.
+export const showRows = async ({ title, source }, name) => {
+  const [cube, query] = [{ ...source.cube, name }, name === source.cube.name ? source.request() : await requestOfPart(source)];
   const closed = new AbortController();
   const ask = (limit, accept) => post(cube, "drillthrough", { ...query, limit }, { signal: closed.signal, accept });
   const note = el("p", { class: "small", role: "status" }, "Running query\u2026");

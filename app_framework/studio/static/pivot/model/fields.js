@@ -32,7 +32,7 @@ export const captionOfDate = ({ name }, fields) => {
 
 const grainFields = (dates, fields) => dates.flatMap((date) => grainsOf(date).map((grain) => {
   const caption = dates.length > 1 ? `${captionOfDate(date, fields)} by ${grain}` : capitalized(grain);
-  return definedLevel(nameOfGrain(date, grain), truncate(date.day, grain), { caption, short: caption, dimension: fields.get(date.name).dimension, type: "date", visible: false, span: grain, grain, date: date.name });
+  return definedLevel(nameOfGrain(date, grain), truncate(date.coarser?.[grain] ?? date.day, grain), { caption, short: caption, dimension: fields.get(date.name).dimension, type: "date", visible: false, span: grain, grain, date: date.name });
 }));
 
 const definedField = (name, body, fields) => {
@@ -43,14 +43,34 @@ const definedField = (name, body, fields) => {
   return definedLevel(name, expressionOfRanges(body, fields.get(body.ranges) ?? { name: body.ranges }), { ...own, dimension: "", type: typeOfRanges(body), ranges: body, isWhole });
 };
 
-// A measure adds up if its total is the sum of its cells, which is also true of `revenue - cost`.
+// The node says which measures add up, and `except` along which levels. So does `revenue - cost`, where both of them do.
 const findSums = (fields) => {
   const measures = [...fields.values()].filter(({ role }) => role === "measure");
   const names = measures.map(({ name }) => name);
-  const addsUp = (word) => fields.get(namesIn(`"${word.replaceAll('"', '""')}"`, names)[0] ?? "")?.additive;
-  const isNew = ({ additive, like, formula }) => !additive && (like ? addsUp(like) : formula && isLinear(formula, addsUp));
-  for (let found = measures.filter(isNew); found.length; found = measures.filter(isNew)) for (const measure of found) measure.additive = true;
+  const isSum = (word) => fields.get(namesIn(`"${word.replaceAll('"', '""')}"`, names)[0] ?? "")?.additive;
+  const isNew = ({ additive, formula }) => !additive && formula && isLinear(formula, isSum);
+  const inherit = ({ formula }, key) => [...new Set(namesIn(formula, names).flatMap((name) => fields.get(name)[key] ?? []))];
+  for (let found = measures.filter(isNew); found.length; found = measures.filter(isNew)) for (const measure of found) Object.assign(measure, { additive: true, except: inherit(measure, "except") });
+  // A formula of the page has the fact tables of the measures in it, which may be defined after it.
+  const own = measures.filter(({ definition }) => definition);
+  for (const measure of own.flatMap(() => own)) Object.assign(measure, { lacks: inherit(measure, "lacks"), parts: inherit(measure, "parts") });
 };
+
+const spellingsOf = ({ name, id }) => [name, `${id}.${name.split(".").at(-1)}`];
+
+// Returns whether some levels of the model include a field, or one that the page computes it from.
+const isAmong = (level, names, fields) => {
+  if (!names.length) return false;
+  if (fields.get(level.ranges?.ranges ?? "")?.role === "measure") return names.some((name) => !fields.get(name).many && !fields.get(name).slicing);
+  if (level.definition) return namesIn(level.definition.expression, [...fields.values()].flatMap(spellingsOf)).some((used) => names.some((name) => spellingsOf(fields.get(name)).includes(used)));
+  return names.some((name) => name === level.name || (level.tree && fields.get(name)?.id === level.id));
+};
+
+// Whether the cells of a measure may be added along a level.
+export const addsUp = (measure, level, fields) => Boolean(measure.additive) && !level.slicing && !level.many && !isAmong(level, measure.except ?? [], fields);
+
+// Whether all fact tables behind a measure have a level.
+export const hasLevel = (measure, level, fields) => !isAmong(level, measure.lacks ?? [], fields);
 
 // Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
 export const fieldsOf = (cube, define = {}) => {

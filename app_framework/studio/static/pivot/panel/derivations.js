@@ -1,6 +1,7 @@
 // The values that the menu of a measure offers to add, such as its share or its running total.
 import { BRANCH, MASTER, showsBranches } from "../model/branches.js";
 import { ALONG, OF_ARRAYS, SHARES, baseOf, hierarchiesOf, isTime } from "../model/derived.js";
+import { hasLevel } from "../model/fields.js";
 import { isNumeric } from "../model/format.js";
 import { periodOf } from "../period/in_layout.js";
 import { dateOf } from "../period/period.js";
@@ -11,7 +12,10 @@ const alongTime = (base, layout, cube) => {
   const shown = [...layout.columns, ...layout.rows].map((level) => fields.get(level)).findLast(isTime);
   const date = dateOf(cube, periodOf(layout, cube));
   const days = date?.days ? fields.get(date.days) : undefined;
-  const levelOf = (kind) => (kind === "running" && shown && !(days && shown.date === date.name) ? shown : days);
+  const has = (level) => level && hasLevel(fields.get(base), level, fields);
+  // A monthly budget has no days. It runs along the finest level of their hierarchy that it has.
+  const own = days && !has(days) && [...fields.values()].filter((level) => level.id === days.id && !level.definition).findLast(has);
+  const levelOf = (kind) => [kind === "running" && shown && !(days && shown.date === date.name) ? shown : days, kind !== "week" && own].find(has);
   return Object.keys(ALONG).filter(levelOf).map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${levelOf(kind).name}`]);
 };
 
@@ -37,7 +41,7 @@ export const derivationsOf = (name, layout, cube) => {
   const last = along.filter(([, each]) => each.startsWith(`${base}~closing:`));
   if (type.endsWith("[]")) return [...Object.entries(OF_ARRAYS).map(([kind, [caption]]) => [`Add ${caption}`, `${base}~${kind}`]), ...last].filter(asked);
   if (!isNumeric(type)) return last.filter(asked);
-  const levels = [...layout.rows, ...layout.columns].filter((level) => isTime(fields.get(level)));
+  const levels = [...layout.rows, ...layout.columns].filter((level) => isTime(fields.get(level)) && hasLevel(fields.get(base), fields.get(level), fields));
   const previous = levels.map((level) => [`Add change since previous ${fields.get(level).caption}`, `${base}~previous:${level}`]);
   const master = JSON.stringify({ [BRANCH]: MASTER });
   const scenarios = showsBranches(layout) ? [["Add difference from master", `${base}~from:${master}`], ["Add % change from master", `${base}~change:${master}`]] : [];

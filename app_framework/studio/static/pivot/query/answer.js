@@ -73,8 +73,13 @@ export const describeMissing = ({ missing }) => missing.map((mark) => {
 }).join(" ");
 
 // The hints of some answers, each once. A table names its own control instead of the option of a query.
+// The queries of a table's totals have fewer levels, so only the longest list of levels without data is kept.
 export const listHints = (answers) => [...new Set(answers.flatMap(({ hints = [] }) => hints))]
+  .filter((hint, _, all) => !all.some((other) => other.length > hint.length && other.split("`all-members: ")[0] === hint.split("`all-members: ")[0]))
   .map((hint) => hint.replace(/add `all-members: \[(.*)\]`\.$/, "choose \u201cShow items with no data\u201d for $1 in the pivot table."));
+
+// Why a table by a level is empty without filters. With several fact tables, others may have rows.
+export const describeEmpty = (level) => (level?.several_tables ? `These values have no rows by ${level.caption}.` : "This cube has no rows yet.");
 
 // Why a query has no answer now, as a sentence.
 export const describeAway = (error) => (nodesOf(error) && !error.missing[0].reason ? `Node ${nodesOf(error)} is away.` : error.message);

@@ -55,7 +55,7 @@ const headsOf = ({ columns, layout, fields }) => {
 // What an answer lacks, as a sentence; empty if it lacks nothing.
 const remarkOf = (answer, { marks } = {}) => [answer.partial && `Partial. ${describeMissing(answer)}`, ...(marks?.notes ?? [])].filter(Boolean).join(" ");
 // Programs read plain cells, so these have a line about periods only if it explains a comparison.
-const lastLineOf = (answer, { grid }) => [remarkOf(answer, grid.earlier ? grid : {}), ...listHints([answer])].filter(Boolean).join(" ");
+const lastLineOf = (answers, { grid }) => [remarkOf(answers[0], grid.earlier ? grid : {}), ...listHints(answers)].filter(Boolean).join(" ");
 
 const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ["cube", cube.caption],
@@ -69,7 +69,7 @@ const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ...(layout.zone || cube.time_zone ? [["times in", layout.zone ?? cube.time_zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),
-  ...listHints(answers.slice(0, 1)).map((hint) => ["hint", hint]),
+  ...listHints(answers).map((hint) => ["hint", hint]),
   ...(remarkOf(answers[0], grid) ? [["incomplete", remarkOf(answers[0], grid)]] : []),
   ["link", new URL(toHash(withoutComparison(layout)), location.href).href],
 ];
@@ -98,7 +98,7 @@ export const workbookOf = async (table, shown) => {
 };
 
 // The rows of the table as texts: every number with all of its digits, every text as text.
-export const cellsOf = (table, answer) => {
+export const cellsOf = (table, answers) => {
   const { columns, layout, fields, numeric } = table;
   const heads = headsOf({ ...table, layout: { ...layout } });
   const path = ({ member }) => [...namesOf(member, (each, at) => memberIn(fields.get(layout.columns[at]), each)), ...(member.depth < layout.columns.length ? ["Total"] : [])];
@@ -106,7 +106,7 @@ export const cellsOf = (table, answer) => {
   const names = columns.map((column) => [...(layout.columns.length ? path(column) : []), ...(isPlain ? [] : [fields.get(layout.values[column.measure]).caption])].join(" / "));
   const isNumber = [...layout.rows.map(() => false), ...columns.map(({ measure }) => numeric[measure])];
   const lines = valuesOf(table).map(({ values }) => values.map((value, at) => (isNumber[at] ? String(value ?? "") : textCell(value ?? ""))));
-  return [[...heads.at(-1).slice(0, layout.rows.length), ...names].map(textCell), ...lines, ...(lastLineOf(answer, table) ? [[lastLineOf(answer, table)]] : [])];
+  return [[...heads.at(-1).slice(0, layout.rows.length), ...names].map(textCell), ...lines, ...(lastLineOf(answers, table) ? [[lastLineOf(answers, table)]] : [])];
 };
 
 const quoted = (cell) => (/[",\r\n]/.test(cell) ? `"${cell.replaceAll('"', '""')}"` : cell);
@@ -138,9 +138,9 @@ export const addressOf = (cube, { layout, rows }, format) => {
 
 // ---- the clipboard ----
 
-export const copyTable = (table, answer) => {
+export const copyTable = (table, answers) => {
   const lines = valuesOf(table).map(({ values }) => values.map((value, at) => (value !== null && at >= table.layout.rows.length && table.numeric[table.columns[at - table.layout.rows.length].measure] ? { number: value } : value)));
-  const remark = lastLineOf(answer, table);
+  const remark = lastLineOf(answers, table);
   const put = (event) => putOnClipboard(event, [...headsOf(table), ...lines, ...(remark ? [[remark]] : [])]);
   document.addEventListener("copy", put, { capture: true, once: true });
   if (!document.execCommand("copy")) throw new Error("This browser does not allow access to the clipboard.");

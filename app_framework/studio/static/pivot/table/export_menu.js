@@ -24,9 +24,9 @@ export const openExports = (button, page) => {
   const saveChart = async (write, ending) => save(await (await import("../../charts/chart.js"))[write](one("chart")), `${cube.caption}.${ending}`);
   const choices = [
     ["Table for Excel", async () => save(await workbookOf(table, { ...page.shown, cube }), `${cube.caption}.xlsx`)],
-    ["Table as CSV", () => save(toCsv(cellsOf(table, page.shown.answers[0])), `${cube.name}.csv`)],
+    ["Table as CSV", () => save(toCsv(cellsOf(table, page.shown.answers)), `${cube.name}.csv`)],
     ["Copy the table", () => {
-      copyTable(table, page.shown.answers[0]);
+      copyTable(table, page.shown.answers);
       tell("Table copied.");
     }],
     ["Copy a data link", async () => {

@@ -1,0 +1,124 @@
+"""Running totals of measures with `each`, in which a joined row counts once however many cells have it. It is pure.
+
+The cells of such a measure cannot be added: an account with events on three days is in three of them. So the window
+moves inside the `per` that `each` stands for. It runs over the rows of each account, and then adds up the accounts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import NoReturn
+
+from app_framework.database.model.quoting import quote
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.model.additivity import Additivity
+from app_framework.olap.model.calculation import Cumulative, Filtered, Per
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure, built_on
+from app_framework.olap.model.dimension import Condition
+from app_framework.olap.model.language import OF_EACH
+from app_framework.olap.model.time_levels import is_along
+
+_QUOTED = re.compile(r"""'(?:[^']|'')*'|"(?:[^"]|"")*"|(?<![\w.])[^\W\d]\w*(?![\w(])""")
+"""The texts and the names in the SQL of a formula."""
+
+
+def move_windows_inside(names: Iterable[str], known: Mapping[str, Measure]) -> Mapping[str, Measure]:
+    """Return the measures of a cube, with other definitions of the running totals over `each` that some of them use.
+
+    Raises:
+        QueryError: such a window counts members, or runs along the joined rows themselves.
+    """
+    changed: dict[str, Measure] = {}
+    for measure in built_on(names, known):
+        walk = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if not isinstance(walk, Cumulative) or not counts_rows_again(walk, known):
+            continue
+        if walk.counts_members:
+            _refuse(
+                measure, "a row of `each` counts once only in a window that is a period, such as P7D, or has no end."
+            )
+        mover = _WindowMover(measure, walk, known)
+        moved = mover.move(walk.of, ())
+        changed |= {**mover.derived, measure.name: replace(moved, name=measure.name, type=measure.type)}
+    return {**known, **changed} if changed else known
+
+
+def counts_rows_again(walk: Cumulative, known: Mapping[str, Measure]) -> bool:
+    """Return whether a window is meant over the rows of its cells, which it would not be if it added up the cells."""
+    if walk.merged or walk.is_over_cells:
+        return False
+    parts = [*built_on([walk.of], known)]
+    if not any(map(_has_each, parts)) or not all(_has_each(part) or _is_of_rows(part) for part in parts):
+        return False
+    return not _adds_up(walk.of, walk, known)
+
+
+def _adds_up(name: str, walk: Cumulative, known: Mapping[str, Measure]) -> bool:
+    additivity = Additivity(known)
+    return all(additivity.adds_up(name, level) for level in (*walk.coarser, walk.level))
+
+
+def _refuse(measure: Measure, reason: str) -> NoReturn:
+    text = f"measure {measure.name!r}: {reason} To add up the cells anyway, write `aggregate: sum`."
+    raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", text)])
+
+
+def _has_each(measure: Measure) -> bool:
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    return isinstance(step, Per) and step.of.startswith(f"{measure.name}{OF_EACH}")
+
+
+def _is_of_rows(measure: Measure) -> bool:
+    """Return whether a measure can be computed over the rows of several cells, if those that it reads can."""
+    if isinstance(measure, AggregateMeasure):
+        return measure.state is not None and not measure.by_element
+    return not isinstance(measure, CalculatedMeasure) or isinstance(measure.calculation, Filtered)
+
+
+class _WindowMover:
+    """Derives the measures of one running total.
+
+    Attributes:
+        derived: the new measures by name.
+    """
+
+    def __init__(self, measure: Measure, walk: Cumulative, known: Mapping[str, Measure]) -> None:
+        self._measure = measure
+        self._walk = walk
+        self._known = known
+        self._moved: dict[tuple[str, tuple[Condition, ...]], Measure] = {}
+        self.derived: dict[str, Measure] = {}
+
+    def move(self, name: str, conditions: tuple[Condition, ...]) -> Measure:
+        """Return a measure over those rows of the window that pass some conditions."""
+        if (name, conditions) not in self._moved:
+            self._moved[name, conditions] = self._build(self._known[name], conditions)
+        return self._moved[name, conditions]
+
+    def _build(self, measure: Measure, conditions: tuple[Condition, ...]) -> Measure:
+        if isinstance(measure, FormulaMeasure):
+            names = {used: self.move(used, conditions).name for used in measure.uses}
+            spellings = {spelling: quote(new) for old, new in names.items() for spelling in (old, quote(old))}
+            sql = _QUOTED.sub(lambda found: spellings.get(found[0], found[0]), measure.sql)
+            return self._add(replace(measure, sql=sql, uses=(*names.values(),), expression=None))
+        step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if isinstance(step, Filtered):
+            return self.move(step.of, (*conditions, *step.conditions))
+        if isinstance(step, Per) and not _adds_up(measure.name, self._walk, self._known):
+            if any(is_along(level, self._walk.level) for level in step.levels):
+                _refuse(self._measure, f"{measure.name!r} has no value over several members of its own hierarchy.")
+            return self._add_step(measure, "per", replace(step, of=self.move(step.of, conditions).name))
+        if conditions:
+            measure = self._add_step(measure, "filter", Filtered(measure.name, conditions))
+        window = replace(self._walk, of=measure.name, merged=step is None, is_over_cells=step is not None)
+        return self._add_step(measure, "cumulative", window)
+
+    def _add_step(self, of: Measure, kind: str, calculation: Per | Filtered | Cumulative) -> Measure:
+        return self._add(CalculatedMeasure("", kind, of.text, of.type, "derived", calculation=calculation))
+
+    def _add(self, measure: Measure) -> Measure:
+        named = replace(measure, name=f"#window {len(self.derived)} {self._measure.name}")
+        self.derived[named.name] = named
+        return named

@@ -1,0 +1,231 @@
+"""A monthly budget beside daily sales, and labels and `each` beside running totals, SQL and charts."""
+
+from contextlib import contextmanager
+
+import httpx
+import pytest
+
+from app_framework.boot.lifecycle import ComponentCreationError
+from app_framework.client import Client
+from tests.distribution.model.budgets import prepare
+
+pytestmark = pytest.mark.slow
+MANAGERS = "join (values ('drink', 'Ann'), ('food', 'Bo')) m(family, manager) on m.family = s.family"
+
+
+@contextmanager
+def serve(folder, *arguments, **more):
+    with (
+        prepare(folder, *arguments, **more).run() as context,
+        httpx.Client(base_url=context.addresses["http"], trust_env=False) as http,
+    ):
+        yield http
+
+
+@pytest.fixture(scope="module")
+def http(tmp_path_factory):
+    with serve(tmp_path_factory.mktemp("shop")) as http:
+        yield http
+
+
+def ask(http, measures, levels=(), **more):
+    return http.post("/cubes/shop/query", json={"measures": measures, "levels": levels, **more}).json()
+
+
+@pytest.mark.parametrize("level", ["year", "date", "Time"])
+@pytest.mark.parametrize(
+    ("words", "row"),
+    [
+        ("this year as of 2025-02-10", [95, 110]),
+        ("this quarter as of latest data", [95, 110]),
+        ("last month as of 2025-02-10", [70, 85]),
+        ("2025-02-01 to 2025-03-31", [25, 25]),
+        ("2025-01-01 to 2025-02-05", [90, None]),
+    ],
+)
+def test_a_period_of_whole_months_has_a_budget(http, level, words, row):
+    answer = ask(http, ["sold", "target"], where={level: {"relative": words}})
+    assert answer["rows"] == [row]
+    assert ("hints" in answer) == (None in row)
+
+
+@pytest.mark.parametrize(
+    "definition",
+    [
+        {"cumulative": "plans", "level": "date"},
+        {"cumulative": "target", "level": "date", "window": "P7D"},
+        {"closing": "target", "level": "date"},
+        {"date_shift": "target", "level": "date", "by": "P1M"},
+        {"max_member": "target", "level": "date"},
+    ],
+)
+def test_a_measure_along_a_level_that_the_budget_lacks_is_null_with_a_hint(http, definition):
+    answer = ask(http, ["sold", "x"], ["year", "month"], define={"x": definition})
+    assert answer["rows"] == [[2025, 1, 70, None], [2025, 2, 25, None]]
+    assert "'x' has no level 'date'" in answer["hints"][0]
+
+
+@pytest.mark.parametrize(
+    "filters",
+    [
+        {"any": [{"family": "drink"}, {"item": "milk"}]},
+        {"where": {"Product": {"path": [["drink"], ["food", "milk"]]}}},
+        {"where": {"short": True}, "define": {"short": {"expression": "length(item) < 5"}}},
+    ],
+)
+def test_one_alternative_on_a_lacked_level_leaves_no_budget(http, filters):
+    answer = ask(http, ["sold", "target", "plans"], **filters)
+    assert answer["rows"] == [[75, None, None]]
+    assert "no level 'item'" in answer["hints"][0]
+
+
+def test_a_level_computed_from_days_has_the_budget_only_in_totals(http):
+    define = {"odd": {"expression": "coalesce(day(date) % 2 = 1, false)"}}
+    answer = ask(http, ["sold", "target"], ["family", "odd"], define=define, totals="all")
+    details = [["drink", False, 45, None], ["food", False, 30, None], ["food", True, 20, None]]
+    assert answer["rows"] == [*details, ["drink", None, 45, 50], ["food", None, 50, 60], [None, None, 95, 110]]
+
+
+def test_the_description_says_along_which_levels_cells_add_up(http):
+    described = {one["name"]: one["adds_up"] for one in http.get("/cubes/shop").json()["measures"]}
+    exceptions = {name: {full.split(".")[-1] for full in own["except"]} for name, own in described.items()}
+    assert exceptions["sold"] == {"name", "value"}
+    assert exceptions["weights"] == {"name", "value", "year", "month", "date"}
+    assert exceptions["target"] == exceptions["variance"] == {"name", "value", "item", "date"}
+
+
+def test_a_running_total_of_each_counts_a_row_once_or_is_refused(http):
+    def run(**options):
+        return ask(http, ["x"], ["date"], define={"x": {"cumulative": "weights", "level": "date", **options}})
+
+    assert [row[1] for row in run()["rows"]] == [1, 3, 7, 7]
+    assert [row[1] for row in run(window="P20D")["rows"]] == [1, 3, 6, 7]
+    assert [row[1] for row in run(aggregate="sum")["rows"]] == [1, 3, 7, 8]
+    assert "`aggregate: sum`" in run(window=[-1, 0])["detail"]
+
+
+@pytest.mark.parametrize(
+    ("per", "options", "is_hinted"), [("item", {}, True), ("item", {"aggregate": "sum"}, False), ("date", {}, False)]
+)
+def test_a_running_total_of_a_plain_per_has_a_hint_unless_it_adds_up(http, per, options, is_hinted):
+    define = {"root": {"formula": "sqrt(sold)"}, "roots": {"per": [per], "aggregate": "sum", "of": "root"}}
+    answer = ask(http, ["x"], ["date"], define=define | {"x": {"cumulative": "roots", "level": "date", **options}})
+    assert ["`aggregate: sum`" in hint for hint in answer.get("hints", ())] == [True] * is_hinted
+
+
+def test_not_on_a_label_has_a_hint_that_names_none(http):
+    loose, strict = (ask(http, ["sold"], where={"value": {key: ["fine"]}}) for key in ("not", "none"))
+    assert (loose["rows"], strict["rows"]) == ([[95]], [[20]])
+    assert "`none`" in loose["hints"][0]
+    assert "hints" not in strict
+
+
+def test_the_levels_of_a_bridge_match_in_one_row_and_subtotals_count_a_fact_once(http):
+    assert ask(http, ["sold"], where={"name": "origin", "value": "fine"})["rows"] == [[None]]
+    answer = ask(http, ["sold", "target"], ["value", "name"], where={"family": "drink"}, totals="all")
+    assert [row[2:] for row in answer["rows"]] == [[45, None]] * 4 + [[45, 50]]
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        f"select value, sum(sold) from selling s {MANAGERS} group by rollup (value)",
+        f"select sum(sold), count(distinct value) from selling s {MANAGERS}",
+        f"select count(*) from selling s {MANAGERS} and s.value in ('fine', 'india')",
+        "select sum(sold) from selling s left join (values ('fine')) v(word) on v.word = s.value",
+        "select sum(sold), mode() within group (order by value) from selling",
+    ],
+)
+def test_sql_that_adds_cells_across_labels_is_refused(http, sql):
+    assert "across 'value'" in http.post("/sql", json={"sql": sql}).json()["detail"]
+
+
+@pytest.mark.parametrize(
+    ("sql", "rows"),
+    [
+        (f"select value, sum(sold) from selling s {MANAGERS} group by 1 order by 2 desc limit 1", [["fine", 75]]),
+        (f"select sum(sold) from selling s {MANAGERS} where value in ('fine', 'india')", [[75]]),
+        (f"select sum(sold) from selling s {MANAGERS} and s.value = 'fine'", [[75]]),
+        (f"select count(distinct value) from selling s {MANAGERS}", [[4]]),
+        ("select mode() within group (order by value) from selling", [["fine"]]),
+        (
+            "select v.word, sum(sold) from selling s join (values ('fine')) v(word) on v.word = s.value group by 1",
+            [["fine", 75]],
+        ),
+    ],
+)
+def test_sql_that_counts_each_fact_once_has_a_result(http, sql, rows):
+    assert http.post("/sql", json={"sql": sql}).json()["rows"] == rows
+
+
+@pytest.mark.parametrize("source", ["selling", "shop", "(select * from selling) t"])
+def test_a_preview_shows_labels_as_null_with_a_notice(http, source):
+    answer = http.post("/sql", json={"sql": f"select * from {source} limit 3"}).json()
+    labels = [at for at, column in enumerate(answer["columns"]) if column["name"] in ("name", "value")]
+    assert [[row[at] for at in labels] for row in answer["rows"]] == [[None, None]] * 3
+    assert any("levels are null in single rows" in notice and "name, value" in notice for notice in answer["notices"])
+
+
+@pytest.mark.parametrize(
+    "sql",
+    ["select value from selling", "select * from selling order by value", "select item, upper(value) from selling"],
+)
+def test_single_rows_cannot_use_a_label(http, sql):
+    assert "several members" in http.post("/sql", json={"sql": sql}).json()["detail"]
+
+
+@pytest.mark.parametrize(("levels", "is_stacked"), [(["month", "family"], True), (["family", "month"], False)])
+def test_a_chart_stacks_each_only_along_levels_that_its_rows_decide(http, levels, is_stacked):
+    with Client(str(http.base_url)) as client:
+        figure = client.cubes["selling"].query(["weights"], levels).plot("stacked").to_dict()
+    assert ("does not add up along" not in str(figure)) == is_stacked
+
+
+def share_a_measure(shop, **more):
+    shop["parts"]["selling"]["measures"]["plans"] = {"count": "*"}
+    shop.update(more)
+
+
+@pytest.mark.parametrize("declared", [[], ["plans"]])
+def test_a_measure_of_two_parts_is_added_up_with_a_warning_until_it_is_declared(tmp_path, caplog, declared):
+    with serve(tmp_path, lambda shop: share_a_measure(shop, **{"shared-measures": declared})) as http:
+        assert ask(http, ["plans"])["rows"] == [[7]]
+    assert caplog.text.count("cube 'shop', measure 'plans': the parts 'planning' and 'selling'") == (not declared)
+
+
+def test_a_shared_measure_that_only_one_part_has_is_refused(tmp_path):
+    runner = prepare(tmp_path, lambda shop: shop.update({"shared-measures": ["sold"]}))
+    with pytest.raises(ComponentCreationError) as raised, runner.run():
+        pass
+    assert "no two parts" in str(raised.value.__cause__)
+
+
+@pytest.mark.parametrize(("second", "is_warned"), [("value", True), ("name", False)])
+def test_two_hierarchies_over_other_columns_of_a_bridge_get_a_warning(tmp_path, caplog, second, is_warned):
+    def change(shop):
+        columns = {"First": "name", "Second": second}
+        shop["parts"]["selling"]["dimensions"] = {
+            name: {"through": "labels", "levels": {name.lower(): column}} for name, column in columns.items()
+        }
+
+    with serve(tmp_path, change):
+        assert ("levels: [name, value]" in caplog.text) == is_warned
+
+
+def test_a_running_total_of_a_repeated_budget_has_a_hint(tmp_path):
+    with serve(tmp_path, lambda shop: shop.update(replication="always")) as http:
+        answer = ask(http, ["x"], ["date"], define={"x": {"cumulative": "variance", "level": "date"}})
+        assert "may count in several" in answer["hints"][0]
+        assert ask(http, ["target"], where={"date": {"relative": "last month as of 2025-02-10"}})["rows"] == [[85]]
+
+
+def test_a_description_names_no_hidden_level(tmp_path):
+    token = "reader-0123456789abcdef"
+    security = {
+        "tokens": {"ann": {"token": token, "roles": ["reader"], "groups": ["shops"]}},
+        "cube-rules": [{"cube": "shop", "groups": ["shops"], "hide": ["Label"]}],
+    }
+    with serve(tmp_path, security=security) as http:
+        for path in ("/cubes/shop", "/cubes/selling", "/studio/cubes/shop"):
+            response = http.get(path, headers={"Authorization": f"Bearer {token}"}).raise_for_status()
+            assert "Label.Label" not in response.text
