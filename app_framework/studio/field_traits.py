@@ -157,7 +157,8 @@ def _find_sources(model: CubeModel) -> dict[str, dict[str, object]]:
     """Return for each measure whether it has ranges, and in a query cube its fact tables and the levels they lack."""
     found: dict[str, dict[str, object]] = {}
     for name in model.measure_names:
-        own = found[name] = {"has_rows": True} if has_row_values(model.measures[name]) else {}
+        own = found.setdefault(name, {})
+        own |= {"has_rows": True} if has_row_values(model.measures[name]) else {}
         if len(model._foreign_levels) > 1:
             aggregates = (one for one in built_on([name], model.measures) if isinstance(one, AggregateMeasure))
             applications = sorted({application for one in aggregates for application in one.applications})
