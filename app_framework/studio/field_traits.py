@@ -135,7 +135,7 @@ def _write_day(levels: DayLevels) -> str:
 
 def _write_coarser(dates: DateLevels, finest: DayLevels) -> dict[str, str]:
     """Return for months, quarters and years the expression of a day in them that a monthly budget has, too."""
-    found = {}
+    found: dict[str, str] = {}
     for levels in sorted(dates.list_coarser(finest), key=lambda levels: UNITS.index(levels.unit)):
         units = ["week"] if levels.unit == "week" else UNITS[UNITS.index(levels.unit) :]
         found |= dict.fromkeys(units, _write_day(levels)) if levels.unit != finest.unit else {}
