@@ -53,8 +53,7 @@ def read_settings(texts: Sequence[str]) -> list[FileChoice]:
         value = found["value"]
         try:
             if name == "columns":
-                types, renamed = _columns(found["column"], value)
-                choices.append(FileChoice(files, columns=types, renamed=renamed))
+                choices.append(_read_columns(files, found["column"], value))
             else:
                 word = f"{name}.{found['column']}" if found["column"] else name
                 choices.append(FileChoice(files, file_settings({word: _value(name, value)})))
@@ -133,14 +132,16 @@ def _value(name: str, text: str) -> object:
     return _parse_yaml(text) if len(text) > 2 and text[0] == text[-1] and text[0] in "\"'" else text
 
 
-def _columns(column: str | None, text: str) -> tuple[dict[str, str], dict[str, str]]:
-    """Return the types and the previous names in ``columns.zip=text`` or ``columns={zip: {renamed-from: plz}}``."""
+def _read_columns(files: str, column: str | None, text: str) -> FileChoice:
+    """Return the choice in ``columns.zip=text`` or ``columns={zip: {renamed-from: plz, trim: true}}``."""
     from app_framework.database.model.datatype import DataType, UnknownTypeError
+    from app_framework.inference.files.file_choices import FileChoice
 
     if column is None:
         declared = _parse_yaml(text)
-    elif column.endswith(".renamed-from"):
-        declared = {column.removesuffix(".renamed-from"): {"renamed-from": text}}
+    elif column.endswith((".renamed-from", ".trim")):
+        name, _, key = column.rpartition(".")
+        declared = {name: {key: _parse_yaml(text) if text.startswith("[") else text}}
     else:
         declared = {column: _parse_yaml(text) if text.startswith("{") else text}
     problem = f"columns: {text!r} has no types. Write columns.NAME=TYPE, such as columns.zip=text"
@@ -148,18 +149,25 @@ def _columns(column: str | None, text: str) -> tuple[dict[str, str], dict[str, s
         raise ValueError(problem)
     bodies = {name: body if isinstance(body, dict) else {"type": body} for name, body in declared.items()}
     for body in bodies.values():
-        if isinstance(body.get("renamed-from"), list):
-            raise ValueError("columns: `renamed-from` takes one name. Change the other names in the files")
-        are_texts = all(value and isinstance(value, str) for value in body.values())
-        if not body or not are_texts or body.keys() - {"type", "renamed-from"}:
-            raise ValueError(f"{problem}, or columns.NAME.renamed-from=OTHER")
+        previous = body.get("renamed-from")
+        values = [*body.values()]
+        if previous and isinstance(previous, list):
+            values.remove(previous)
+            values += previous
+        are_texts = all(value and isinstance(value, str) for value in values)
+        if not body or not are_texts or body.keys() - {"type", "renamed-from", "trim"}:
+            raise ValueError(f"{problem}, columns.NAME.renamed-from=OTHER or columns.NAME.trim=true")
+        if body.get("trim", "true").lower() not in ("true", "false"):
+            raise ValueError(f"columns: trim is true or false, not {body['trim']!r}")
     columns = {name: body["type"] for name, body in bodies.items() if "type" in body}
     try:
         for kind in columns.values():
             DataType.parse(kind)
     except UnknownTypeError as error:
         raise ValueError(f"columns: {error}") from None
-    return columns, {name: body["renamed-from"] for name, body in bodies.items() if "renamed-from" in body}
+    renamed = {name: body["renamed-from"] for name, body in bodies.items() if "renamed-from" in body}
+    trimmed = {name: body["trim"].lower() == "true" for name, body in bodies.items() if "trim" in body}
+    return FileChoice(files, columns=columns, renamed=renamed, trimmed=trimmed)
 
 
 def _parse_yaml(text: str) -> Any:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from math import isinf
 from pathlib import Path
 from typing import Any
@@ -24,7 +23,7 @@ from app_framework.inference.corrections import list_hierarchies
 from app_framework.inference.files.data_files import OpenedTables
 from app_framework.inference.files.locations import is_pattern
 from app_framework.inference.opened.model_warnings import INFINITE_SUMS
-from app_framework.inference.opened.opened_files import ModelWarning
+from app_framework.inference.opened.warning_kinds import Effect, ModelWarning, rank_warnings
 from app_framework.inference.profile import TableProfile
 from app_framework.inference.references import reach_tables
 from app_framework.inference.roles import IN_DOUBT
@@ -59,10 +58,7 @@ def explaining_configuration(opened: OpenedTables, advice: str = "Fix the files.
     """
     opened.files.is_logged = False
     opened.files.write_advice = lambda text, table: with_options(text, _find_settings_scope(opened, table))
-    for place, warning in enumerate(opened.files.warnings):
-        if warning.kind == "files" and warning.tables:
-            text = opened.files.write_advice(warning.text, warning.tables[0])
-            opened.files.warnings[place] = replace(warning, text=text, facts=warning.text)
+    opened.files.warnings = [opened.files.add_options(own) if own.tables else own for own in opened.files.warnings]
 
     @configuration
     class OpenedFiles:
@@ -102,10 +98,14 @@ def summary(
     warnings: Sequence[ModelWarning] = (),
     *,
     accepted: Sequence[ModelWarning] = (),
+    counted: str = "",
     for_python: bool = False,
     converted: Mapping[str, str] | None = None,
 ) -> str:
-    """Return a line for each decision worth knowing. For Python, fields have the names that queries use."""
+    """Return a line for each decision worth knowing. For Python, fields have the names that queries use.
+
+    `counted` says how many files are in the cube, if some are not.
+    """
     tables = sorted(application.tables, key=lambda table: table.name != application.cube.definition.base)
     lines = [_size(table, application.profiles[table.name]) for table in tables]
     decisions = [(head, _format_list(items)) for head, items in _list_decisions(application, for_python=for_python)]
@@ -126,17 +126,21 @@ def summary(
     lines.append(description_list(decisions))
     # The terminal has advice of its own for tables and values, with options instead of buttons.
     others = [
-        warning.text
-        for warning in warnings
-        if not warning.is_minor and warning.kind not in ("skipped", "outside", "values")
+        warning
+        for warning in rank_warnings(warnings)
+        if not warning.is_minor and warning.kind not in ("skipped", "outside", "total", "order", "infinite")
     ]
     unused = _describe_unused_tables(application, warnings, accepted, for_python=for_python)
     infinite = _describe_infinite(application, warnings, accepted, for_python=for_python)
     accepted_texts = {warning.text for warning in accepted}
-    texts = [*unused, *infinite, *application._warnings, *dict.fromkeys(others)]
+    ranked = [(warning.effect, warning.text) for warning in others]
+    ranked += [(Effect.UNJOINED, text) for text in unused]
+    ranked += [(Effect.REPEATED, text) for text in application._warnings]
+    ranked += [(Effect.WRONG, text) for text in infinite]
+    texts = dict.fromkeys(text for _, text in sorted(ranked, key=lambda pair: pair[0]))
     if messages := [text for text in texts if text not in accepted_texts]:
         # Not wrapped, so that options can be copied.
-        lines += ["", *(f"warning: {text}" for text in messages[:WARNINGS_MAX])]
+        lines += ["", *filter(None, [counted]), *(f"warning: {text}" for text in messages[:WARNINGS_MAX])]
         lines += [f"and {len(messages) - WARNINGS_MAX:,} more warnings"] * (len(messages) > WARNINGS_MAX)
     return "\n".join(lines)
 
@@ -167,9 +171,7 @@ def _describe_unused_tables(
     """Yield a warning for each table that the cube does not reach, with the reason."""
     main_table = application.cube.definition.base
     reached = reach_tables(application.references, main_table)
-    split = {
-        table for warning in warnings if warning.kind == "files" and len(warning.tables) > 1 for table in warning.tables
-    }
+    split = {table for warning in warnings if warning.kind == "split-tables" for table in warning.tables}
     otherwise = "read them with a `lookup`" if for_python else "open their files separately"
 
     def suggest(join: str) -> str:
@@ -178,7 +180,7 @@ def _describe_unused_tables(
         return f"Either {otherwise}, or join them with {option}"
 
     for table in application.profiles.values():
-        if table.name in reached or (table.rows == 1 and for_python):  # a single row has parameters
+        if table.name in reached | split or (table.rows == 1 and for_python):  # a single row has parameters
             continue
         if any(warning.kind == "outside" and table.name in warning.tables for warning in accepted):
             continue
@@ -186,9 +188,7 @@ def _describe_unused_tables(
         ends = ((rejection, rejection.reference) for rejection in application._rejected)
         rejected = next((rejection for rejection, way in ends if table.name in (way.source, way.target)), None)
         joins = [link.reference for link in application.references]
-        if table.name in split:
-            yield f"{opening}, because its files differ from those of another table"
-        elif referring := [join.source for join in joins if join.target == table.name]:
+        if referring := [join.source for join in joins if join.target == table.name]:
             yield f"{opening}, because those of {_format_list(referring)} are not, which refer to them"
         elif rejected and rejected.can_be_declared:
             hint = suggest(str(rejected.reference))

@@ -110,11 +110,20 @@ class OpenedState:
         return EarlierNames(words, tuple(key[-1] for key in self.entries if key[0] == "own"))
 
     def _list_known_tables(self) -> Iterator[KnownTable]:
+        used = {
+            value for key, value in self.entries.items() if key[0].endswith("main_table") and isinstance(value, str)
+        }
+        for kind, *names in self.entries:
+            if kind in ("type", "field"):
+                used.update(names[:1])
+            elif kind in ("join", "guessed_join"):
+                used.update(re.findall(r"(\w+)\.", " ".join(names)))
         for key, value in self.entries.items():
             if key[0] == "table":
                 with suppress(TypeError, KeyError, IndexError):  # then the table gets today's name
+                    columns = frozenset(value["columns"])
                     yield KnownTable(
-                        key[1], value["format"], frozenset(value["columns"]), (*value["sheets"],), value["file"]
+                        key[1], value["format"], columns, (*value["sheets"],), value["file"], key[1] in used
                     )
 
     def _declare_texts(self, opened: OpenedTables) -> None:

@@ -7,7 +7,7 @@ import contextvars
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -227,13 +227,13 @@ class DatabaseAutoConfiguration:
         for name in (table.name for table in table_beans if table.name in properties.tables):
             _logger.warning("the bean of the table %r is not used, because database.tables.%s replaces it", name, name)
         tables = await add_query_columns(list_tables(properties, table_beans), queries)
-        tables = selection.select(tables) if selection else tables
+        if selection:
+            tables = [replace(table, _load_listener=selection.receive_warnings) for table in selection.select(tables)]
         tables = placer.place(tables) if placer else tables
         with uncounted_time():
             path = await restore.restore_database(properties.path) if restore else properties.path
         opener = DatabaseOpener(properties, environment.bind(AppProperties), clock, context.node_name, reference_beans)
-        with selection.watch_load() if selection else nullcontext():
-            database = await opener.open(tables, path)
+        database = await opener.open(tables, path)
         database.when_lost(lambda reason: availability.liveness.fail(reason, owner="database"))
         try:
             yield database

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from datetime import date, timedelta
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
@@ -328,6 +329,7 @@ class SourceProperties(_FilesByFormat):
             settings=self.settings(),
             catalog=catalog,
             file_column=self.file_column,
+            trimmed_columns=(),  # the table declares them
             **self._files,
         )
 
@@ -345,8 +347,11 @@ class ColumnProperties(ConfigProperties):
     """A column that needs more than its type."""
 
     type: str = Field(default="", description="Type of the column. Optional if files or a query have the column.")
-    renamed_from: str = Field(
-        default="", description="Previous name of the column. Its values are kept, also in branches."
+    renamed_from: str | tuple[str, ...] = Field(
+        default="", description="Previous name of the column, or a list of them. Its values are kept, also in branches."
+    )
+    trim: bool = Field(
+        default=False, description="Whether the texts of the source's files lose the spaces around them."
     )
 
 
@@ -383,7 +388,15 @@ class TableProperties(FileProperties):
     def _check_columns(self) -> TableProperties:
         has_types = self.source is not None and not self.source.followed_by
         for name, column in self.columns.items():
-            if isinstance(column, ColumnProperties) and not (column.type or (column.renamed_from and has_types)):
+            if isinstance(column, str):
+                continue
+            if column.trim and (
+                self.source is None or self.source._is_mirrored or self.source.delta or self.source.iceberg
+            ):
+                raise ValueError(
+                    f"column {name!r} has trim, which is for a source of files. Trim it in a level instead"
+                )
+            if not (column.type or ((column.renamed_from or "trim" in column.model_fields_set) and has_types)):
                 raise ValueError(f"column {name!r} needs a type")
         return self
 
@@ -407,11 +420,10 @@ class TableProperties(FileProperties):
             key = key or (() if self.source.rows else (id_column,))
         source, is_copy = (self.source.source(), self.source.is_elsewhere) if self.source else (None, False)
         mirrored = self.source._mirrored_kind if self.source else ""
-        renamed_columns = {
-            new: column.renamed_from
-            for new, column in self.columns.items()
-            if isinstance(column, ColumnProperties) and column.renamed_from
-        }
+        sections = {name: column for name, column in self.columns.items() if isinstance(column, ColumnProperties)}
+        renamed_columns = {new: column.renamed_from for new, column in sections.items() if column.renamed_from}
+        if source is not None:
+            source = replace(source, trimmed_columns=tuple(name for name, column in sections.items() if column.trim))
         return Table(
             name,
             source,

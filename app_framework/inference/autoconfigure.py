@@ -110,9 +110,13 @@ def _add_types(reader: Reader, database: Database, properties: DatabasePropertie
             source = declared.source.model_copy(update={"null_words": words})
             declared = typed[table.name] = declared.model_copy(update={"source": source})
         if types := choose_number_types(reader, table, columns, words):
-            retyped = {
-                name: ColumnProperties(type=kind, renamed_from=table.renamed_columns.get(name, ""))
-                for name, kind in types.items()
-            }
+            retyped = {}
+            for name, kind in types.items():
+                section = declared.columns.get(name)
+                retyped[name] = (
+                    section.model_copy(update={"type": kind})
+                    if isinstance(section, ColumnProperties)
+                    else ColumnProperties(type=kind)
+                )
             typed[table.name] = declared.model_copy(update={"columns": declared.columns | retyped})
     return properties.model_copy(update={"tables": properties.tables | typed}) if typed else None

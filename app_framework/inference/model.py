@@ -12,6 +12,7 @@ from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.expressions.parser import column_text
 from app_framework.database.model.quoting import literal, quote
 from app_framework.inference.column_words import AMOUNTS, caption, cut_heading, has_word, is_share, name_row, singular
+from app_framework.inference.currencies import find_mixed_currencies
 from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choose_heading
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
@@ -59,6 +60,7 @@ class InferredCube:
     _time_zone: str = ""
     _base: str = ""  # its base table, if the user has chosen another one
     _has_trends: bool = True  # false if none of its dates is the main one
+    _mixed: frozenset[str] = frozenset()  # the expressions of the amounts that have several currencies
 
     @property
     def definition(self) -> CubeDefinition:
@@ -211,18 +213,24 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
             name = choose_heading(cut_heading(dimension.caption) + dimension.suffix, cube.dimensions)
             cube.dimensions[name] = _keep_whole(dimension.caption, dimension.suffix) | dimension.document
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
-    builder.add_measures()
+    currencies = find_mixed_currencies(reader, base.profile.name, base.roles.values())
+    mixed = {name for found in currencies for name in found.amounts}
+    builder.add_measures(mixed)
     for column_role in base.having(Use.OMITTED):
         if column_role.column.type.family == "array" and column_role.column.type.element.family == "float":
             builder.add_vector(column_role.column)
     cube._aliases.update({former: [name] for former, name in builder.names.moved.items()})
-    return lead_with_amount(cube)
+    return lead_with_amount(replace(cube, _mixed=frozenset(map(column_text, mixed))))
 
 
 def lead_with_amount(cube: InferredCube) -> InferredCube:
-    """Return a cube whose first measure is its first visible sum or balance, if it has one. Pages rank by it."""
+    """Return a cube whose first measure is its first visible sum or balance, if it has one. Pages rank by it.
+
+    A sum of several currencies means nothing, so it never leads.
+    """
     for name, body in cube.measures.items():
-        if body.keys() & {"sum", "closing"} and body.get("visible", True):
+        summed = cube.measures.get(body.get("closing", ""), body).get("sum")
+        if body.keys() & {"sum", "closing"} and body.get("visible", True) and summed not in cube._mixed:
             return replace(cube, measures={name: body, **cube.measures})
     return cube
 
@@ -418,8 +426,8 @@ class _Builder:
         reason: dict[Path, str] = {(): f"from {referred.table.profile.name}"}
         return _Dimension(caption(name), document, reason, Use.LEVEL, 0)
 
-    def add_measures(self) -> None:
-        """Add the number of rows, then an amount and a mean, then all others."""
+    def add_measures(self, mixed: Collection[str]) -> None:
+        """Add the number of rows, then an amount and a mean, then all others. `mixed` columns are not that amount."""
         is_taken = any(
             _write_caption(column_role.column).casefold() == "rows" for column_role in self._base.roles.values()
         )
@@ -431,7 +439,7 @@ class _Builder:
         means = sorted(
             self._base.having(Use.MEAN), key=lambda column_role: 2 * column_role.column.filled < column_role.column.rows
         )
-        first = [*sums[:1], *means[:2]]
+        first = [*[role for role in sums if role.column.name not in mixed][:1], *means[:2]]
         for column_role in [*first, *(role for role in self._base.having(Use.SUM, Use.MEAN) if role not in first)]:
             column = column_role.column
             text = _write_caption(column_role.column)

@@ -10,6 +10,10 @@ from pathlib import Path
 from app_framework._internal.text.yaml_text import Path as KeyPath, comment, configuration
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.renamed_columns import (
+    declare_renames,
+    list_renames,
+)
 from app_framework.database.model.schema import Table
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
@@ -75,18 +79,19 @@ def save_application(
     overwrite: bool = False,
     settings: Sections | None = None,
     files: OpenedFiles | None = None,
+    accepted: Mapping[str, str] | None = None,
 ) -> Path:
     """Write the application into a folder, which is created if it does not exist, and return the file.
 
     It also gets the further `settings`. With `files`, it reads the
-    folders and patterns in which they were found, and has warnings.
+    folders and patterns in which they were found, and has warnings. `accepted` has the texts of harmless ones, by id.
 
     Raises:
         ApplicationExistsError: the folder has an application, and `overwrite` is false.
     """
     file = folder / FILE
     folder.mkdir(parents=True, exist_ok=True)
-    text = application_text(application, folder, files, settings)
+    text = application_text(application, folder, files, settings, accepted)
     try:
         with file.open("w" if overwrite else "x", encoding="utf-8", newline="\n") as opened:
             opened.write(text)
@@ -96,7 +101,11 @@ def save_application(
 
 
 def application_text(
-    application: InferredApplication, folder: Path, files: OpenedFiles | None = None, settings: Sections | None = None
+    application: InferredApplication,
+    folder: Path,
+    files: OpenedFiles | None = None,
+    settings: Sections | None = None,
+    accepted: Mapping[str, str] | None = None,
 ) -> str:
     """Return the configuration, with the paths of the files relative to a folder."""
     patterns = _list_patterns(application, files)
@@ -118,9 +127,12 @@ def application_text(
     }
     for section, further in (settings or {}).items():
         document[section] = {**document.get(section, {}), **further}
+    if accepted:
+        document[SECTION] = {**document.get(SECTION, {}), "accepted-warnings": [*accepted]}
     place: KeyPath = ("schemas", SCHEMA, "cubes", cube.name)
     reasons = {(*place, *path): reason for path, reason in cube.reasons.items()}
     reasons |= {("database", "references", text): reason for text, reason in references.items()}
+    reasons |= {(SECTION, "accepted-warnings", key): text for key, text in (accepted or {}).items() if text}
     reasons[SECTION, "files"] = "a file in these places that no table reads is named in a warning"
     reasons[SECTION, "columns"] = "these tables read the files of their patterns that fit these columns"
     reasons[SECTION, "conversions"] = "as in the cube; a value for which one is null is named in a warning"
@@ -159,7 +171,7 @@ def _declare_opened(application: InferredApplication, files: OpenedFiles, folder
         section["columns"] = {name: files.list_columns(name) for name in patterns}
     conversions: dict[str, dict[str, str]] = {}
     for (table, column), conversion in list_conversions(application).items():
-        if conversion.type != "text":  # every value is one
+        if conversion.type not in ("text", "trimmed_text"):  # every value is one
             conversions.setdefault(table, {})[column] = conversion.write(quote(column))
     return section | ({"conversions": conversions} if conversions else {})
 
@@ -182,10 +194,12 @@ def declaration(table: Table, folder: Path | None = None, patterns: Sequence[str
         settings["reload"] = "if-changed"  # also if the application gets a database file
     if table.source.file_column:
         settings["file-column"] = table.source.file_column
+    sections = declare_renames(list_renames(table.renamed_columns))
+    for name in table.source.trimmed_columns:
+        sections.setdefault(name, {})["trim"] = True
     declared: dict[str, object] = dict(table.columns)
-    for new, old in table.renamed_columns.items():
-        kind = {"type": table.columns[new]} if new in table.columns else {}
-        declared[new] = {**kind, "renamed-from": old}
+    for name, section in sections.items():
+        declared[name] = {"type": table.columns[name], **section} if name in table.columns else section
     columns = {"columns": declared} if declared else {}
     key = {"key": list(table.key)} if table.key else {}
     return {"source": {table.source.format: files[0] if len(files) == 1 else files, **settings}, **columns, **key}

@@ -63,7 +63,7 @@ class NotebookNode:
             self.client = stack.enter_context(connect(self.url, failover=False))
             self.model.application.cube.omitted.update(tables.omitted)
             text = summary(
-                self.model.application, tables.opened.files.warnings, for_python=True, converted=tables.converted
+                self.model.application, tables.opened.files.list_warnings(), for_python=True, converted=tables.converted
             )
             self.summary = _write_as_arguments(text)
             self._stack = stack.pop_all()

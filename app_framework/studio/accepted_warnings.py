@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
-from hashlib import sha256
+from collections.abc import Collection, Mapping, Sequence
 
 from app_framework.inference.corrections import CorrectionError
-from app_framework.inference.opened.opened_files import ModelWarning
+from app_framework.inference.opened.warning_kinds import ModelWarning
 
 
 class AcceptedWarnings:
     """An immutable set of warnings.
 
     Attributes:
-        texts: the facts of each, as a model stores them, or as a user has copied them from a page or the log.
+        entries: the id of each with its text, which is only for people. A key may also be the text of a warning, as
+            release 0.9 has stored it, or as a user has copied it from a page or the log.
     """
 
-    def __init__(self, texts: Iterable[str] = ()) -> None:
-        self.texts = tuple(dict.fromkeys(texts))
-        self._ids = frozenset(map(_hash_text, self.texts))
+    def __init__(self, entries: Mapping[str, str] | None = None) -> None:
+        self.entries = dict(entries or {})
+        self._keys = frozenset(map(_normalise, self.entries))
 
     def __contains__(self, warning: ModelWarning) -> bool:
-        return identify_warning(warning) in self._ids
+        if not self._keys.isdisjoint(map(_normalise, (warning.id, warning.text, *warning.other_texts))):
+            return True
+        return bool(warning.former_parts) and self._keys.issuperset(map(_normalise, warning.former_parts))
 
     def change(
         self, present: Sequence[ModelWarning], accept: Collection[str], restore: Collection[str]
@@ -31,13 +33,15 @@ class AcceptedWarnings:
         Raises:
             CorrectionError: an id is not that of a present warning, or is in both lists.
         """
-        known = {identify_warning(warning): warning for warning in present if can_be_accepted(warning)}
+        known = {warning.id: warning for warning in present if can_be_accepted(warning)}
         if {*accept, *restore} - known.keys():
             raise CorrectionError("This warning has changed or is gone. Reload the page to see the present ones.")
         if {*accept} & {*restore}:
             raise CorrectionError("A warning cannot be both accepted and restored.")
-        ids = self._ids.union(accept).difference(restore)
-        return AcceptedWarnings(warning.facts or warning.text for key, warning in known.items() if key in ids)
+        chosen = (
+            warning for key, warning in known.items() if key not in restore and (key in accept or warning in self)
+        )
+        return AcceptedWarnings({warning.id: warning.text for warning in chosen})
 
 
 def can_be_accepted(warning: ModelWarning) -> bool:
@@ -45,13 +49,7 @@ def can_be_accepted(warning: ModelWarning) -> bool:
     return not warning.is_minor and warning.kind != "corrections"
 
 
-def identify_warning(warning: ModelWarning) -> str:
-    """Return the id of a warning, which changes with the files, numbers and values that it names."""
-    return _hash_text(warning.facts or warning.text)
-
-
-def _hash_text(text: str) -> str:
-    """Return a hash that ignores what pages add to a text: a capital, a period and line breaks."""
+def _normalise(text: str) -> str:
+    """Return a text without what pages add to it: a capital, a period and line breaks."""
     plain = " ".join(text.split()).rstrip(".")
-    plain = plain[:1].lower() + plain[1:]
-    return sha256(plain.encode(errors="backslashreplace")).hexdigest()[:16]
+    return plain[:1].lower() + plain[1:]

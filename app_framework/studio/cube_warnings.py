@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
+from datetime import date
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
@@ -12,10 +13,11 @@ from typing_extensions import override
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.boot import Lifecycle
 from app_framework.inference.opened.model_warnings import Converted, WarningFinder
-from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
+from app_framework.inference.opened.opened_files import OpenedFiles
+from app_framework.inference.opened.warning_kinds import ModelWarning, describe_counted_files, rank_warnings
 from app_framework.olap import Cube, Manager
 from app_framework.olap.http.section import CUBES_PAGE
-from app_framework.studio.accepted_warnings import AcceptedWarnings, can_be_accepted, identify_warning
+from app_framework.studio.accepted_warnings import AcceptedWarnings, can_be_accepted
 
 if TYPE_CHECKING:
     from app_framework.database.database import Database
@@ -35,14 +37,14 @@ class CubeWarnings:
     def __init__(
         self, database: Database, files: OpenedFiles, converted: Converted, accepted: Sequence[str] = ()
     ) -> None:
-        self.accepted = AcceptedWarnings(accepted)
+        self.accepted = AcceptedWarnings(dict.fromkeys(accepted, ""))
         self._database = database
         self._finder = WarningFinder(database, files, converted)
         self._cached: dict[str, tuple[object, int, list[ModelWarning]]] = {}  # with the model and the version
         self._finding = asyncio.Lock()
 
     async def find(self, manager: Manager, name: str, opened: OpenedModel | None = None) -> list[ModelWarning]:
-        """Return all warnings of a cube. `opened` is its model, if it was inferred in this node."""
+        """Return all warnings of a cube, the worst first. `opened` is its model, if it was inferred in this node."""
         cubes = _list_local_cubes(manager)
         if name not in cubes:
             return []
@@ -54,11 +56,32 @@ class CubeWarnings:
                 in_cubes = {table for cube in cubes.values() for table in _list_tables(cube)}
                 warnings = await self._finder.find(model, in_cubes, opened.application if opened else None)
                 self._cached[name] = model, version, warnings
-        return [*(opened.list_warnings() if opened else ()), *warnings]
+        return rank_warnings([*(opened.list_warnings() if opened else ()), *warnings])
+
+    async def find_gaps(
+        self, manager: Manager, name: str, opened: OpenedModel | None, access: AccessCheck
+    ) -> list[tuple[date, date]]:
+        """Return the periods whose files are missing. Those of single series would reveal the rows of other users."""
+        cube = _list_local_cubes(manager).get(name)
+        model, _, warnings = self._cached.get(name, (None, 0, []))
+        if cube is not None and model is not cube.model:  # commits do not change the files
+            warnings = await self.find(manager, name, opened)
+        shown = (warning for warning in warnings if warning.kind == "gap" or access.may_inspect(name))
+        return sorted(gap for warning in shown for gap in warning.gaps)
+
+    def count_files(self, manager: Manager, name: str, warnings: Sequence[ModelWarning]) -> str:
+        """Return a line such as "5 of 17 files counted"; an empty text if these warnings leave out no file."""
+        return describe_counted_files(
+            self._finder.files.list_paths(_list_tables(_list_local_cubes(manager)[name])), warnings
+        )
+
+    def is_logged_earlier(self, warning: ModelWarning) -> bool:
+        """Return whether a warning is known before there is a cube."""
+        return warning.id in {own.id for own in self._finder.files.list_warnings()}
 
     async def describe(
         self, manager: Manager, name: str, opened: OpenedModel | None, access: AccessCheck
-    ) -> dict[str, Sequence[object]]:
+    ) -> dict[str, object]:
         """Return the warnings and the files of a cube that a user may read.
 
         They name files, count rows and quote values, so they need the right to read all rows of their tables.
@@ -71,17 +94,25 @@ class CubeWarnings:
         accepted = opened.accepted if opened else self.accepted
         may_edit = opened is not None and access.may("PATCH", f"{CUBES_PAGE}/{name}/application")
         lists: dict[str, list[object]] = {"warnings": []}
-        for warning in await self.find(manager, name, opened):
-            if readable.issuperset(warning.tables or self._database.tables):
-                shown = {"text": _write_sentence(warning), "is_minor": warning.is_minor}
-                if may_edit and can_be_accepted(warning):
-                    shown["id"] = identify_warning(warning)
-                lists.setdefault("accepted" if warning in accepted else "warnings", []).append(shown)
+        found = await self.find(manager, name, opened)
+        visible = [warning for warning in found if readable.issuperset(warning.tables or self._database.tables)]
+        for warning in visible:
+            shown = {
+                "text": _write_sentence(warning),
+                "kind": warning.kind,
+                "effect": warning.effect.name.lower(),
+                "is_minor": warning.is_minor,
+            }
+            if may_edit and can_be_accepted(warning):
+                shown["id"] = warning.id
+            lists.setdefault("accepted" if warning in accepted else "warnings", []).append(shown)
         own = _list_tables(cubes[name])
         of_others = {table for cube in cubes.values() for table in _list_tables(cube)} - own
         files = self._finder.files.list_files()
+        counted = self.count_files(manager, name, visible) if readable >= own else ""
         return {
             **lists,
+            **({"counted": counted} if counted else {}),
             "files": [{"table": table, "names": files[table]} for table in files if table in readable - of_others],
         }
 
@@ -105,18 +136,21 @@ class WarningLog(Lifecycle):
     async def _log(self) -> None:
         logged = set()
         for name in _list_local_cubes(self._manager):
-            for warning in await self._warnings.find(self._manager, name):
-                if warning in self._warnings.accepted:
-                    continue
-                # Files are logged before they are loaded, and the load logs its own doubts.
-                if warning.kind not in ("files", "load", "skipped") and not warning.is_minor and warning not in logged:
-                    logged.add(warning)
+            found = await self._warnings.find(self._manager, name)
+            serious = [warning for warning in found if not warning.is_minor and warning not in self._warnings.accepted]
+            if any(warning.uncounted for warning in serious) and (
+                line := self._warnings.count_files(self._manager, name, found)
+            ):
+                _logger.warning("cube %s: %s", name, line)
+            for warning in serious:
+                if not self._warnings.is_logged_earlier(warning) and warning.id not in logged:
+                    logged.add(warning.id)
                     _logger.warning("%s", warning.text)
 
 
 def log_file_warnings(files: OpenedFiles, accepted_texts: Sequence[str]) -> None:
     """Log the doubts about files, which may also explain why the start fails."""
-    accepted = AcceptedWarnings(accepted_texts)
+    accepted = AcceptedWarnings(dict.fromkeys(accepted_texts, ""))
     for warning in files.warnings:
         is_expected = warning.kind == "skipped" or warning in accepted
         _logger.log(logging.INFO if is_expected else logging.WARNING, "%s", warning.text)
@@ -135,6 +169,6 @@ def _list_tables(cube: Cube) -> set[str]:
 def _write_sentence(warning: ModelWarning) -> str:
     """Return a warning with a capital, unless it begins with a name, and with a period, unless it ends in an option."""
     text = warning.text
-    if text.startswith(("the ", "your ", "column ", "table ", "row ", "rows ")):
+    if text.startswith(("the ", "your ", "column ", "table ", "row ", "rows ", "no file ", "further ")):
         text = text[0].upper() + text[1:]
     return text if " --" in text else f"{text}."

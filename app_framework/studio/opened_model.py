@@ -39,7 +39,8 @@ if TYPE_CHECKING:
     from app_framework.inference.definitions import Definitions
     from app_framework.inference.model import InferredCube
     from app_framework.inference.opened.conversions import ColumnType
-    from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
+    from app_framework.inference.opened.opened_files import OpenedFiles
+    from app_framework.inference.opened.warning_kinds import ModelWarning
 
 FieldPath = tuple[str, ...]
 
@@ -225,10 +226,14 @@ class OpenedModel:
         the application lacks, or has under another name.
         """
         saved_views = ApplicationViews(folder, views)
-        settings = dict(saved_views.settings)
-        if self.accepted.texts:
-            settings["opened"] = {"accepted-warnings": [*self.accepted.texts]}
-        file = save_application(application, folder, overwrite=overwrite, settings=settings, files=self._files)
+        file = save_application(
+            application,
+            folder,
+            overwrite=overwrite,
+            settings=saved_views.settings,
+            files=self._files,
+            accepted=self.accepted.entries,
+        )
         saved_views.add_opened(application.cube.name, warn)
         return file
 

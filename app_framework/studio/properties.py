@@ -53,5 +53,6 @@ class OpenedProperties(ConfigProperties, prefix="opened"):
         "is named in a warning.",
     )
     accepted_warnings: tuple[str, ...] = Field(
-        default=(), description="Texts of harmless warnings. Each stays out of the banner while it has this text."
+        default=(),
+        description="Ids or texts of harmless warnings. Each stays out of the banner until its facts change.",
     )

@@ -75,7 +75,7 @@ class TypeCorrection(RequestBody):
 
     table: Text
     column: Text
-    type: Literal["number", "text", "date", "year", "unix_time"] | None  # null returns to the inferred one
+    type: Literal["number", "text", "trimmed_text", "date", "year", "unix_time"] | None  # null: the inferred one
 
 
 class Corrections(RequestBody):

@@ -13,7 +13,7 @@ from typing_extensions import override
 from app_framework.inference.corrections import CorrectionError
 from app_framework.inference.opened.column_types import list_text_columns, list_uses, retain_uses
 from app_framework.inference.opened.model_file import Entries, EntryKey, ModelFile, ModelFileError
-from app_framework.inference.opened.opened_files import ModelWarning
+from app_framework.inference.opened.warning_kinds import ModelWarning
 from app_framework.inference.own_fields import describe_field
 from app_framework.inference.structure import restructure
 from app_framework.olap import Manager
@@ -71,7 +71,9 @@ class StoredModel(OpenedModel):
             await self._restore_stage({key: value for key, value in entries.items() if key[0] in kinds}, manager)
         if ("main_table",) not in entries:
             self._model = replace(self._model, main_table="")
-        self.accepted = AcceptedWarnings(key[-1] for key in entries if key[0] == ACCEPTED)
+        self.accepted = AcceptedWarnings(
+            {key[-1]: text if isinstance(text, str) else "" for key, text in entries.items() if key[0] == ACCEPTED}
+        )
         known = GUESSES.union(*STAGES, [ACCEPTED])
         self._skipped |= {key: "this release does not know it." for key in entries if key[0] not in known}
         self._stored = {key: value for key, value in entries.items() if key not in self._skipped}
@@ -112,7 +114,7 @@ class StoredModel(OpenedModel):
             texts.append(f"{_describe_entry(key)} is skipped until it fits the data again: {reason}")
         if self._failure:
             texts.append(f"{self._failure}, so corrections last only until you stop. To begin a new file, add --fresh")
-        return [ModelWarning("corrections", text) for text in texts]
+        return [ModelWarning("corrections", text, ()) for text in texts]
 
     @override
     def describe(self) -> dict[str, object]:
@@ -217,8 +219,8 @@ class StoredModel(OpenedModel):
             entries["main_date",] = model.main_date
         for name, definition in model.own.items():
             entries["own", name] = describe_field(definition)
-        for facts in self.accepted.texts:
-            entries[ACCEPTED, facts] = True
+        for accepted, text in self.accepted.entries.items():
+            entries[ACCEPTED, accepted] = text or True
         present = {*map(self._identify, self._built.fields)}
         for path, settings in model.settings.items():
             if path in present or path[0] != main_table:

@@ -52,7 +52,7 @@ def test_an_accepted_warning_moves_from_the_banner_to_the_model_and_back(runner,
         page.goto(f"{context.addresses['http']}/studio/cubes/sales/overview")
         banner = page.locator("[data-warnings]").get_by_role("group", name="Warnings")
         banner.get_by_role("button", name="Accept").click()
-        expect(page.locator("[data-warnings] summary")).to_have_text("2 files read \u00b7 1 accepted warning")
+        expect(page.locator("[data-warnings] summary")).to_have_text("1 of 2 files counted \u00b7 1 accepted warning")
         expect(banner).to_have_count(0)
         page.get_by_role("button", name="Edit model").click()
         accepted = page.get_by_role("list", name="Accepted warnings")

@@ -54,6 +54,8 @@ def _show(path: Path, choice: FileChoice, rows: int, *, scope: str) -> None:
     settings = choice.settings.over(FileSettings(convert_texts=True))
     if choice.renamed:
         raise CommandError("renamed-from is for the files of a table, and this is one file.", "Remove it.")
+    if choice.trimmed:
+        raise CommandError("trim is for the columns of a table, and this is one file.", "Remove it.")
     declared = {name: DataType.parse(kind) for name, kind in choice.columns.items()}
     try:
         with progress(f"Reading {path}, {path.stat().st_size / 1e6:,.0f} MB") as bar:

@@ -149,7 +149,8 @@ def _announce_when_ready(
         application = model.application
         warnings = await context[CubeWarnings].find(context[Manager], application.cube.name, model)
         accepted = [warning for warning in warnings if warning in model.accepted]
-        lines = [summary(application, warnings, accepted=accepted)]
+        counted = context[CubeWarnings].count_files(context[Manager], application.cube.name, warnings)
+        lines = [summary(application, warnings, accepted=accepted, counted=counted)]
         if earlier := describe_earlier_work(state, model):
             lines += ["", earlier]
         if save is not None:

@@ -14,10 +14,13 @@ from app_framework.database.files.source_file import SourceFile
 from app_framework.database.lakes.folder import DELTA_LOG, ICEBERG_LOG, Folder
 from app_framework.database.lakes.logs import has_only_appends
 from app_framework.database.lakes.snapshot import library_errors, open_snapshot
+from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.source import Source
 
 
-def check_parquet_files(source: Source, files: Sequence[SourceFile], warn: Callable[[str], None]) -> list[SourceFile]:
+def check_parquet_files(
+    source: Source, files: Sequence[SourceFile], warn: Callable[[LoadWarning], None]
+) -> list[SourceFile]:
     """Return the files of a source without the logs of lake tables, and warn of each table that they are in.
 
     Raises:
@@ -40,7 +43,8 @@ def check_parquet_files(source: Source, files: Sequence[SourceFile], warn: Calla
         else:
             if stale := next((path for path in paths if not whole.get(path)), None):
                 raise FileRefusedError(f"{what}, and {stale} has rows that are not in that table", advice=advice)
-        warn(f"{what}, and will be refused once rows are deleted or files compacted there. {advice}")
+        text = f"{what}, and will be refused once rows are deleted or files compacted there. {advice}"
+        warn(LoadWarning("lake-files", text, (kind, table.path.name)))
     return [file for file in files if file.name not in logs] or [*files]
 
 

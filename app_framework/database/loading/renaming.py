@@ -14,6 +14,9 @@ from app_framework.database.loading.loaded_content import LoadedContents
 from app_framework.database.loading.start_plan import StartPlan
 from app_framework.database.loading.written_values import WrittenValues
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.renamed_columns import (
+    list_renames,
+)
 from app_framework.database.model.schema import Table, is_logged
 from app_framework.database.versions.former_names import FormerNames, read_former_names, write_former_names
 from app_framework.database.versions.history import has_hidden_columns, tables_of
@@ -70,7 +73,7 @@ class Renaming:
 
     def rename_columns(self, table: Table) -> None:
         """Rename the columns of a stored table."""
-        for new, former in table.renamed_columns.items():
+        for new, former in list_renames(table.renamed_columns):
             stored = {column.name for column in self._cursor.columns_of(table.name)}
             old = find_name(former, stored - {new})
             if old is None:
@@ -141,9 +144,10 @@ def check_renames(tables: Sequence[Table]) -> Iterator[ModelProblem]:
     renamed = [table for table in tables if table.renamed_from]
     yield from _check_names([(table.name, table.renamed_from, (*table.path, SETTING)) for table in renamed])
     for table in tables:
-        columns = [(new, old, (*table.path, "columns", new)) for new, old in table.renamed_columns.items()]
+        columns = [(new, old, (*table.path, "columns", new)) for new, old in list_renames(table.renamed_columns)]
         yield from _check_names(columns)
-        for new, _, path in columns:
+        for new in table.renamed_columns:
+            path = (*table.path, "columns", new)
             if new not in table.columns and not table._has_source:
                 yield ModelProblem(path, "UNKNOWN_COLUMN", f"column {new!r} of table {table.name!r} needs a type.")
         if is_logged(table) and (table.renamed_from or columns):
@@ -159,7 +163,7 @@ def _check_names(renames: Sequence[tuple[str, str, tuple[str | int, ...]]]) -> I
     """Yield a problem for each rename of which a later start could not tell whether it has been made."""
     for new, old, path in renames:
         others = [(other_new, other_old) for other_new, other_old, _ in renames if other_new != new]
-        if old == new:
+        if old == new or not old:
             yield ModelProblem(path, "INVALID_NAME", f"`{SETTING}` of {new!r} must be its previous name.")
         elif find_name(old, [other_old for _, other_old in others]):
             yield ModelProblem(path, "INVALID_NAME", f"{old!r} can be renamed only once, but two `{SETTING}` name it.")

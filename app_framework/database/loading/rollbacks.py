@@ -16,6 +16,11 @@ from app_framework.database.loading.renaming import SETTING, Renaming, find_name
 from app_framework.database.loading.source_header import SourceHeaders
 from app_framework.database.loading.written_values import WrittenValues, write_option
 from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.renamed_columns import (
+    RenamedColumns,
+    list_previous_names,
+    list_renames,
+)
 from app_framework.database.model.schema import Table
 from app_framework.database.versions.former_names import (
     FormerNames,
@@ -126,7 +131,7 @@ class Rollbacks:
             record = replace(before, columns={column: names for column, names in columns.items() if names})
             if table.renamed_from:
                 record = record.add_table_name(table.renamed_from)
-            for new, old in table.renamed_columns.items():
+            for new, old in list_renames(table.renamed_columns):
                 has_both = table._has_source and find_name(old, columns.keys() - {new})
                 if new in columns and not has_both:
                     record = record.add_column_name(new, old)
@@ -178,7 +183,7 @@ class Rollbacks:
         """Find the renames of a release without records. Its cubes may read either name, so none is changed."""
         renamed = self._headers.find_renamed(table)
         self._unrecorded[table.name] = renamed
-        used = [*table.columns, *table.renamed_columns.values()]
+        used = [*table.columns, *(old for _, old in list_renames(table.renamed_columns))]
         return [
             _refuse_column(table, old, present, is_occupied=False)
             for old, present in renamed.items()
@@ -209,7 +214,7 @@ class Rollbacks:
         abandoned = _list_abandoned(former, wanted, table.renamed_columns)
         # A column that has taken over the name of an abandoned one has to make way first.
         in_the_way = [name for column in abandoned for name in former[column] if name in former]
-        filled = [new for new, old in table.renamed_columns.items() if find_name(old, former)]
+        filled = [new for new, old in list_renames(table.renamed_columns) if find_name(old, former)]
         for column in (*abandoned, *in_the_way):
             for name in former[column]:
                 spelling = find_name(name, wanted)
@@ -222,9 +227,12 @@ class Rollbacks:
         former = self._list_column_names(table)
         for present in _list_abandoned(former, declared, table.renamed_columns):
             old = next(filter(None, (find_name(name, [*declared, *in_source]) for name in former[present])), None)
-            if old is None or find_name(present, [old, table.renamed_columns.get(old, "")]):
+            if old is None:
                 continue
-            is_occupied = bool(find_name(old, former) or find_name(table.renamed_columns.get(old, ""), former))
+            names = [old, *list_previous_names(table.renamed_columns, old)]
+            if find_name(present, names):
+                continue
+            is_occupied = any(find_name(name, former) for name in names)
             if table.source is None:
                 is_missed = self._has_column_values(table, present)
             else:  # if the table has both names, only a source that lacks the present one shows a rollback
@@ -244,7 +252,7 @@ class Rollbacks:
         write_former_names(self._cursor, table, record)
 
 
-def _list_abandoned(former: Mapping[str, Sequence[str]], used: Iterable[str], renames: Mapping[str, str]) -> list[str]:
+def _list_abandoned(former: Mapping[str, Sequence[str]], used: Iterable[str], renames: RenamedColumns) -> list[str]:
     """Return the stored names that a configuration neither uses nor is about to rename.
 
     Args:
@@ -252,7 +260,7 @@ def _list_abandoned(former: Mapping[str, Sequence[str]], used: Iterable[str], re
         used: the names that the configuration uses.
         renames: its settings, by the new name. One that was applied says nothing about today's use of the old name.
     """
-    pending = [old for new, old in renames.items() if not find_name(old, former.get(new, ()))]
+    pending = [old for new, old in list_renames(renames) if not find_name(old, former.get(new, ()))]
     claimed = {name.casefold() for name in (*used, *pending)}
     return sorted(name for name in former if name.casefold() not in claimed)
 
@@ -275,7 +283,9 @@ def _refuse_column(table: Table, old: str, present: str, *, is_occupied: bool) -
     return ModelProblem(path, "TABLE_DIFFERS", text, of_key=True)
 
 
-def _advise_removal(present: str, old: str, renames: Mapping[str, str]) -> str:
+def _advise_removal(present: str, old: str, renames: RenamedColumns) -> str:
     """Return the advice to remove the settings that cannot stand beside the one that renames back."""
-    others = [repr(new) for new, former in renames.items() if new != old and find_name(former, [present, old])]
+    others = {
+        repr(new): None for new, former in list_renames(renames) if new != old and find_name(former, [present, old])
+    }
     return f", and remove `{SETTING}` from {' and '.join(others)}" if others else ""

@@ -20,8 +20,14 @@ from app_framework.database.files.source_file import SourceFile
 from app_framework.database.lakes.predicates import derive_predicate
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import LakeSnapshot
-from app_framework.database.model.datatype import DataType
+from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.renamed_columns import (
+    RenamedColumns,
+    find_new_names,
+    list_previous_names,
+    list_renames,
+)
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
 from app_framework.database.reading.column_naming import ColumnNaming
@@ -88,19 +94,19 @@ def count_bytes(files: Sequence[SourceFile]) -> int:
     return sum(file.path.stat().st_size for file in files if file.remote is None)
 
 
-def write_condition(
-    cursor: Cursor, table: str, where: str, select: str, renamed: Mapping[str, str] | None = None
-) -> str:
-    """Return the SQL for the `where` of a source over the columns of a query. `renamed` ones have both names.
+def write_condition(cursor: Cursor, table: str, where: str, select: str, renamed: RenamedColumns | None = None) -> str:
+    """Return the SQL for the `where` of a source over the columns of a query. `renamed` ones have all their names.
 
     Raises:
         ExpressionError: it is invalid.
     """
     columns = {column.name: column for column in cursor.describe(select)}
     folded = {name.casefold(): column for name, column in columns.items()}
-    for new, old in (renamed or {}).items():
-        if found := folded.get(new.casefold()) or folded.get(old.casefold()):
-            columns = {new: found, old: found} | columns
+    renamed = renamed or {}
+    for new in renamed:
+        names = [new, *list_previous_names(renamed, new)]
+        if found := next((folded[name.casefold()] for name in names if name.casefold() in folded), None):
+            columns = dict.fromkeys(names, found) | columns
 
     def column(parts: tuple[str, ...]) -> Name:
         if len(parts) > 1 or parts[0] not in columns:
@@ -137,7 +143,7 @@ def push_down_condition(
 
 def add_former_names(table: Table, types: Mapping[str, DataType]) -> Mapping[str, DataType]:
     """Return the types of columns also under their previous names, which the source may still use."""
-    return {old: types[new] for new, old in table.renamed_columns.items() if new in types} | dict(types)
+    return {old: types[new] for new, old in list_renames(table.renamed_columns) if new in types} | dict(types)
 
 
 def rename_source_columns(table: Table, select: str, cursor: Cursor) -> str:
@@ -145,9 +151,27 @@ def rename_source_columns(table: Table, select: str, cursor: Cursor) -> str:
     if not table.renamed_columns:
         return select
     found = {column.name.casefold(): column.name for column in cursor.describe(select)}
-    renames = [
-        f"{quote(found[old.casefold()])} AS {quote(new)}"
-        for new, old in table.renamed_columns.items()
-        if old.casefold() in found and (new.casefold() not in found or new.casefold() == old.casefold())
-    ]
-    return f"SELECT * RENAME ({', '.join(renames)}) FROM ({select})" if renames else select
+    names = find_new_names(found.values(), table.renamed_columns)
+    for new, old in list_renames(table.renamed_columns):
+        if new.casefold() == old.casefold() and old.casefold() in found:
+            names[found[old.casefold()]] = new
+    renames = ", ".join(f"{quote(old)} AS {quote(new)}" for old, new in names.items())
+    return f"SELECT * RENAME ({renames}) FROM ({select})" if renames else select
+
+
+def trim_source_columns(table: Table, select: str, cursor: Cursor) -> str:
+    """Return a query without the spaces around the texts of the columns with `trim`. Other values have none."""
+    if table.source is None or not table.source.trimmed_columns:
+        return select
+    columns = cursor.describe(select)
+    new_names = find_new_names((column.name for column in columns), table.renamed_columns)
+    wanted = {name.casefold() for name in table.source.trimmed_columns}
+    texts = [column.name for column in columns if column.type == VARCHAR]
+    trimmed = [quote(name) for name in texts if new_names.get(name, name).casefold() in wanted]
+    values = ", ".join(f"{write_trimmed(name)} AS {name}" for name in trimmed)
+    return f"SELECT * REPLACE ({values}) FROM ({select})" if trimmed else select
+
+
+def write_trimmed(text: str) -> str:
+    """Return the SQL of a text without the spaces around it. A text of spaces becomes a missing value."""
+    return f"nullif(trim({text}), '')"

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import astuple, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -38,6 +38,7 @@ from app_framework.database.loading.source_rows import (
     fetch_files,
     push_down_condition,
     rename_source_columns,
+    trim_source_columns,
     write_condition,
 )
 from app_framework.database.loading.start_plan import StartPlan, format_rows
@@ -46,8 +47,12 @@ from app_framework.database.loading.table_reload import TableReload
 from app_framework.database.loading.widening import Widening
 from app_framework.database.loading.written_values import EXPORT, WrittenValues, write_option
 from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.load_warning import LoadWarning, log_load_warnings
 from app_framework.database.model.parts import PART
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.renamed_columns import (
+    list_renames,
+)
 from app_framework.database.model.schema import Column, Table, TableSchema, placement_of, whole_copy_of
 from app_framework.database.model.source import MissingFileError, Source, fingerprint
 from app_framework.database.model.version_columns import HIDDEN
@@ -71,8 +76,6 @@ _logger = logging.getLogger("app_framework.database.table_loader")
 
 UTC_TIMES = DataType.parse("timestamptz")
 MISFITS_SHOWN = 5
-WARNED_TABLE = "warned_table"
-"""The attribute of log records about doubtful rows or columns that has the name of their table."""
 _ROW_WARNINGS = "#row warnings"
 """The source of the receipts with the doubts about the rows of a table's files, for starts that do not parse them."""
 PROGRESS_S = 10.0
@@ -535,11 +538,20 @@ class TableLoader:
             self._refuse_file(table, source, FileRefusedError("this user may not open it", file=str(error.filename)))
 
     def _repeat_row_warnings(self, table: Table, record: LoadRecord) -> None:
-        """Log the doubts of the last load, whose cause remains as long as the files are the same."""
+        """Report the doubts of the last load, whose cause remains as long as the files are the same."""
         for receipt in self._receipts.of(_ROW_WARNINGS):
             if receipt.item == table.name:
-                for warning in json.loads(receipt.digest).get(record.files, ()):
-                    _warn(table.name, warning)
+                stored = json.loads(receipt.digest)
+                # Earlier releases have stored only texts.
+                texts = [("doubtful-row", text, [text], "") for text in stored.get(record.files, ())]
+                entries = stored.get(f"{record.files} data", texts)
+                _report(table, [LoadWarning(kind, text, (*facts,), column) for kind, text, facts, column in entries])
+
+    def _store_row_warnings(self, table: Table, record: LoadRecord, warnings: Sequence[LoadWarning]) -> None:
+        if warnings and table.source is not None and table.source.reload == "if-changed":
+            texts = [warning.text for warning in warnings]  # for earlier releases
+            stored = json.dumps({record.files: texts, f"{record.files} data": [*map(astuple, warnings)]})
+            self._receipts.record(Receipt(_ROW_WARNINGS, table.name, stored, replaces=True), [table.name], 0)
 
     def _has_converted_columns(self, table: Table, types: Mapping[str, DataType]) -> bool:
         """Return whether a stored column gets a type that is not just a wider one."""
@@ -565,8 +577,9 @@ class TableLoader:
         record: LoadRecord,
     ) -> None:
         """Replace the rows of a table by those of files, and record the load."""
+        of_lakes: list[LoadWarning] = []
         if source.format == "parquet":
-            files = tuple(check_parquet_files(source, files, partial(_warn, table.name)))
+            files = tuple(check_parquet_files(source, files, of_lakes.append))
         with (
             self._progress.track(table.name, _describe_files(files)) as bar,
             fetch_files(files, self._engine) as local,
@@ -574,6 +587,9 @@ class TableLoader:
             if source.format == "parquet":
                 query = parquet_query(self._cursor, local, types, ColumnNaming.of(table))
                 is_loaded = self._fill_typed(table, source, query, bar)
+                if is_loaded:
+                    self._store_row_warnings(table, record, query.warnings)
+                    _report(table, [*of_lakes, *query.warnings])
             else:
                 is_loaded = self._fill_parsed(table, source, types, local, record, bar)
             if not is_loaded:
@@ -655,14 +671,11 @@ class TableLoader:
                 return False
             with bar.loading(self._cursor):
                 count = self._replace_rows(table, f"({select})")
-        if rows.row_warnings and source.reload == "if-changed":
-            by_fingerprint = json.dumps({record.files: rows.row_warnings})
-            self._receipts.record(Receipt(_ROW_WARNINGS, table.name, by_fingerprint, replaces=True), [table.name], 0)
+        self._store_row_warnings(table, record, rows.row_warnings)
         is_reloaded = table.name in self._reloaded
         if is_reloaded:
             self.reports.append(f"table {table.name}: {rows.report(count)}")
-        for warning in rows.warnings if is_reloaded else rows.row_warnings:
-            _warn(table.name, warning)
+        _report(table, [*rows.row_warnings, *rows.text_warnings] if is_reloaded else rows.row_warnings)
         return True
 
     def _fill_typed(self, table: Table, source: Source, query: SourceQuery, bar: LoadProgress) -> bool:
@@ -674,8 +687,6 @@ class TableLoader:
             return False
         with bar.loading(self._cursor, is_all=True):
             self._replace_rows(table, f"({select})")
-        for warning in query.warnings:
-            _warn(table.name, warning)
         return True
 
     def _replace_rows(self, table: Table, rows: str, *, even_if_equal: bool = False) -> int:
@@ -765,8 +776,10 @@ class TableLoader:
     def _report_unknown_columns(self, table: Table, found: Sequence[str]) -> bool:
         """Report declared columns that the files do not have, and return whether there are any."""
         known = {name.casefold() for name in found}
-        known |= {new.casefold() for new, old in table.renamed_columns.items() if old.casefold() in known}
-        unknown = [name for name in {**table.columns, **table.renamed_columns} if name.casefold() not in known]
+        known |= {new.casefold() for new, old in list_renames(table.renamed_columns) if old.casefold() in known}
+        trimmed = table.source.trimmed_columns if table.source else ()
+        declared = dict.fromkeys([*table.columns, *table.renamed_columns, *trimmed])
+        unknown = [name for name in declared if name.casefold() not in known]
         for name in unknown:
             text = f"the files of table {table.name!r} have no column {name!r}."
             self._add_problem(
@@ -776,6 +789,7 @@ class TableLoader:
 
     def _select_rows(self, table: Table, source: Source, query: str, cursor: Cursor) -> str | None:
         """Return the query for the rows of a source that this node stores, None if the table has problems."""
+        query = trim_source_columns(table, query, cursor)
         select = self._filter_rows(table, source.where, query, cursor) if source.where else query
         if select is None:
             return None
@@ -874,8 +888,8 @@ def _write_reload_option(table: Table) -> str:
     return f"--{'.'.join(map(str, table.path))}.source.reload=on-start"
 
 
-def _warn(table: str, warning: str) -> None:
-    _logger.warning("table %s: %s", table, warning, extra={WARNED_TABLE: table})
+def _report(table: Table, warnings: Sequence[LoadWarning]) -> None:
+    (table._load_listener or log_load_warnings)(table.name, warnings)
 
 
 class _LoadLog:

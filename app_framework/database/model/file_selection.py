@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from contextlib import AbstractContextManager
 
+from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.schema import Table
 
 
@@ -17,5 +17,5 @@ class FileSelection(ABC):
         """Return the tables, each with the files that belong to it."""
 
     @abstractmethod
-    def watch_load(self) -> AbstractContextManager[None]:
-        """Return the context in which the selected files are loaded."""
+    def receive_warnings(self, table: str, warnings: Sequence[LoadWarning]) -> None:
+        """Receive all doubts about the latest load of a table, which are then not logged."""

@@ -9,8 +9,10 @@ from dataclasses import dataclass, field, replace
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.equality import equals, not_before
+from app_framework.database.model.load_warning import LoadListener
 from app_framework.database.model.parts import PART, TableParts, WholeCopy
 from app_framework.database.model.quoting import quote
+from app_framework.database.model.renamed_columns import RenamedColumns
 from app_framework.database.model.source import Source
 
 
@@ -44,7 +46,7 @@ class Table:
             anew.
         parts: the parts that this node stores. `distribution.placement` sets them.
         renamed_from: the previous name. A stored table with that name gets the new one, and keeps its rows.
-        renamed_columns: the previous name of each renamed column, by its new name.
+        renamed_columns: the previous name of each renamed column, or a list of them, by its new name.
     """
 
     name: str
@@ -56,13 +58,14 @@ class Table:
     is_copy: bool = False
     parts: TableParts | None = None
     renamed_from: str = field(default="", kw_only=True, repr=False)
-    renamed_columns: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False)
+    renamed_columns: RenamedColumns = field(default_factory=dict, kw_only=True, repr=False)
     # The columns that only the source has, with their types there.
     _unsupported: Mapping[str, str] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     _copy: WholeCopy | None = field(default=None, kw_only=True, repr=False, compare=False)  # set by `copies: all`
     # The kind of source that replaces its rows although no `reload` says so: sql, engine, documents, table or lake.
     _mirrored: str = field(default="", kw_only=True, repr=False, compare=False)
     _is_pending: bool = field(default=False, kw_only=True, repr=False, compare=False)  # set by a `Rehearsal`
+    _load_listener: LoadListener | None = field(default=None, kw_only=True, repr=False, compare=False)
 
     @property
     def _has_source(self) -> bool:

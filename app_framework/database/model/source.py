@@ -45,6 +45,7 @@ class Source:
         settings: the notation of values, if it cannot be recognised.
         catalog: the `name` and the properties of the catalog of PyIceberg, if `files` has the name of a table in it.
         file_column: the name of a further column, which has the file of each row. Empty for none.
+        trimmed_columns: the columns whose texts are loaded without the spaces around them.
 
     >>> Source.of(parquet="data/orders.parquet", where="year = 2013").where
     'year = 2013'
@@ -57,6 +58,7 @@ class Source:
     settings: FileSettings = RECOGNISED
     catalog: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
     file_column: str = field(default="", kw_only=True, repr=False)
+    trimmed_columns: tuple[str, ...] = field(default=(), kw_only=True, repr=False)
     # The patterns from which `files` were selected. A file keeps its label when others arrive in further folders.
     _patterns: tuple[str, ...] = field(default=(), kw_only=True, repr=False, compare=False)
 
@@ -67,6 +69,8 @@ class Source:
             raise ValueError("catalog is for iceberg")
         if self.file_column and self._is_lake:
             raise ValueError(f"file-column is for files, and {self.format} names a table")
+        if self.trimmed_columns and self._is_lake:
+            raise ValueError(f"trim is for files, and {self.format} names a table")
         if self.file_column.isspace() or self.file_column.casefold() in HIDDEN:
             raise ValueError(f"file-column cannot be called {self.file_column!r}. Choose a name such as file")
 
@@ -88,6 +92,7 @@ class Source:
         settings: FileSettings = RECOGNISED,
         catalog: Mapping[str, str] | None = None,
         file_column: str = "",
+        trimmed_columns: Sequence[str] = (),
         **files_by_format: Files | None,
     ) -> Source:
         """Return a source. Exactly one format must be given, as in ``csv="orders.csv"``."""
@@ -97,7 +102,11 @@ class Source:
             raise ValueError(f"a source names files of exactly one of: {', '.join(formats)}")
         (name, files), *_ = given
         listed = [files] if isinstance(files, str | Path) else files
-        return cls(formats[name], tuple(map(str, listed)), reload, where, settings, catalog, file_column=file_column)
+        trimmed = (trimmed_columns,) if isinstance(trimmed_columns, str) else tuple(trimmed_columns)
+        paths = tuple(map(str, listed))
+        return cls(
+            formats[name], paths, reload, where, settings, catalog, file_column=file_column, trimmed_columns=trimmed
+        )
 
     def resolve(self) -> tuple[Path, ...]:
         """Return the paths of the existing files. Those of a pattern are sorted.
@@ -165,6 +174,8 @@ def fingerprint(files: Sequence[SourceFile], source: Source, settings: FileSetti
     configured = source.where if settings == RECOGNISED else f"{source.where}\0{settings}"
     if source.file_column:
         configured += f"\0{source.file_column}\0{[file.label for file in files]}"
+    if source.trimmed_columns:
+        configured += f"\0trim {sorted(source.trimmed_columns)}"
     state = hashlib.blake2b(configured.encode(), digest_size=16)
     for file in files:
         if file.remote is not None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.model.renamed_columns import RenamedColumns, find_new_names, list_previous_names
 from app_framework.database.model.schema import Table
 
 
@@ -14,7 +15,7 @@ class ColumnNaming:
     """The names that the declaration of a table gives to columns."""
 
     file_column: str = ""  # the column with the file of each row; empty for none
-    renamed: Mapping[str, str] = field(default_factory=dict)  # the previous name of each column, by its new name
+    renamed: RenamedColumns = field(default_factory=dict)
 
     @classmethod
     def of(cls, table: Table) -> ColumnNaming:
@@ -22,13 +23,17 @@ class ColumnNaming:
         return cls(table.source.file_column if table.source else "", table.renamed_columns)
 
     def align_files(self, headers: Sequence[Collection[str]]) -> list[dict[str, str]]:
-        """Return for each file the new names of the columns that other files have under these names.
+        """Return for each file the new names of the columns that the files have under several names.
 
         >>> ColumnNaming(renamed={"area": "region"}).align_files([["Region"], ["area"], ["area", "region"]])
         [{'Region': 'area'}, {}, {}]
         """
         present = {name.casefold() for header in headers for name in header}
-        mixed = {new: old for new, old in self.renamed.items() if new.casefold() in present}
+        mixed = {}
+        for new in self.renamed:
+            previous = list_previous_names(self.renamed, new)
+            if len(present.intersection(map(str.casefold, [new, *previous]))) > 1:
+                mixed[new] = previous
         return [find_new_names(header, mixed) for header in headers]
 
     def check_file_column(self, columns: Iterable[str], file: str) -> None:
@@ -43,11 +48,3 @@ class ColumnNaming:
 
 
 AS_IN_FILES = ColumnNaming()
-
-
-def find_new_names(columns: Iterable[str], renamed: Mapping[str, str]) -> dict[str, str]:
-    """Return the new names of the columns that a file has only under their previous ones."""
-    own = {name.casefold(): name for name in columns}
-    return {
-        own[old.casefold()]: new for new, old in renamed.items() if old.casefold() in own and new.casefold() not in own
-    }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence, Sized
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +14,11 @@ from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.formats import FORMATS, FileFormat, check_format
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR, FileSettings
 from app_framework.database.files.source_file import SourceFile
+from app_framework.database.model.renamed_columns import (
+    RenamedColumns,
+    declare_renames,
+    list_renames,
+)
 from app_framework.database.parsing.prepared_file import PreparedFile
 
 SHEET_COLUMN = "sheet"
@@ -62,7 +67,7 @@ def advice_for(parts: Sized) -> Iterator[None]:
         raise
 
 
-def check_columns(files: Sequence[PreparedFile], declared: Iterable[str]) -> None:
+def check_columns(files: Sequence[PreparedFile], declared: Iterable[str], renamed: RenamedColumns) -> None:
     """Check that all files have the same columns, apart from declared ones. Objects may lack any.
 
     Raises:
@@ -79,16 +84,28 @@ def check_columns(files: Sequence[PreparedFile], declared: Iterable[str]) -> Non
         if odd is not None:
             has = "a" if odd in names else "no"
             advice = "Set `allow-missing-columns: true` if files may lack columns"
-            lacking = [spelled[name] for name in usual - names.keys()]
-            further = [names[name] for name in names.keys() - usual]
-            if len(lacking) == len(further) == 1:
-                rename = setting("columns", {lacking[0]: {"renamed-from": further[0]}})
-                advice += f", or give the table {rename} if {further[0]!r} is the same column"
+            if renames := _find_renames(spelled, [own for _, own in named]):
+                earlier = [(new, old) for new, old in list_renames(renamed) if new in dict(renames)]
+                others = " and ".join(repr(old) for _, old in renames)
+                verb = "is the same column" if len(renames) == 1 else "are the same columns"
+                columns = setting("columns", declare_renames([*earlier, *renames]))
+                advice += f", or give the table {columns} if {others} {verb}"
             raise FileRefusedError(
                 f"it has {has} column {(names | spelled)[odd]!r}, unlike {example.source.name}",
                 file=file.source.name,
                 advice=advice,
             )
+
+
+def _find_renames(usual: Mapping[str, str], headers: Sequence[Mapping[str, str]]) -> list[tuple[str, str]]:
+    """Return the usual and the other name of the one column in which each header may differ."""
+    renames = {}
+    for header in headers:
+        lacking = [usual[name] for name in usual.keys() - header.keys()]
+        further = [header[name] for name in header.keys() - usual.keys()]
+        if len(lacking) == len(further) == 1:
+            renames[further[0]] = lacking[0]
+    return [(new, old) for old, new in renames.items()]
 
 
 def _named(file: PreparedFile) -> dict[str, str]:

@@ -20,6 +20,7 @@ from app_framework.database.files.formats import FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import BIGINT, DOUBLE, VARCHAR, DataType
+from app_framework.database.model.load_warning import LoadWarning, LoadWarningKind
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import Row
@@ -48,6 +49,8 @@ FILES_MANY = 20
 WARNINGS_MAX = 10
 _LONG = "(?:^|[^.0-9])[0-9]{16}"
 """The beginning of a whole number that a double may not have."""
+_QUOTED = re.compile("`(.*)`")
+"""The cells of the row that a warning is about."""
 
 
 class FileTable:
@@ -147,15 +150,27 @@ class FileTable:
         self.columns.append(ColumnReading(name, VARCHAR))
 
     @property
-    def row_warnings(self) -> list[str]:
+    def row_warnings(self) -> list[LoadWarning]:
         """The doubts about rows and their values, each with its advice. They last as long as the files."""
-        of_rows = [str(warning) for file in self.files for warning in file.warnings][:WARNINGS_MAX]
-        return [*of_rows, *_list_warnings(column for column in self.columns if column.type != VARCHAR)]
+        of_rows = [
+            LoadWarning(
+                "doubtful-row", str(warning), (warning.file, str(warning.line), *_QUOTED.findall(warning.reason))
+            )
+            for file in self.files
+            for warning in file.warnings
+        ]
+        typed = (column for column in self.columns if column.type != VARCHAR)
+        return [*of_rows[:WARNINGS_MAX], *_list_warnings("doubtful-notation", typed)]
+
+    @property
+    def text_warnings(self) -> list[LoadWarning]:
+        """The doubts about columns that have become text."""
+        return [*_list_warnings("text-column", (column for column in self.columns if column.type == VARCHAR))]
 
     @property
     def warnings(self) -> list[str]:
-        """The same doubts, and those about columns that have become text."""
-        return [*self.row_warnings, *_list_warnings(column for column in self.columns if column.type == VARCHAR)]
+        """The texts of all doubts."""
+        return [warning.text for warning in (*self.row_warnings, *self.text_warnings)]
 
     @property
     def query(self) -> str:
@@ -254,12 +269,13 @@ class FileTable:
         return " OR ".join(f"({column.misfit})" for column in columns if column.misfit != "false")
 
 
-def _list_warnings(columns: Iterable[ColumnReading]) -> Iterator[str]:
+def _list_warnings(kind: LoadWarningKind, columns: Iterable[ColumnReading]) -> Iterator[LoadWarning]:
     for column in columns:
         note = column.note
         if note.advice:
             place = f"{note.files}: " if note.files else ""
-            yield f"{place}column {column.name!r} is {note.text}. {note.advice}"
+            text = f"{place}column {column.name!r} is {note.text}. {note.advice}"
+            yield LoadWarning(kind, text, (note.files, column.name, *note.examples), column.name)
 
 
 def _build_rejected_row(row: Row, columns: Sequence[ColumnReading]) -> RejectedRow:
@@ -331,7 +347,7 @@ class FileReader:
                     raise FileRefusedError("the file has no rows", file=files[0].name)
                 prepared = _name_columns(prepared, naming)
                 if not settings.allow_missing_columns:
-                    check_columns(prepared, declared)
+                    check_columns(prepared, declared, naming.renamed)
                 if check is not None:
                     check(prepared)
                 with progress.checking(cursor):

@@ -15,6 +15,7 @@ from app_framework.database.files.settings import RECOGNISED
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import DataType, exact_types
+from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.quoting import literal_or_null, quote
 from app_framework.database.model.schema import Column
 from app_framework.database.model.version_columns import HIDDEN
@@ -22,6 +23,7 @@ from app_framework.database.parsing.text_file import hides_file_index, literal_p
 from app_framework.database.reading.column_naming import AS_IN_FILES, ColumnNaming
 from app_framework.database.reading.column_notes import advise_keeping
 from app_framework.database.reading.column_types import ColumnTypes
+from app_framework.database.reading.mixed_numbers import NumberFiles, choose_common_type
 from app_framework.database.reading.notation_choice import NotationChoice
 
 if TYPE_CHECKING:
@@ -36,7 +38,7 @@ class SourceQuery:
 
     sql: str  # the query
     columns: Sequence[str]  # the columns of the rows
-    warnings: Sequence[str] = ()  # the doubts about them
+    warnings: Sequence[LoadWarning] = ()  # the doubts about them
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,7 @@ class _ParquetFile:
     columns: Sequence[Column] = ()  # read only where they are needed
     decimals: object = None  # the types of its decimals
     renames: tuple[tuple[str, str], ...] = ()  # the present and the new names of columns
+    conversions: tuple[str, ...] = ()  # the SQL of the columns that need the type of other files, with their names
 
 
 def parquet_query(
@@ -63,7 +66,7 @@ def parquet_query(
     """
     for file in files:
         check_format(file.path, "parquet", file.name)
-    described = _describe_files(cursor, files, naming)
+    described, of_numbers = _align_numbers(cursor, _describe_files(cursor, files, naming), types)
     try:
         query = convert_columns(cursor, _select_all_rows(cursor, described, naming.file_column), types)
     except FileRefusedError:
@@ -73,7 +76,7 @@ def parquet_query(
             except FileRefusedError as refused:
                 raise FileRefusedError(refused.reason, file=suspect.source.name, column=refused.column) from None
         raise
-    return replace(query, warnings=[*_describe_texts(cursor, described, types)])
+    return replace(query, warnings=[*of_numbers, *_describe_texts(cursor, described, types)])
 
 
 def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) -> SourceQuery:
@@ -139,7 +142,45 @@ def _describe_files(cursor: Cursor, files: Sequence[SourceFile], naming: ColumnN
     return [replace(file, renames=tuple(names.items())) for file, names in zip(described, renames, strict=True)]
 
 
-def _describe_texts(cursor: Cursor, files: Sequence[_ParquetFile], declared: Iterable[str]) -> Iterator[str]:
+def _align_numbers(
+    cursor: Cursor, files: Sequence[_ParquetFile], declared: Mapping[str, DataType]
+) -> tuple[list[_ParquetFile], list[LoadWarning]]:
+    """Return files that convert the columns which have floats in only some of them, and the warnings about these."""
+    places: dict[str, dict[Column, list[int]]] = {}
+    for place, file in enumerate(files):
+        renames = dict(file.renames)
+        for column in file.columns:
+            places.setdefault(renames.get(column.name, column.name).casefold(), {}).setdefault(column, []).append(place)
+    wanted = {name.casefold(): kind for name, kind in declared.items()}
+    aligned = [*files]
+    warnings = []
+    for name, by_column in places.items():
+        are_lists = all(column.type.family == "array" for column in by_column)
+        families = {(column.type.element if are_lists else column.type).family for column in by_column}
+        if not {"float"} < families <= {"float", "decimal", "integer"}:
+            continue
+        parts = [_select_numbers(column, [files[place].source for place in own]) for column, own in by_column.items()]
+        first, (place, *_) = next(iter(by_column.items()))
+        shown = dict(files[place].renames).get(first.name, first.name)
+        kind, warning = choose_common_type(cursor, shown, parts, wanted.get(name))
+        warnings += [warning] if warning else []
+        for column, own in by_column.items():
+            conversion = f"{write_conversion(quote(column.name), column.type, kind)} AS {quote(column.name)}"
+            for place in own:
+                aligned[place] = replace(aligned[place], conversions=(*aligned[place].conversions, conversion))
+    return aligned, warnings
+
+
+def _select_numbers(column: Column, files: Sequence[SourceFile]) -> NumberFiles:
+    paths = ", ".join(literal_path(file.path) for file in files)
+    read = f"read_parquet([{paths}], union_by_name = true, hive_partitioning = false, can_have_nan = true)"
+    is_list = column.type.family == "array"
+    number = f"unnest({quote(column.name)})" if is_list else quote(column.name)
+    kind = column.type.element if is_list else column.type
+    return NumberFiles(kind, [file.name for file in files], f"SELECT {number} AS number FROM {read}", is_list)
+
+
+def _describe_texts(cursor: Cursor, files: Sequence[_ParquetFile], declared: Iterable[str]) -> Iterator[LoadWarning]:
     """Yield a warning for each column whose numbers or dates become text, because other files have text in it."""
     texts: dict[str, list[tuple[SourceFile, str]]] = {}
     typed = {}
@@ -155,11 +196,12 @@ def _describe_texts(cursor: Cursor, files: Sequence[_ParquetFile], declared: Ite
         other, column = typed[name]
         if _write_example(cursor, _select_file(other), column.name):  # a column without values has an arbitrary type
             first, spelled = texts[name][0]
-            yield (
+            text = (
                 f"{join_names(source.name for source, _ in texts[name])}: column {spelled!r} is text"
                 f"{_write_example(cursor, _select_file(first), spelled)}, so the {column.type.name} values of"
                 f" {other.name} become text, too. Write the files with the same type, or {advise_keeping(spelled)}"
             )
+            yield LoadWarning("text-column", text, (spelled, *(source.name for source, _ in texts[name])), spelled)
 
 
 def _select_file(file: SourceFile) -> str:
@@ -178,7 +220,8 @@ def _select_all_rows(cursor: Cursor, files: Sequence[_ParquetFile], file_column:
     alike: dict[tuple[tuple[_FolderValue, ...], object], list[_ParquetFile]] = {}
     for number, file in enumerate(files):
         is_alone = file_column and hides_file_index(column.name for column in file.columns)
-        form = number if is_alone else (file.decimals, file.renames)
+        types = tuple(file.columns) if file.conversions else file.decimals  # the engine must not choose one first
+        form = number if is_alone else (types, file.renames)
         alike.setdefault((tuple(file.source.folder.items()), form), []).append(file)
     values = _write_folder_values(cursor, [folder for folder, _ in alike])
     queries = []
@@ -193,7 +236,11 @@ def _select_all_rows(cursor: Cursor, files: Sequence[_ParquetFile], file_column:
             more += f", {select_by_file([file.source.label for file in inside])} AS {quote(file_column)}"
         renames = ", ".join(f"{quote(old)} AS {quote(new)}" for old, new in inside[0].renames)
         columns = f"* RENAME ({renames})" if renames else "*"
-        queries.append(f"SELECT {columns}{more} FROM {read}")
+        if conversions := ", ".join(inside[0].conversions):
+            rows = f"SELECT * REPLACE ({conversions}){more} FROM {read}"
+            queries.append(f"SELECT {columns} FROM ({rows})")
+        else:
+            queries.append(f"SELECT {columns}{more} FROM {read}")
     return queries[0] if len(queries) == 1 else " UNION ALL BY NAME ".join(_preserve_digits(cursor, queries))
 
 

@@ -22,6 +22,10 @@ from app_framework.database.files.formats import (
 from app_framework.database.files.settings import RECOGNISED, SHEET_SEPARATOR, FileSettings
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.lakes.folder import Folder
+from app_framework.database.model.renamed_columns import (
+    collect_renames,
+    list_renames,
+)
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
 from app_framework.database.parsing.csv_layout import column_name
@@ -29,17 +33,21 @@ from app_framework.inference.files.file_choices import FileChoice, choice_for, s
 from app_framework.inference.files.file_groups import (
     DataFile,
     columns_of,
+    find_families,
     group_files,
     has_other_columns,
+    list_file_renames,
     locate_file,
     name_file_column,
 )
-from app_framework.inference.files.file_heads import read_head, read_sheet_heads
+from app_framework.inference.files.file_heads import read_head, read_sheet_heads, simplify_name
 from app_framework.inference.files.folder_tree import FolderTree, list_files
-from app_framework.inference.files.known_tables import NO_NAMES, EarlierNames, KnownTable, match_tables
+from app_framework.inference.files.known_tables import NO_NAMES, EarlierNames, KnownTable
 from app_framework.inference.files.locations import expand_location, is_pattern, list_entries
+from app_framework.inference.files.merging import merge_files
 from app_framework.inference.files.series import infer_pattern
-from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
+from app_framework.inference.opened.opened_files import OpenedFiles
+from app_framework.inference.opened.warning_kinds import ModelWarning
 
 NAME_CHARS_MAX = 60
 TABLES_MAX = 50
@@ -99,11 +107,12 @@ def open_tables(
     known = [*formats, *lakes, *(file.label for file in files)]
     if unused := next((candidate for candidate in choices if not any(map(candidate.concerns, known))), None):
         raise FileRefusedError(f"a setting is for {unused.files!r}, which is not among the files")
-    groups = group_files(_rename_columns(files, choices))
+    merged = merge_files(_rename_columns(files, choices), earlier)
+    groups = [table.files for table in merged]
     if (count := len(groups) + len(lakes)) > TABLES_MAX:
         raise FileRefusedError(f"these are {count} tables, at most {TABLES_MAX} can be opened together")
     opened = OpenedTables([], {})
-    matches = match_tables(groups, earlier)
+    matches = {position: table.known for position, table in enumerate(merged) if table.known}
     by_table = {}
     short = [Path(file).name for file in formats]
     for position, group in enumerate(groups):
@@ -123,6 +132,8 @@ def open_tables(
         )
         choice = choice_for([place], choices)
         settings = settings_for("parquet", choice.settings, formats.values())
+        if any(choice.trimmed.values()) and not groups:
+            raise FileRefusedError(f"trim is for files, and {place} is a lake table", advice="Trim in Edit model")
         opened.tables.append(
             Table(
                 name,
@@ -141,10 +152,8 @@ def open_tables(
     opened.files.locations = [_write_location(name) for name in names if not is_remote(name)]
     opened.files.patterns = {name: own for name, group in by_table.items() if (own := _write_patterns(group, found))}
     _restore_patterns(opened.files)
-    opened.files.check_files()
-    opened.files.warnings += (
-        ModelWarning("files", text) for text in _report_closed_folders(names, opened.files.list_paths())
-    )
+    opened.files.check_files([table.name for table in matches.values() if table.is_used], is_saved=False)
+    opened.files.warnings += _report_closed_folders(names, opened.files)
     return opened
 
 
@@ -170,14 +179,20 @@ def list_folder(folder: Path) -> list[str]:
 
 
 def _rename_columns(files: Sequence[DataFile], choices: Sequence[FileChoice]) -> Sequence[DataFile]:
-    """Apply each rename to the files that it names, to the rest of their series, and to those with their columns."""
+    """Apply each rename to the files that it names, to the rest of their series, and to those with similar columns."""
     for choice in choices:
         if choice.renamed:
             named = [file for file in files if choice.concerns(file.name) or choice.concerns(file.label)]
             series = {file.series for file in named}
             columns = {columns_of([file]) for file in named}
+            concerned = {file for file in files if file.series in series or columns_of([file]) in columns}
+            groups = group_files(files)
+            for family in find_families(groups):
+                related = {file for place in family for file in groups[place]}
+                if related & concerned:
+                    concerned |= related
             files = [
-                file.rename_columns(choice.renamed) if file.series in series or columns_of([file]) in columns else file
+                file.rename_columns(choice.renamed, in_any_spelling=True) if file in concerned else file
                 for file in files
             ]
     return files
@@ -222,9 +237,10 @@ def _describe(file: str, written: FileFormat, choices: Sequence[FileChoice], nee
     alike: dict[object, list[str]] = {}
     for sheet, head in heads.items():
         alike.setdefault(head.columns if head else sheet, []).append(sheet)
+    described = DataFile(file, written, None, may_lack_columns=bool(settings.allow_missing_columns))
     if len(alike) > 1:
-        return [DataFile(file, written, heads[sheets[0]], tuple(sheets)) for sheets in alike.values()]
-    return [DataFile(file, written, read_head(file, written, settings) if needs_head else None)]
+        return [replace(described, head=heads[sheets[0]], sheets=tuple(sheets)) for sheets in alike.values()]
+    return [replace(described, head=read_head(file, written, settings) if needs_head else None)]
 
 
 def _find_lakes(name: str) -> Iterator[tuple[str, LakeFormat]]:
@@ -252,10 +268,19 @@ def _table(
     if others and settings.encoding and all(not is_remote(file) and is_utf_8(Path(file)) for file in files):
         settings = replace(settings, encoding="")
     foreign = frozenset[str]().union(*map(columns_of, others)) - columns_of(group) if columns_of(group) else ()
-    columns = {column: kind for column, kind in choice.columns.items() if column_name(column).casefold() not in foreign}
-    renamed = {new: old for new, old in choice.renamed.items() if column_name(new).casefold() not in foreign}
-    source = source_of_group(Source(written, (), settings=settings), group)
-    return Table(name, source, columns=columns, renamed_columns=renamed)
+    of_files = list_file_renames(group)
+    spelled = {old.casefold(): new for new, old in of_files if simplify_name(new) == simplify_name(old)}
+
+    def name_own(columns: Iterable[str]) -> dict[str, str]:
+        """Return the names in this table, of those columns that are not another table's."""
+        names = {column: spelled.get(column.casefold(), column) for column in columns}
+        return {column: own for column, own in names.items() if column_name(own).casefold() not in foreign}
+
+    columns = {own: choice.columns[column] for column, own in name_own(choice.columns).items()}
+    trimmed = tuple(own for column, own in name_own(choice.trimmed).items() if choice.trimmed[column])
+    declared = [(new, old) for new, old in list_renames(choice.renamed) if name_own([new])]
+    source = source_of_group(Source(written, (), settings=settings, trimmed_columns=trimmed), group)
+    return Table(name, source, columns=columns, renamed_columns=collect_renames([*declared, *of_files]))
 
 
 def table_name(file: str) -> str:
@@ -303,15 +328,16 @@ def _list_folders(folder: Path) -> list[Path]:
     return sorted(subfolder for subfolder in inner if not Folder(subfolder).find_format())
 
 
-def _report_closed_folders(names: Sequence[str], read: Iterable[str]) -> Iterator[str]:
+def _report_closed_folders(names: Sequence[str], opened: OpenedFiles) -> Iterator[ModelWarning]:
     """Yield a remark for each named folder below which there are files that are not opened."""
-    known = {Path(path).resolve() for path in read}
+    known = {Path(path).resolve() for path in opened.list_paths()}
     for folder in (Path(name) for name in names if not is_remote(name) and Path(name).is_dir()):
         if closed := [file for file in map(Path, list_folder(folder)) if file.resolve() not in known]:
             known.update(file.resolve() for file in closed)
             folders = join_names(dict.fromkeys(str(file.parent) for file in closed))
             files = join_names(file.name for file in closed)
-            yield f"the files in {folders} are not opened: {files}. Name such folders, too, to include them"
+            text = f"the files in {folders} are not opened: {files}. Name such folders, too, to include them"
+            yield opened.warn_of_unread(map(locate_file, map(str, closed)), text)
 
 
 def _format(file: str) -> FileFormat:

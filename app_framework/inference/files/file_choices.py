@@ -7,9 +7,13 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
+from app_framework.database.model.renamed_columns import (
+    RenamedColumns,
+    collect_renames,
+    list_renames,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +23,8 @@ class FileChoice:
     files: str = ""  # the name or the path of a file, or a pattern; empty for all files
     settings: FileSettings = RECOGNISED
     columns: Mapping[str, str] = field(default_factory=dict)
-    renamed: Mapping[str, str] = field(default_factory=dict)  # the previous name of each column, by its new name
+    renamed: RenamedColumns = field(default_factory=dict)
+    trimmed: Mapping[str, bool] = field(default_factory=dict)  # by column
 
     def concerns(self, file: str) -> bool:
         """Return whether the choice is meant for a file."""
@@ -30,23 +35,18 @@ class FileChoice:
 
 
 def choice_for(files: Sequence[str], choices: Iterable[FileChoice]) -> FileChoice:
-    """Return all choices for the files of one table. Those that name a file take precedence, then later ones.
-
-    Raises:
-        FileRefusedError: they give a column two previous names.
-    """
+    """Return all choices for the files of one table. Those that name a file take precedence, then later ones."""
     settings = RECOGNISED
     columns = dict[str, str]()
-    renamed = dict[str, str]()
+    renames = []
+    trimmed = dict[str, bool]()
     for choice in sorted(choices, key=lambda choice: bool(choice.files)):
         if any(map(choice.concerns, files)):
             settings = choice.settings.over(settings)
             columns = columns | dict(choice.columns)
-            for new, old in choice.renamed.items():
-                if renamed.setdefault(new, old) != old:
-                    reason = f"column {new!r} can have one `renamed-from`, but has {renamed[new]!r} and {old!r}"
-                    raise FileRefusedError(reason, advice=f"Rename {old!r} in the header of its files")
-    return FileChoice("", settings, columns, renamed)
+            renames += list_renames(choice.renamed)
+            trimmed |= choice.trimmed
+    return FileChoice("", settings, columns, collect_renames(renames), trimmed)
 
 
 def settings_for(written: FileFormat, given: FileSettings, others: Iterable[FileFormat] = ()) -> FileSettings:

@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import chain
 from pathlib import Path, PurePath
 
 from app_framework.database.files.compression import SUFFIXES as COMPRESSED
-from app_framework.database.files.errors import join_names, setting
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.source_file import is_remote
-from app_framework.inference.files.file_heads import FileHead
+from app_framework.database.model.renamed_columns import (
+    RenamedColumns,
+    collect_renames,
+    find_new_names,
+    list_renames,
+)
+from app_framework.inference.files.file_heads import FileHead, simplify_name
 
 SHARED_MIN = 0.8
 """The share of common columns that makes files of different names one table, if one has all columns of the other."""
@@ -33,6 +40,8 @@ class DataFile:
     format: FileFormat
     head: FileHead | None  # None if its columns are not known
     sheets: tuple[str, ...] = ()  # those with this table, in a workbook with several tables
+    renames: tuple[tuple[str, str], ...] = ()  # the columns with another name in `head`, each with that in the file
+    may_lack_columns: bool = False  # whether its settings allow that
 
     @property
     def path(self) -> str:
@@ -49,11 +58,25 @@ class DataFile:
         """The format, the place and name without numbers, months and suffixes, and the sheets."""
         return self.format, remove_periods(remove_suffixes(self.name)), self.sheets
 
-    def rename_columns(self, renamed: Mapping[str, str]) -> DataFile:
+    def rename_columns(self, renamed: RenamedColumns, *, in_any_spelling: bool = False) -> DataFile:
         """Return the file as a table with renamed columns sees it."""
-        return replace(self, head=self.head.rename_columns(renamed)) if self.head and renamed else self
+        if self.head is None or not renamed:
+            return self
+        names = self.head.names
+        renames = list_renames(renamed)
+        if in_any_spelling:
+            own = [*map(simplify_name, names)]
+            for new, old in list_renames(renamed):
+                if own.count(simplify_name(old)) == 1 and simplify_name(new) not in own:
+                    renames.append((new, names[own.index(simplify_name(old))]))
+        new_names = find_new_names(names, collect_renames(renames))
+        originals = dict(self.renames)
+        for old, new in new_names.items():
+            originals[new] = originals.pop(old, old)
+        return replace(self, head=self.head.rename_columns(new_names), renames=tuple(originals.items()))
 
 
+@lru_cache(4_096)
 def remove_suffixes(name: str) -> str:
     """Return a path or an address in lower case, without the suffixes of its format and its compression."""
     path = PurePath(name.partition("?")[0].casefold())
@@ -61,6 +84,7 @@ def remove_suffixes(name: str) -> str:
     return str(path.parent / path.stem)
 
 
+@lru_cache(4_096)
 def remove_periods(name: str) -> str:
     """Return a name in lower case without its numbers and months."""
     return _PERIOD.sub("", name)
@@ -90,7 +114,7 @@ def group_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
     groups: list[list[DataFile]] = []
     # Files with unknown columns come last, so that they join a table and do not connect two.
     for group in sorted(same.values(), key=lambda members: members[0].head is None):
-        partner = next((other for other in groups if _belong_together(other, group)), None)
+        partner = next((other for other in groups if belong_together(other, group, columns_of)), None)
         if partner is None:
             groups.append(group)
         else:
@@ -102,6 +126,16 @@ def group_files(files: Sequence[DataFile]) -> list[list[DataFile]]:
 def columns_of(files: Sequence[DataFile]) -> frozenset[str]:
     """Return the known columns of some files, in lower case."""
     return frozenset(name for file in files if file.head for name in file.head.columns)
+
+
+def simple_columns_of(files: Sequence[DataFile]) -> frozenset[str]:
+    """Return the known columns of some files, without case, spaces and underscores."""
+    return frozenset(map(simplify_name, columns_of(files)))
+
+
+def list_file_renames(files: Sequence[DataFile]) -> list[tuple[str, str]]:
+    """Return pairs of a new and a previous name, with which a table reads files as their heads say."""
+    return [(new, old) for file in files for new, old in file.renames if new.casefold() != old.casefold()]
 
 
 def has_other_columns(files: Sequence[DataFile]) -> bool:
@@ -119,29 +153,14 @@ def name_file_column(group: Sequence[DataFile], tables: Iterable[str]) -> str:
     return name
 
 
-def explain_separation(earlier: Sequence[DataFile], later: Sequence[DataFile]) -> str:
-    """Return why files that seem to be one table are two, with the fix. It is empty for unrelated files."""
-    files = f"{_shown(earlier[0])} and {_shown(later[0])}"
-    if columns_of(later) and columns_of(later) == columns_of(earlier):
-        cause = "their formats differ. Save them in one format"
-        if earlier[0].format == later[0].format:
-            cause = "their sheets have other names. Give them the same names"
-        return f"{files} have the same columns, but are separate tables because {cause} to see all rows together"
-    if not are_related(earlier, later):
-        return ""
-    odd = join_names(sorted(columns_of(later) ^ columns_of(earlier)))
-    advice = advise_renaming(earlier, later) or "Give the columns the same names to see all rows together"
-    if len(later) > 1:
-        files += f" (with {join_names(map(_shown, later[1:]))})"
-    return f"{files} are separate tables because their columns differ: {odd}. {advice}"
-
-
 def are_related(first: Sequence[DataFile], second: Sequence[DataFile]) -> bool:
     """Return whether files with different columns are named alike, or have nearly the same columns."""
     if (first[0].format, first[0].sheets) != (second[0].format, second[0].sheets):
         return False
-    shared = len(columns_of(first) & columns_of(second))
-    most = max(len(columns_of(first)), len(columns_of(second)))
+    one = simple_columns_of(first)
+    other = simple_columns_of(second)
+    shared = len(one & other)
+    most = max(len(one), len(other))
     if {file.series for file in first} & {file.series for file in second}:
         return shared > 0
     if {name_series(file.name) for file in first} & {name_series(file.name) for file in second}:
@@ -149,61 +168,27 @@ def are_related(first: Sequence[DataFile], second: Sequence[DataFile]) -> bool:
     return shared >= max(SHARED_COLUMNS_MIN, SHARED_MIN * most)
 
 
-def advise_renaming(earlier: Sequence[DataFile], later: Sequence[DataFile], table: str = "") -> str:
-    """Return the setting that reads later files with the column names of earlier ones, which cubes and views use."""
-    lacking = _list_own_columns(earlier, later)
-    further = _list_own_columns(later, earlier)
-    if len(lacking) == len(further):
-        pairs = dict(zip(lacking, further, strict=True))
-    else:
-        by_position = {position: name for name, position in further.items()}
-        pairs = {name: by_position[position] for name, position in lacking.items() if position in by_position}
-    if not pairs:
-        return ""
-    same = " and ".join(f"{other!r} is the same column as {name!r}" for name, other in pairs.items())
-    columns = setting("columns", {name: {"renamed-from": other} for name, other in pairs.items()})
-    return f"If {same}, give the table {table} {columns}" if table else f"If {same}, set {columns}"
+def find_families(groups: Sequence[Sequence[DataFile]]) -> list[list[int]]:
+    """Return the positions of the groups that are related, directly or through others."""
+    families: list[list[int]] = []
+    for place, group in enumerate(groups):
+        related = [family for family in families if any(are_related(groups[member], group) for member in family)]
+        families = [family for family in families if family not in related]
+        families.append(sorted([*chain(*related), place]))
+    return sorted(families)
 
 
-def _list_own_columns(files: Sequence[DataFile], others: Sequence[DataFile]) -> dict[str, int]:
-    """Return the columns that the last of some files has, and the others have not, each with its position."""
-    head = next((file.head for file in reversed(files) if file.head), None)
-    if head is None:
-        return {}
-    own = head.columns - head.optional - columns_of(others)
-    return {name: position for position, name in enumerate(head.names) if name.casefold() in own}
-
-
-def describe_missing_columns(group: Sequence[DataFile]) -> Iterator[str]:
-    """Yield a remark for each set of columns that files lack. Optional keys of objects do not count."""
-    expected = columns_of(group) - {name for file in group if file.head for name in file.head.optional}
-    lacking: dict[frozenset[str], list[DataFile]] = {}
-    for file in group:
-        if file.head and (missing := expected - file.head.columns):
-            lacking.setdefault(missing, []).append(file)
-    for missing, (first, *others) in lacking.items():
-        text = f"{_shown(first)} lacks columns of other files, so its rows have no value for "
-        text += ", ".join(sorted(missing)[:5])
-        if others:
-            text += ". So does 1 more file" if len(others) == 1 else f". So do {len(others):,} more files"
-        complete = [file for file in group[: group.index(first)] if file.head and missing <= file.head.columns]
-        advice = advise_renaming(complete, [first])
-        yield f"{text}. {advice}" if advice else text
-
-
-def _belong_together(first: Sequence[DataFile], second: Sequence[DataFile]) -> bool:
+def belong_together(
+    first: Sequence[DataFile], second: Sequence[DataFile], list_columns: Callable[[Sequence[DataFile]], frozenset[str]]
+) -> bool:
     """Return whether files with different columns are one table, to which columns were added over time."""
     if (first[0].format, first[0].sheets) != (second[0].format, second[0].sheets):
         return False
-    one = columns_of(first)
-    other = columns_of(second)
+    one = list_columns(first)
+    other = list_columns(second)
     shared = len(one & other)
     every = len(one | other)
     if {file.series for file in first} & {file.series for file in second}:
         is_part = shared == min(len(one), len(other))
         return not one or not other or (2 * shared >= every and (is_part or bool(FORMATS[first[0].format].objects)))
     return shared == min(len(one), len(other)) and shared >= max(SHARED_COLUMNS_MIN, SHARED_MIN * every)
-
-
-def _shown(file: DataFile) -> str:
-    return Path(file.label).name

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from contextlib import closing
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from itertools import islice
 from pathlib import Path
 from pkgutil import resolve_name
@@ -20,11 +22,11 @@ from app_framework.database.parsing.csv_layout import column_name, csv_layout
 from app_framework.database.parsing.file_records import FileRecords, filled_rows
 from app_framework.database.parsing.prepared_file import as_csv
 from app_framework.database.parsing.text_file import literal_path
-from app_framework.database.reading.column_naming import find_new_names
 from app_framework.database.reading.file_sets import file_parts
 
 OBJECTS = 1_000
 """The number of objects whose names are the columns of a file."""
+_AMBIGUOUS_DATE = re.compile(r"\s*[0-9]{1,2}[-./][0-9]{1,2}[-./][0-9]{2}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +37,11 @@ class FileHead:
     names: tuple[str, ...]  # the same as the file writes them, in its order
     percentages: frozenset[str] = frozenset()  # the columns in which a value ends with a percent sign, if asked for
     optional: frozenset[str] = frozenset()  # the columns that only some of its objects have
+    nested: frozenset[str] = frozenset()  # the columns with objects, whose keys become further columns
+    numeric_dates: frozenset[str] = frozenset()  # the columns with dates such as 3/4/2024, if asked for
 
-    def rename_columns(self, renamed: Mapping[str, str]) -> FileHead:
-        """Return the head with the new names of columns. `renamed` has their previous names, by the new ones."""
-        new = find_new_names(self.names, renamed)
+    def rename_columns(self, new: Mapping[str, str]) -> FileHead:
+        """Return the head with new names, given by the present ones."""
         names = tuple(new.get(name, name) for name in self.names)
         optional = frozenset(
             _fold_name(new.get(name, name)) for name in self.names if _fold_name(name) in self.optional
@@ -91,11 +94,13 @@ def _read_objects_head(path: Path, written: FileFormat, settings: FileSettings) 
         first = [record for record in islice(objects, OBJECTS) if isinstance(record, Mapping)]
     names = tuple(dict.fromkeys(name for record in first for name in record))
     columns = frozenset(map(_fold_name, names))
-    percentages = _find_percentages(cell for record in first for cell in record.items())
+    cells = [cell for record in first for cell in record.items()]
+    nested = frozenset(map(_fold_name, {name for name, cell in cells if isinstance(cell, Mapping)}))
     shared = (
         frozenset(_fold_name(name) for name in first[0] if all(name in record for record in first)) if first else ()
     )
-    return FileHead(columns, names, percentages, columns.difference(shared)) if columns else None
+    head = FileHead(columns, names, optional=columns.difference(shared), nested=nested)
+    return _add_notations(head, cells) if columns else None
 
 
 def _read_rows_head(
@@ -107,17 +112,28 @@ def _read_rows_head(
         names = [name for name in layout.names if name] or [f"column{place}" for place in range(len(layout.names))]
         rows = filled_rows(FileRecords(cells.path, form, layout).sample, len(layout.names)) if with_values else ()
         first = [row.cells for row in islice(rows, OBJECTS)]
-        percentages = _find_percentages(
-            cell for row_cells in first for cell in zip(layout.names, row_cells, strict=False)
-        )
-        return FileHead(frozenset(map(_fold_name, names)), tuple(names), percentages)
+        values = [cell for row_cells in first for cell in zip(layout.names, row_cells, strict=False)]
+        return _add_notations(FileHead(frozenset(map(_fold_name, names)), tuple(names)), values)
     return None
 
 
-def _find_percentages(cells: Iterable[tuple[str, object]]) -> frozenset[str]:
-    return frozenset(
-        map(_fold_name, {name for name, cell in cells if isinstance(cell, str) and cell.rstrip()[-1:] == "%"})
+def _add_notations(head: FileHead, cells: Iterable[tuple[str, object]]) -> FileHead:
+    texts = [(name, cell) for name, cell in cells if isinstance(cell, str)]
+    percentages = {name for name, text in texts if text.rstrip()[-1:] == "%"}
+    dates = {name for name, text in texts if _AMBIGUOUS_DATE.match(text)}
+    return replace(
+        head, percentages=frozenset(map(_fold_name, percentages)), numeric_dates=frozenset(map(_fold_name, dates))
     )
+
+
+@lru_cache(4_096)
+def simplify_name(name: str) -> str:
+    """Return what the spellings of one column have in common.
+
+    >>> {simplify_name(name) for name in ("Paid Date", "paid_date", "PaidDate")}
+    {'paiddate'}
+    """
+    return re.sub(r"[\s_]+", "", _fold_name(name)) or name
 
 
 def _fold_name(name: str) -> str:

@@ -20,6 +20,7 @@ class KnownTable:
     columns: frozenset[str]  # as the heads of its files have them; empty if those were not read
     sheets: tuple[str, ...] = ()
     file: str = ""  # the path of one of its files, which identifies it if its columns are not known
+    is_used: bool = True  # whether a model, a correction or a view may rely on its name and its columns
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,118 +1,105 @@
-"""Finds the files of a table that have the same rows, or rows of the same period. No row is ever dropped."""
+"""Finds the files of a table that have the same rows, the same ids, or rows of the same period."""
 
 # ruff: noqa: S608 - names are quoted
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Iterator, Sequence
-from contextlib import closing
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
-from app_framework.database.errors import DatabaseError, ExpressionError
-from app_framework.database.files.errors import FileRefusedError, join_names
+from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS
-from app_framework.database.loading.source_comparison import COMPARED_BYTES_MAX, select_as_declared
-from app_framework.database.loading.source_rows import add_former_names, count_bytes, read_files
 from app_framework.database.model.quoting import literal, quote
-from app_framework.database.model.schema import Table
-from app_framework.database.model.source import MissingFileError
-from app_framework.database.reading.file_table import FileReader
-from app_framework.inference.files.file_groups import DataFile, columns_of, remove_periods, remove_suffixes
+from app_framework.inference import column_words as w
+from app_framework.inference.files.file_groups import DataFile, columns_of
+from app_framework.inference.files.file_periods import (
+    DATE_OR_COPY,
+    VERSION,
+    FilePeriods,
+    Timeline,
+    name_file_series,
+    write_dates,
+)
 from app_framework.inference.model import TableRoles
-from app_framework.inference.profile import Reader
-from app_framework.inference.roles import Use
+from app_framework.inference.opened.warning_kinds import ModelWarning
+from app_framework.inference.profile import ColumnProfile, Reader
+from app_framework.inference.roles import SPREADSHEET_DATE, Use
 
 SETS_MAX = 5
 """The most sets of files with shared rows that get a warning each."""
 SETS_READ_MAX = 10_000
-OPEN_END_YEAR = 2099
-"""The year from which a date such as 9999-12-31 means that something has not ended."""
+IDS_MAX = 3
+"""The most columns that are tried as the id of a row."""
+ID_SETS_MAX = 30
+"""The most sets of files whose ids are compared."""
+LINES_MAX = 5
+"""The most rows that an id has in a file, on average. An invoice has some lines, but a customer has many invoices."""
+ROWS_PER_MEMBER_MIN = 5
+"""The rows that the members of a level need on average, so that files do not differ in it by chance."""
+ADD_LEVEL = "give the source `file-column: file` and the cube a level for that column"
 
-_PERIOD_PARTS = ("year", "quarter", "month", "week", "day")
-_VERSION = re.compile(r"(?<![^\W\d_])v\d+(?:\.\d+)*")
-_DATE_OR_COPY = re.compile(r"(?:19|20)\d\d[-_./]?\d\d(?:[-_./]?\d\d)?|\(\d+\)")
-_LABEL = "#file label"
-_ADD_LEVEL = "give the source `file-column: file` and the cube a level for that column"
+_SPAN_VALUES = ("low", "early", "middle", "late", "high")
 
 
 @dataclass(frozen=True, slots=True)
 class _SharedRows:
     files: tuple[str, ...]
     count: int  # the rows that each of them has
+    columns: tuple[str, ...] = ()  # those in which they are equal, if they differ in others
 
 
 class FileOverlaps:
-    """Compares the files of one table.
+    """Finds the rows that the files of one table may repeat.
 
     Args:
-        table: its declaration.
         roles: the roles of its columns.
         files: its files.
+        file: the SQL of the file of a row.
         level: the caption of the level with their names; empty if the cube has none.
     """
 
-    def __init__(self, table: Table, roles: TableRoles, files: Sequence[DataFile], level: str) -> None:
-        assert table.source is not None
-        self._table = table
-        self._source = table.source
+    def __init__(self, roles: TableRoles, files: Sequence[DataFile], file: str, level: str) -> None:
         self._roles = roles
-        self._is_series = len({(file.series, _name_series(file.name)) for file in files}) == 1
+        self._tables = (roles.profile.name,)
+        self._is_series = len({(file.series, name_file_series(file.name)) for file in files}) == 1
         self._level = level
-        self._file = quote(table.source.file_column or _LABEL)
+        self._file = file
         export_dates = _list_export_dates(roles, len(files))
-        compared = [name for name in roles.profile.columns if name not in export_dates]
-        self._values = ", ".join(map(quote, _list_shared_columns(compared, files)))
-
-    def describe(self, reader: Reader, rows: str) -> list[str]:
-        """Return the warnings about loaded rows that have the file column."""
-        shared = self._find_shared_rows(reader, rows)
-        return [*self._describe_shared(shared), *self._describe_periods(reader, rows, shared)]
-
-    def describe_shared_rows(self, reader: Reader, rows: str) -> list[str]:
-        """Return only the warnings about equal rows, for a table whose amounts are not added up."""
-        return list(self._describe_shared(self._find_shared_rows(reader, rows)))
-
-    def describe_unlabelled(self, reader: Reader, rows: str) -> list[str]:
-        """Return the same for rows without that column. If there is a doubt, the files are read beside the database."""
-        ((repeated,),) = reader.rows(f"SELECT count(*) - count(DISTINCT hash({self._values})) FROM {rows}")
-        if not repeated and self._is_series:
-            return []
-        try:
-            if not self._source.is_remote and count_bytes(self._source.found()) <= COMPARED_BYTES_MAX:
-                return self._describe_files()
-        except (FileRefusedError, MissingFileError, ExpressionError, DatabaseError, OSError):
-            pass  # they have changed since the load
-        if not repeated:
-            return []
-        text = f"the table {self._table.name} has repeated rows ({repeated:,}), so its files may overlap"
-        return [f"{text}. To find these files, {_ADD_LEVEL}"]
-
-    def _describe_files(self) -> list[str]:
-        from app_framework.database.engine.duckdb import MEMORY, Engine  # importing DuckDB takes a tenth of a second
-
-        source = replace(self._source, file_column=self._source.file_column or _LABEL)
-        table = replace(self._table, source=source)
-        columns = self._roles.profile.columns
-        types = add_former_names(
-            table, {name: column.type for name, column in columns.items() if column.kind != "other"}
+        self._columns = _list_shared_columns(
+            [name for name in roles.profile.columns if name not in export_dates], files
         )
-        with (
-            closing(Engine(MEMORY)) as engine,
-            FileReader(engine) as reader,
-            read_files(engine, lambda: reader, table, types, source.found()) as (cursor, select),
-        ):
-            cursor.execute(f"CREATE TABLE labelled AS FROM {select_as_declared(table, select, cursor)}")
-            return self.describe(cursor, "labelled")
 
-    def _find_shared_rows(self, reader: Reader, rows: str) -> list[_SharedRows]:
+    def describe(
+        self, reader: Reader, rows: str, periods: FilePeriods, misdated: Collection[str]
+    ) -> list[ModelWarning]:
+        """Return all warnings. The periods of `misdated` files say nothing."""
+        shared = self._find_shared_rows(reader, rows, self._columns)
+        by_id = [*self._find_shared_ids(reader, rows, periods, shared)]
+        copies = [*shared[:SETS_MAX], *by_id[:SETS_MAX]]
+        return [
+            *self._describe_shared("shared-rows", shared),
+            *self._describe_shared("shared-ids", by_id),
+            *self._describe_periods(reader, rows, periods, copies, misdated),
+        ]
+
+    def describe_shared_rows(self, reader: Reader, rows: str) -> list[ModelWarning]:
+        """Return only the warnings about equal rows."""
+        return [*self._describe_shared("shared-rows", self._find_shared_rows(reader, rows, self._columns))]
+
+    def count_repeated_rows(self, reader: Reader, rows: str) -> int:
+        """Return the number of rows that equal an earlier one, whatever their files are."""
+        values = ", ".join(map(quote, self._columns))
+        return int(str(reader.rows(f"SELECT count(*) - count(DISTINCT hash({values})) FROM {rows}")[0][0]))
+
+    def _find_shared_rows(self, reader: Reader, rows: str, columns: Sequence[str]) -> list[_SharedRows]:
         """Return the sets of files with equal rows, the largest first. Equal rows within one file are legitimate."""
         file = self._file
-        digest = f"hash({self._values})"
+        values = ", ".join(map(quote, columns))
+        digest = f"hash({values})"
         # Only the rows whose digests are in several files have to be held in memory.
         suspects = f"SELECT {digest} FROM {rows} GROUP BY 1 HAVING min(hash({file})) <> max(hash({file}))"
         counted = (
-            f"SELECT row({self._values}), {file}, count(*) FROM {rows}"
+            f"SELECT row({values}), {file}, count(*) FROM {rows}"
             f" WHERE {file} IS NOT NULL AND {digest} IN ({suspects}) GROUP BY 1, 2"
         )
         sets = (
@@ -124,32 +111,89 @@ class FileOverlaps:
         )
         return [_SharedRows(tuple(str(files).split("\0")), int(str(count))) for files, count in found]
 
-    def _describe_shared(self, shared: Sequence[_SharedRows]) -> Iterator[str]:
+    def _find_shared_ids(
+        self, reader: Reader, rows: str, periods: FilePeriods, equal: Sequence[_SharedRows]
+    ) -> Iterator[_SharedRows]:
+        """Yield the sets of files with further rows of the same id, date and amount, perhaps with a new status."""
+        dates = [line.column for line in periods.dates if line.column in self._columns][:1]
+        times = dates or [line.column for line in periods.parts]
+        if not times:  # a rent has the same id and amount in each file
+            return
+        numbers = [role for role in self._roles.having(Use.SUM, Use.MEAN) if role.column.name in self._columns]
+        numbers.sort(key=lambda role: (role.role is Use.MEAN, not w.has_word(role.column.words, w.AMOUNTS)))
+        counts = {own.files: own.count for own in equal}
+        named: set[tuple[str, ...]] = set()
+        for column in self._list_ids()[:IDS_MAX]:
+            columns = (column.name, *times, *(role.column.name for role in numbers[:1]))
+            with_id = f"(FROM {rows} WHERE {quote(column.name)} IS NOT NULL)"
+            for own in self._find_shared_rows(reader, with_id, columns)[:ID_SETS_MAX]:
+                further = own.count - counts.get(own.files, 0)
+                if further > 0 and own.files not in named and self._is_identity(reader, with_id, own.files, columns):
+                    named.add(own.files)
+                    yield _SharedRows(own.files, further, columns)
+
+    def _list_ids(self) -> list[ColumnProfile]:
+        """Return the columns that may identify a row and have some value twice, those with most values first."""
+        ids = []
+        for role in self._roles.having(Use.ID, Use.LEVEL, Use.MEAN, Use.OMITTED):
+            column = role.column
+            is_code = column.kind in ("text", "integer") and role.reason != SPREADSHEET_DATE
+            is_named = role.role is Use.ID or w.has_word(column.words, w.CODES)
+            is_repeated = column.name in self._columns and 1 < column.distinct != column.filled
+            if is_code and is_repeated and (is_named or 2 * column.distinct >= column.rows):
+                ids.append(column)
+        return sorted(ids, key=lambda column: -column.distinct)
+
+    def _is_identity(self, reader: Reader, rows: str, files: Sequence[str], columns: Sequence[str]) -> bool:
+        """Return whether most ids that some files share have the same values in all of them.
+
+        Line numbers and products are in many files too, but have the same date and amount only by chance.
+        """
+        key, *others = map(quote, columns)
+        chosen = f"FROM {rows} WHERE {self._file} IN ({', '.join(map(literal, files))})"
+        values = f"SELECT {key} AS id, {self._file} AS file, hash({', '.join(others)}) AS content {chosen}"
+        copies = "count(*) OVER (PARTITION BY id, content) AS copies"
+        counted = f"SELECT id, file, {copies} FROM (SELECT DISTINCT * FROM ({values}))"
+        ids = (
+            f"SELECT max(copies) > 1 AS is_same, count(*) AS uses FROM ({counted})"
+            f" GROUP BY id HAVING count(DISTINCT file) = {len(files)}"
+        )
+        ((share, uses),) = reader.rows(f"SELECT avg(CAST(is_same AS INTEGER)), avg(uses) FROM ({ids})")
+        column = self._roles.profile.columns[columns[0]]
+        is_rare = 2 * column.distinct >= column.filled
+        return float(str(share)) > (0.5 if is_rare else 0.9) and float(str(uses)) <= LINES_MAX * len(files)
+
+    def _describe_shared(self, kind: str, shared: Sequence[_SharedRows]) -> Iterator[ModelWarning]:
         filtering = f", or filter it out by the level {self._level}" if self._level else ""
         advice = f"If one file replaces another, move the old one away{filtering}"
         advice += ". If exports overlap, delete these rows from all files but one"
-        if not self._list_dates():
+        if kind == "shared-rows" and not write_dates(self._roles):
             advice += ". If they recur in each period, as a rent does, the total is right"
         for rows in shared[:SETS_MAX]:
-            subject = "1 row, which is" if rows.count == 1 else f"{rows.count:,} rows, which are"
+            same = f" with the same {', '.join(rows.columns)}" if rows.columns else ""
+            subject = f"1 row{same}, which is" if rows.count == 1 else f"{rows.count:,} rows{same}, which are"
             times = "twice" if len(rows.files) == 2 else f"{len(rows.files):,} times"
-            yield f"{_list_files(rows.files)} share {subject} counted {times}. {advice}"
+            text = f"{_list_files(rows.files)} share {subject} counted {times}. {advice}"
+            yield ModelWarning(kind, text, (*rows.files, rows.count), self._tables)
         if others := shared[SETS_MAX:]:
             files = sorted({file for rows in others for file in rows.files})
             bound = "at least " if len(shared) == SETS_READ_MAX else ""
             count = sum(rows.count for rows in others)
-            yield f"further rows ({bound}{count:,}) are in more than one of {_list_files(files)}. {advice}"
+            text = f"further rows ({bound}{count:,}) are in more than one of {_list_files(files)}. {advice}"
+            yield ModelWarning(kind, text, ("further", *files, count), self._tables)
 
-    def _describe_periods(self, reader: Reader, rows: str, shared: Sequence[_SharedRows]) -> Iterator[str]:
+    def _describe_periods(
+        self, reader: Reader, rows: str, periods: FilePeriods, shared: Sequence[_SharedRows], misdated: Collection[str]
+    ) -> Iterator[ModelWarning]:
         """Yield a warning about the files that have rows of the same period, unless a series is meant to."""
-        dates = self._list_dates()
-        parts = [quote(role.column.name) for role in self._roles.having(Use.PART) if role.part in _PERIOD_PARTS]
-        periods = [*dates, *parts]
-        if not dates and (self._is_series or not (parts or self._roles.having(Use.SUM))):
+        dates = range(len(periods.dates))
+        timelines = [*periods.dates, *periods.parts]
+        if not dates and (self._is_series or not (timelines or self._roles.having(Use.SUM))):
             return
-        spans, count = self._select_spans(reader, rows, periods, shared)
+        files = [name for name in periods.sizes if name not in misdated]
+        spans = _select_spans(files, periods, shared)
 
-        def find(condition: str) -> list[str]:
+        def find(condition: str, spans: str = spans) -> list[str]:
             pairs = f'"#spans" a JOIN "#spans" b ON a.original <> b.original AND {condition}'
             order = "count(*) DESC, 1"  # a budget for twelve monthly files is named first
             found = reader.rows(f'WITH "#spans" AS ({spans}) SELECT a.name FROM {pairs} GROUP BY 1 ORDER BY {order}')
@@ -157,62 +201,83 @@ class FileOverlaps:
 
         names: list[str] = []
         if not self._is_series:
-            # Due dates reach into the next month, and times of exports never overlap, so no single date decides.
-            touching = (f"coalesce(a.low{n} <= b.high{n} AND b.low{n} <= a.high{n}, true)" for n in range(len(periods)))
-            overlapping = [" AND ".join(["true", *touching]), *(_share_half(n, "least") for n in range(len(dates)))]
-            names = find(f"a.series <> b.series AND ({' OR '.join(overlapping)})")
+            overlapping = f"a.series <> b.series AND ({_write_overlap(timelines, len(dates))})"
+            names = find(overlapping)
+            if names and not any(VERSION.search(name.casefold()) for name in names):
+                members, apart = self._write_partition(rows)
+                names = find(f"{overlapping} AND NOT ({apart})", f"FROM ({spans}) JOIN ({members}) USING (name)")
         if dates:
-            twins = find(
-                f"a.series = b.series AND ({' OR '.join(_share_half(n, 'greatest') for n in range(len(dates)))})"
-            )
+            twins = find(f"a.series = b.series AND ({' OR '.join(map(_share_half, dates))})")
             # Numbered stores all have the same period. Among numbered downloads, a repeated one is the exception.
-            if len(twins) < count and len(twins) <= max(2, count // 2):
+            if len(twins) < len(files) and len(twins) <= max(2, len(files) // 2):
                 names = [*dict.fromkeys([*names, *twins])]
-            elif len({tuple(_DATE_OR_COPY.findall(name)) for name in twins}) == len(twins):
+            elif len({tuple(DATE_OR_COPY.findall(name)) for name in twins}) == len(twins):
                 # Dated exports are no stores. They repeat a period unless some date that varies in them moves on.
-                same = (f"(a.low{n} = a.high{n} OR {_share_half(n, 'greatest')})" for n in range(len(dates)))
+                same = (f"(a.low{n} = a.high{n} OR {_share_half(n)})" for n in dates)
                 repeated = find(f"a.series = b.series AND {' AND '.join(same)}")
                 names = [*dict.fromkeys([*names, *(name for name in repeated if name in twins)])]
         if names:
-            cause = "although their periods overlap" if periods else "because they have the same columns"
-            hint = f"group or filter by the level {self._level}" if self._level else _ADD_LEVEL
-            yield f"{_list_files(names)} are added up, {cause}. To tell them apart, {hint}"
+            cause = "although their periods overlap" if timelines else "because they have the same columns"
+            hint = f"group or filter by the level {self._level}" if self._level else ADD_LEVEL
+            text = f"{_list_files(names)} are added up, {cause}. To tell them apart, {hint}"
+            yield ModelWarning("overlap", text, (*sorted(names),), self._tables)
 
-    def _select_spans(
-        self, reader: Reader, rows: str, periods: Sequence[str], shared: Sequence[_SharedRows]
-    ) -> tuple[str, int]:
-        """Return a query for the series and the first and last periods of each file, and the number of files."""
-        file = self._file
-        counts = reader.rows(f"SELECT {file}, count(*) FROM {rows} WHERE {file} IS NOT NULL GROUP BY 1 ORDER BY 1")
-        sizes = {str(name): int(str(count)) for name, count in counts}
-        # The warning about their shared rows says more about a copy and its original.
-        copies = [set(own.files) for own in shared[:SETS_MAX] if 2 * own.count > min(map(sizes.__getitem__, own.files))]
-        series = [_name_series(name) for name in sizes]
-        originals = [next((min(files) for files in copies if name in files), name) for name in sizes]
-        names = f"SELECT {_unnest(sizes)} AS name, {_unnest(series)} AS series, {_unnest(originals)} AS original"
-        ends = "".join(f", min({sql}) AS low{place}, max({sql}) AS high{place}" for place, sql in enumerate(periods))
-        return f"FROM (SELECT {file} AS name{ends} FROM {rows} GROUP BY 1) JOIN ({names}) USING (name)", len(sizes)
+    def _write_partition(self, rows: str) -> tuple[str, str]:
+        """Return a query for the members in each file, and the condition that two files are about other things.
 
-    def _list_dates(self) -> list[str]:
-        """Return the SQL of the dates of a row in seconds, without those that end ten years early, as birthdays do."""
-        dates = [role for role in self._roles.having(Use.DATE) if str(role.column.high)[:4].isdecimal()]
-        years = [int(str(role.column.high)[:4]) for role in dates]
-        latest = max((year for year in years if year < OPEN_END_YEAR), default=0)
-        recent = (role for role, year in zip(dates, years, strict=True) if year > latest - 10)
-        return [f"try(epoch({self._roles.write_date(role, quote(role.column.name))}))" for role in recent]
+        The files of regions have no region in common, or each row has an id of its own. A budget has neither.
+        """
+        levels = [role.column for role in self._roles.having(Use.LEVEL, Use.FLAG)]
+        names = [quote(column.name) for column in levels if ROWS_PER_MEMBER_MIN * column.distinct <= column.filled]
+        lists = [f", list(DISTINCT {name}) FILTER ({name} IS NOT NULL) AS members{n}" for n, name in enumerate(names)]
+        apart = [f"coalesce(NOT list_has_any(a.members{n}, b.members{n}), false)" for n in range(len(names))]
+        codes = (column for column in self._roles.profile.columns.values() if w.has_word(column.words, w.CODES))
+        has_ids = any(column.is_unique and column.kind in ("text", "integer") for column in codes)
+        members = f"SELECT {self._file} AS name{''.join(lists)} FROM {rows} GROUP BY 1"
+        return members, " OR ".join([str(has_ids), *apart])
 
 
-def _share_half(place: int, choose: str) -> str:
-    """Return the SQL condition that two files share more than half of the `least` or `greatest` of their spans."""
+def _select_spans(files: Sequence[str], periods: FilePeriods, shared: Sequence[_SharedRows]) -> str:
+    """Return a query for the series and the spans of each file."""
+    sizes = periods.sizes
+    # The warning about their shared rows says more about a copy and its original.
+    copies = [set(own.files) for own in shared if 2 * own.count > min(map(sizes.__getitem__, own.files))]
+    originals = [next((min(own) for own in copies if name in own), name) for name in files]
+    texts = {"name": files, "series": [*map(name_file_series, files)], "original": originals}
+    columns = [f"{_unnest(map(literal, values), 'VARCHAR')} AS {name}" for name, values in texts.items()]
+    for place, line in enumerate([*periods.dates, *periods.parts]):
+        for value in _SPAN_VALUES:
+            numbers = (repr(getattr(line.spans[name], value)) if name in line.spans else "NULL" for name in files)
+            columns.append(f"{_unnest(numbers, 'DOUBLE')} AS {value}{place}")
+    return f"SELECT {', '.join(columns)}"
+
+
+def _write_overlap(timelines: Sequence[Timeline], date_count: int) -> str:
+    """Return the SQL condition that many rows of two files are of the same time.
+
+    Due dates reach into the next month, and times of exports never overlap, so no single date decides.
+    """
+    varying = [place for place in range(date_count) if timelines[place].varies_in_files]
+    deciding = [*(varying or range(date_count)), *range(date_count, len(timelines))]
+    conditions = ["true"]
+    for n in deciding:
+        half = f"a.middle{n} BETWEEN b.low{n} AND b.high{n} OR b.middle{n} BETWEEN a.low{n} AND a.high{n}"
+        quarters = (
+            f"a.late{n} >= b.low{n} AND a.early{n} <= b.high{n} AND b.late{n} >= a.low{n} AND b.early{n} <= a.high{n}"
+        )
+        conditions.append(f"coalesce({half} OR ({quarters}), true)")
+    alike = [
+        f"4 * abs(a.middle{n} - b.middle{n}) < greatest(a.late{n} - a.early{n}, b.late{n} - b.early{n})"
+        for n in varying
+    ]
+    return " OR ".join([" AND ".join(conditions), *alike[:1]])
+
+
+def _share_half(place: int) -> str:
+    """Return the SQL condition that two files share more than half of the longer of their spans."""
     shared = f"least(a.high{place}, b.high{place}) - greatest(a.low{place}, b.low{place})"
-    span = f"{choose}(a.high{place} - a.low{place}, b.high{place} - b.low{place})"
+    span = f"greatest(a.high{place} - a.low{place}, b.high{place} - b.low{place})"
     return f"(a.low{place} + b.low{place} IS NOT NULL AND 2 * ({shared}) > {span})"
-
-
-def _name_series(file: str) -> str:
-    """Return what the names of a series have in common. Versions of one file, such as `plan_v2.csv`, are no series."""
-    name = remove_suffixes(file)
-    return " ".join([remove_periods(name), *_VERSION.findall(name)])
 
 
 def _list_export_dates(roles: TableRoles, file_count: int) -> list[str]:
@@ -236,5 +301,5 @@ def _list_files(names: Sequence[str]) -> str:
     return " and ".join(names) if len(names) == 2 else join_names(names)
 
 
-def _unnest(texts: Collection[str]) -> str:
-    return f"unnest(CAST([{', '.join(map(literal, texts))}] AS VARCHAR[]))"
+def _unnest(values: Iterable[str], kind: str) -> str:
+    return f"unnest(CAST([{', '.join(values)}] AS {kind}[]))"

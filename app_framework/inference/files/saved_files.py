@@ -12,25 +12,32 @@ from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, LAKES, format_of, format_of_files
 from app_framework.database.files.settings import SHEET_SEPARATOR
 from app_framework.database.files.source_file import is_remote
+from app_framework.database.model.renamed_columns import (
+    collect_renames,
+    find_new_names,
+    list_renames,
+)
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source, unescape
-from app_framework.database.reading.column_naming import find_new_names
 from app_framework.errors import near_matches
 from app_framework.inference.files.data_files import list_folder, source_of_group
 from app_framework.inference.files.file_groups import (
     DataFile,
-    advise_renaming,
     are_related,
     columns_of,
     group_files,
+    list_file_renames,
     locate_file,
 )
 from app_framework.inference.files.file_heads import read_head, read_sheet_heads
 from app_framework.inference.files.folder_tree import list_files
-from app_framework.inference.files.known_tables import SIMILARITY_MIN, KnownTable, match_tables, measure_similarity
+from app_framework.inference.files.known_tables import SIMILARITY_MIN, KnownTable, measure_similarity
 from app_framework.inference.files.locations import expand_location, is_folder, is_pattern
+from app_framework.inference.files.merging import merge_files
+from app_framework.inference.files.rename_advice import advise_merging, write_former_advice
 from app_framework.inference.files.series import find_namesakes
-from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles, shorten_paths
+from app_framework.inference.opened.opened_files import OpenedFiles, shorten_paths
+from app_framework.inference.opened.warning_kinds import ModelWarning
 
 SECTION = "opened"
 COMPARED_MAX = 50
@@ -62,28 +69,24 @@ def find_saved_files(
     groups = {name: finder.list_named(name) for name, source in sources.items() if source.format not in LAKES}
     read = {table.name: table for table in tables if table.name in sources}
     for name, found in finder.match_patterns(groups).items():
-        groups[name] = sorted({*groups[name], *found}, key=lambda file: file.name)
+        by_place = {(file.path, file.sheets): file for file in (*groups[name], *found)}
+        groups[name] = sorted(by_place.values(), key=lambda file: file.name)
         if not groups[name] and name in unused:
             del read[name]
             continue
         if not groups[name]:
             text = f"no file of table {name!r} has its columns: {', '.join(columns[name])}."
             raise ModelError([ModelProblem((*read[name].path, "source", sources[name].format), "SOURCE_MISSING", text)])
-        read[name] = replace(read[name], source=source_of_group(sources[name], groups[name]))
+        renames = collect_renames([*list_renames(read[name].renamed_columns), *list_file_renames(groups[name])])
+        read[name] = replace(read[name], source=source_of_group(sources[name], groups[name]), renamed_columns=renames)
     patterns = {name: sources[name].files for name in columns}
     files = OpenedFiles(read, {name: group for name, group in groups.items() if group}, locations, patterns)
     used = {file.path for group in groups.values() for file in group}
     renamed: set[str] = set()
-    for table, group in files.groups.items():
-        for others in finder.group_unread(table, expected - used - renamed):
-            if _is_similar(group, others) and (advice := advise_renaming(group, others, table)):
-                paths = {file.path for file in others}
-                renamed |= paths
-                odd = join_names(sorted(columns_of(group) ^ columns_of(others)))
-                text = (
-                    f"{files.name_unread(paths)}, because columns differ from those of table {table}: {odd}. {advice}"
-                )
-                files.warnings.append(ModelWarning("files", text))
+    for table in files.groups:
+        if warning := _describe_renamed(files, table, finder.group_unread(table, expected - used - renamed)):
+            renamed.update(warning.uncounted)
+            files.warnings.append(warning)
     if unread := sorted(expected - used - renamed):
         names = shorten_paths(expected)
         subject = "fits no table, so it is" if len(unread) == 1 else "fit no table, so they are"
@@ -93,11 +96,31 @@ def find_saved_files(
         ):
             hint += f" ({join_names(local)})"
         text = f"{join_names(names[path] for path in unread)} {subject} not read. {hint}"
-        files.warnings.append(ModelWarning("files", text))
+        files.warnings.append(files.warn_of_unread(unread, text))
     files.warnings += _describe_unlisted_files(files, finder, expected | used)
     files.warnings += _describe_unread_sheets(files.groups, sources)
-    files.check_files()
+    files.check_files(read.keys() - {*unused}, is_saved=True)
     return files
+
+
+def _describe_renamed(files: OpenedFiles, table: str, unread: Sequence[Sequence[DataFile]]) -> ModelWarning | None:
+    """Return one warning about all unread files that a table would read with other names for their columns."""
+    group = files.groups[table]
+
+    def explain(others: Sequence[DataFile], advice: str) -> str:
+        opening = files.name_unread(file.path for file in others)
+        odd = join_names(sorted(columns_of(group) ^ columns_of(others)))
+        return ". ".join(
+            filter(None, [f"{opening}, because columns differ from those of table {table}: {odd}", advice])
+        )
+
+    similar = [others for others in unread if _is_similar(group, others)]
+    advice = advise_merging(group, similar, table, files.tables[table].renamed_columns) if similar else ""
+    if not advice:
+        return None
+    every = [file for others in similar for file in others]
+    former = [explain(others, write_former_advice(group, others, table)) for others in similar]
+    return files.warn_of_unread((file.path for file in every), explain(every, advice), former)
 
 
 def _is_similar(group: Sequence[DataFile], others: Sequence[DataFile]) -> bool:
@@ -124,7 +147,7 @@ def _describe_unlisted_files(files: OpenedFiles, finder: _FileFinder, known: set
         if unlisted:
             text = f"{files.name_unread(unlisted)}, because the source of table {table} names only other files"
             hint = f"To read such files, write a pattern there. To ignore them, remove its files from `{SECTION}.files`"
-            yield ModelWarning("files", f"{text}. {hint}")
+            yield files.warn_of_unread(unlisted, f"{text}. {hint}")
 
 
 def _describe_unread_sheets(
@@ -150,7 +173,8 @@ def _describe_unread_sheets(
         ]
         if unread:
             text = f"{names[path]} has sheets with the columns of a table that are not read: {join_names(unread)}"
-            yield ModelWarning("files", f"{text}. To read them, add them to `sheet` in the source of that table")
+            text += ". To read them, add them to `sheet` in the source of that table"
+            yield ModelWarning("unread-sheets", text, (names[path], *unread))
 
 
 class _FileFinder:
@@ -197,8 +221,8 @@ class _FileFinder:
                 key = file.path, file.sheets
                 if key not in taken and (key not in readings or rating > readings[key][0]):
                     readings[key] = rating, file
-        groups = group_files([file for _, file in readings.values()])
-        matches = {table.name: groups[place] for place, table in match_tables(groups, [*self._known.values()]).items()}
+        tables = merge_files([file for _, file in readings.values()], [*self._known.values()])
+        matches = {table.known.name: table.files for table in tables if table.known}
         return {name: matches.get(name, ()) for name in self._known}
 
     def group_unread(self, table: str, paths: Collection[str]) -> list[list[DataFile]]:
@@ -222,7 +246,10 @@ class _FileFinder:
         source = self._sources[table]
         written = format_of_files(source.format)
         head = self._read_head(path, written, source.settings) if needs_head else None
-        return DataFile(path, written, head, _list_sheets(source)).rename_columns(self._renamed[table])
+        file = DataFile(
+            path, written, head, _list_sheets(source), may_lack_columns=bool(source.settings.allow_missing_columns)
+        )
+        return file.rename_columns(self._renamed[table], in_any_spelling=table in self._known)
 
 
 def _check_names(columns: Mapping[str, Sequence[str]], sources: Mapping[str, Source]) -> None:

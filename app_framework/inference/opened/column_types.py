@@ -219,7 +219,7 @@ def _choose_role(reader: Reader, table: TableProfile, column: ColumnProfile, wan
     if wanted in ("date", "unix_time"):
         return ColumnRole(column, Use.DATE, REASON)
     guessed = find_roles(reader, table)[column.name]
-    if wanted == "text":
+    if wanted in ("text", "trimmed_text"):
         return ColumnRole(column, Use.LEVEL if column.distinct <= LEVEL_MEMBERS_MAX else Use.ID, REASON)
     if guessed.role in (Use.SUM, Use.MEAN):
         return guessed

@@ -13,12 +13,13 @@ from dataclasses import dataclass
 from typing import Literal
 
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.loading.source_rows import write_trimmed
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.rows import Row
 from app_framework.inference.corrections import CorrectionError
 from app_framework.inference.profile import DATE_FORMATS, ColumnProfile, Reader
 
-ColumnType = Literal["number", "text", "date", "year", "unix_time"]
+ColumnType = Literal["number", "text", "trimmed_text", "date", "year", "unix_time"]
 
 NOUNS: Mapping[str, str] = {
     "number": "a number",
@@ -68,6 +69,10 @@ def choose_conversion(
         raise CorrectionError(
             f"The column {column.name!r} has values of type {column.type.name}, which stay as they are."
         )
+    if wanted == "trimmed_text":
+        if column.type.family != "text":
+            raise CorrectionError(f"The column {column.name!r} has no texts, so it has no spaces to trim.")
+        return Conversion(wanted, write_trimmed(f"CAST({_COLUMN} AS VARCHAR)"))
     if _has_type(column, wanted):
         return Conversion(wanted)
     if wanted == "text":

@@ -4,25 +4,29 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import isinf
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ExpressionError, ModelError, ModelProblem
 from app_framework.database.expressions.parser import UnresolvedNameError, column_text
 from app_framework.database.files.errors import join_names
-from app_framework.database.files.formats import FORMATS, format_of_files
+from app_framework.database.files.formats import FORMATS, LAKES, format_of_files
 from app_framework.database.model.quoting import quote
+from app_framework.inference.files.file_comparison import FileComparison
 from app_framework.inference.files.file_level import find_file_column, hide_file_column
-from app_framework.inference.files.overlaps import FileOverlaps
 from app_framework.inference.model import TableRoles
-from app_framework.inference.opened.column_types import list_conversions, list_text_columns
-from app_framework.inference.opened.opened_files import ModelWarning, OpenedFiles
+from app_framework.inference.opened.column_types import ConvertingReader, list_conversions, list_text_columns
+from app_framework.inference.opened.opened_files import OpenedFiles
+from app_framework.inference.opened.value_warnings import describe_currencies, describe_split_members
+from app_framework.inference.opened.warning_kinds import ModelWarning
 from app_framework.inference.profile import Reader, profile_table
 from app_framework.inference.roles import Use
 from app_framework.inference.total_rows import describe_totals
 from app_framework.olap.builder.advice import find_repeated_path
+from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, built_on
 from app_framework.olap.model.dimension import Join, JoinTree, Path
 
@@ -34,6 +38,8 @@ if TYPE_CHECKING:
 CHECK_S_MAX = 600.0
 """The time in which the warnings of a cube must be found."""
 INFINITE_SUMS = ", so its sums and averages may be missing"
+_FACTS = re.compile(r"`.*`|'[^']*'|[0-9][0-9,.]*")
+"""The cells, names and numbers in a text."""
 
 Converted = Mapping[str, Mapping[str, str]]
 """The expressions that convert columns, by table and column."""
@@ -69,7 +75,7 @@ class WarningFinder:
             for column, text in columns.items()
         }
         self._roles: dict[str, TableRoles] = {}
-        self._unlabelled: dict[str, list[str]] = {}  # the overlaps of tables without a file column, which cost a read
+        self._unlabelled: dict[str, list[ModelWarning]] = {}  # of tables without a file column, which cost a read
 
     async def find(
         self, model: CubeModel, in_cubes: Collection[str], inferred: InferredApplication | None
@@ -87,12 +93,27 @@ class WarningFinder:
 
         own = {join.table.name for join in model.joins.joins.values()}
         others = {*in_cubes} - own
-        of_files = [warning for warning in self.files.warnings if others.isdisjoint(warning.tables)]
+        of_files = [warning for warning in self.files.list_warnings() if others.isdisjoint(warning.tables)]
         if inferred is not None and inferred._study is not None:
             of_files = [warning for warning in of_files if not _is_settled(warning, inferred._study.conversions)]
-        outside = self._describe_outside(in_cubes, inferred)
-        warnings = [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
-        return sorted(warnings, key=lambda warning: warning.kind != "overlap")  # these change every total
+        of_files = [self._add_effect(warning, model, in_cubes) for warning in of_files]
+        explained = {table for warning in of_files if warning.kind == "split-tables" for table in warning.tables}
+        outside = self._describe_outside({*in_cubes, *explained}, inferred)
+        return [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
+
+    def _add_effect(self, warning: ModelWarning, model: CubeModel, in_cubes: Collection[str]) -> ModelWarning:
+        """Return a warning about files with what it means for a cube."""
+        if warning.kind == "missing-columns" and warning.tables == (model.joins.base.name,):
+            sums = (measure for _, measure in _list_aggregates(model) if measure.aggregation.name in ADDITIVE)
+            summed = {name.casefold() for measure in sums for path, name in measure.columns if not path}
+            return replace(warning, lacks_amounts=not summed.isdisjoint(warning.columns))
+        outside = [name for name in warning.tables if name not in in_cubes]
+        if warning.kind != "split-tables" or not outside:
+            return warning
+        paths = self.files.list_paths(outside)
+        subject = "1 file is" if len(paths) == 1 else f"{len(paths):,} files are"
+        text = f"{subject} not in the cube: {warning.text}"
+        return replace(warning, text=text, uncounted=(*paths,), other_texts=(*warning.other_texts, warning.text))
 
     def _read_conversion(self, table: str, column: str, text: str) -> str:
         path = ("opened", "conversions", table, column)
@@ -118,10 +139,13 @@ class WarningFinder:
                 continue
             origin = f" ({join_names(files[name])})" if name in files else ""
             text = f"the table {name}{origin} is not in the cube, because no join leads to it from the main table"
-            facts = text
+            plain = text
+            paths = tuple(self.files.list_paths([name]))
             if inferred is not None:
                 text += ". To see it, add a join or choose another main table in Edit model"
-            yield ModelWarning("outside", text, (name,), facts=facts)
+            yield ModelWarning(
+                "outside", text, (name, *files.get(name, ())), (name,), uncounted=paths, other_texts=(plain,)
+            )
 
     def _check(
         self, reader: Reader, model: CubeModel, sources: Mapping[str, str], inferred: InferredApplication | None
@@ -136,7 +160,7 @@ class WarningFinder:
             return
         joins = [join for join in tree.joins.values() if join.path and not join.flat and join.table.name in roles]
         counts = {join.path: _count_matches(reader, tree, join) for join in joins}
-        yield from self._describe_overlaps(reader, model, tree, roles[tree.base.name], inferred)
+        yield from self._compare_files(reader, model, tree, roles[tree.base.name], inferred)
         yield from _describe_unreached(reader, tree, joins, counts, roles)
         yield from _describe_unmatched(model, joins, counts)
         yield from _describe_repeated_sums(model, counts)
@@ -144,6 +168,8 @@ class WarningFinder:
         for name in sorted(roles.keys() - own.keys()):
             yield from self._describe_copies(reader, roles[name])
         yield from self._describe_values(reader, [roles[name] for name in own], inferred)
+        converting = ConvertingReader(reader, list_conversions(inferred) if inferred else {}, self._database)
+        yield from self._describe_fields(converting, model, [roles[name] for name in own])
         converted = self._converted
         if inferred is not None:
             converted = {key: way.write(quote(key[1])) for key, way in list_conversions(inferred).items()}
@@ -152,7 +178,7 @@ class WarningFinder:
             if table in own:
                 yield from self._describe_misfits(reader, tree, table, column, sql)
 
-    def _describe_overlaps(
+    def _compare_files(
         self, reader: Reader, model: CubeModel, tree: JoinTree, roles: TableRoles, inferred: InferredApplication | None
     ) -> list[ModelWarning]:
         """Return the warnings about the files of the main table. Joined tables have keys, so no row is there twice."""
@@ -162,7 +188,7 @@ class WarningFinder:
             return []
         table = self.files.tables[name]
         column = find_file_column(table, tree.base)
-        overlaps = FileOverlaps(table, roles, files, _find_level(model, column) if column else "")
+        comparison = FileComparison(table, roles, files, _find_level(model, column) if column else "")
         rows = tree.source(name)
         conversions = list_conversions(inferred) if inferred else {}
         converted = [
@@ -171,28 +197,41 @@ class WarningFinder:
         if converted:  # the roles are those of the converted columns
             rows = f"(SELECT * REPLACE ({', '.join(converted)}) FROM {rows})"
         if not column and name not in self._unlabelled:
-            self._unlabelled[name] = overlaps.describe_unlabelled(reader, rows)
-        texts = overlaps.describe(reader, rows) if column else self._unlabelled[name]
-        return [ModelWarning("overlap", text, (name,)) for text in texts]
+            self._unlabelled[name] = comparison.describe_unlabelled(reader, rows)
+        return comparison.describe(reader, rows) if column else self._unlabelled[name]
+
+    def _describe_fields(
+        self, reader: Reader, model: CubeModel, tables: Sequence[TableRoles]
+    ) -> Iterator[ModelWarning]:
+        """Yield the warnings about the columns that fields read as they are. The main table comes first."""
+        plain = [measure.columns for _, measure in _list_aggregates(model) if len(measure.columns) == 1]
+        yield from describe_currencies(reader, tables[0], {name for ((path, name),) in plain if not path})
+        levels = [level.expression for level in model.levels if level.visible and level.expression.size == 1]
+        read = {name for expression in levels for name in expression.names}
+        for roles in tables:
+            schema = self._database.tables[roles.profile.name]
+            paths = [join.path for join in model.joins.joins.values() if join.table.name == schema.name]
+            grouped = [name for name in schema.columns if any((path, name) in read for path in paths)]
+            table = self.files.tables.get(schema.name)
+            can_trim = table is not None and table.source is not None and table.source.format not in LAKES
+            found = describe_split_members(reader, roles, grouped, find_file_column(table, schema), can_trim=can_trim)
+            yield from map(self.files.add_options, found)
 
     def _describe_copies(self, reader: Reader, roles: TableRoles) -> Iterator[ModelWarning]:
         """Yield the shared rows of a table outside the cube. They may be the reason why it has no key to join it by."""
         name = roles.profile.name
         files = self.files.groups.get(name, ())
         if len(files) > 1 and find_file_column(self.files.tables[name], self._database.tables[name]):
-            overlaps = FileOverlaps(self.files.tables[name], roles, files, "")
-            for text in overlaps.describe_shared_rows(reader, quote(name)):
-                yield ModelWarning("overlap", text, (name,))
+            comparison = FileComparison(self.files.tables[name], roles, files, "")
+            yield from comparison.describe_shared_rows(reader, quote(name))
 
-    def _name_files(self, reader: Reader, table: str, rows: str) -> str:
-        """Return the files of some rows as a part of a warning, if they are known."""
+    def _list_files(self, reader: Reader, table: str, rows: str) -> list[str]:
+        """Return the files of some rows, if they are known."""
         if column := find_file_column(self.files.tables.get(table), self._database.tables[table]):
             found = reader.rows(f"SELECT DISTINCT {quote(column)} {rows} ORDER BY 1")
-            names = [str(name) for (name,) in found if name is not None]
-        else:
-            own = self.files.list_files().get(table, [])
-            names = own if len(own) == 1 else []
-        return f" (in {join_names(names)})" if names else ""
+            return [str(name) for (name,) in found if name is not None]
+        own = self.files.list_files().get(table, [])
+        return own if len(own) == 1 else []
 
     def _describe_misfits(
         self, reader: Reader, tree: JoinTree, table: str, column: str, sql: str
@@ -206,7 +245,9 @@ class WarningFinder:
             subject = f"{count:,} values of {table}.{column}, such as {example!r}, do not fit its corrected type"
             subject += ", and count"
         if count:
-            yield ModelWarning("types", f"{subject} as missing{self._name_files(reader, table, rows)}", (table,))
+            files = self._list_files(reader, table, rows)
+            text = f"{subject} as missing{_write_files(files)}"
+            yield ModelWarning("misfits", text, (table, column, count, example, *files), (table,))
 
     def _find_roles(self, reader: Reader, table: str) -> TableRoles:
         if table not in self._roles:
@@ -225,29 +266,34 @@ class WarningFinder:
             source = self.files.tables[main.name].source
             is_checked = source is None or "skip_totals" in FORMATS[format_of_files(source.format)].settings
             totals = [] if is_checked else [*describe_totals(reader, main)]
-        yield from (ModelWarning("values", text, (main.name,)) for text in totals)
+        declarations = inferred._study.declarations.values() if inferred and inferred._study else ()
+        of_orders = {remark for declared in declarations for remark in declared.remarks}
+        for text in totals:
+            yield ModelWarning("order" if text in of_orders else "total", text, (*_FACTS.findall(text),), (main.name,))
         for profile in (table.profile for table in tables):
             for name, column in profile.columns.items():
                 if any(map(isinf, column.range)):
                     rows = f"FROM {quote(profile.name)} WHERE isinf(TRY_CAST({quote(name)} AS DOUBLE))"
-                    text = (
-                        f"column {name!r} of {profile.name} has Infinity{self._name_files(reader, profile.name, rows)}"
-                    )
-                    yield ModelWarning("values", f"{text}{INFINITE_SUMS}", (profile.name,))
+                    files = self._list_files(reader, profile.name, rows)
+                    text = f"column {name!r} of {profile.name} has Infinity{_write_files(files)}{INFINITE_SUMS}"
+                    yield ModelWarning("infinite", text, (profile.name, name, *files), (profile.name,))
 
     def _describe_late_texts(self, inferred: InferredApplication) -> Iterator[ModelWarning]:
         for table in inferred.tables:
             for name in list_text_columns(inferred, table):
                 if self._database.tables[table.name].columns[name].type.numeric:
                     text = f"column {name!r} of {table.name} was loaded as numbers, so codes such as 1.10 and 1.1 are"
-                    yield ModelWarning("types", f"{text} equal until you open the files again", (table.name,))
+                    text += " equal until you open the files again"
+                    yield ModelWarning("late-text", text, (table.name, name), (table.name,))
 
 
 def _is_settled(warning: ModelWarning, corrected: Collection[tuple[str, str]]) -> bool:
     """Return whether a warning says that a column was loaded as text, although the user has chosen its type since."""
-    return any(
-        warning.tables == (table,) and f"column {column!r} is text" in warning.text for table, column in corrected
-    )
+    return warning.kind == "text-column" and (*warning.tables, *warning.columns) in corrected
+
+
+def _write_files(names: Sequence[str]) -> str:
+    return f" (in {join_names(names)})" if names else ""
 
 
 def _count_matches(reader: Reader, tree: JoinTree, join: Join) -> _JoinCounts:
@@ -299,7 +345,8 @@ def _describe_unreached(
             text += f", because no row of the main table refers to {pronoun}"
             if amounts:
                 text += f". Totals of {join_names(amounts)} leave {pronoun} out"
-            yield ModelWarning("joins", text, (main, name), is_minor=not amounts and 2 * reached >= rows)
+            is_minor = not amounts and 2 * reached >= rows
+            yield ModelWarning("unreached", text, (name, reached, rows), (main, name), is_minor)
 
 
 def _describe_unmatched(
@@ -314,7 +361,7 @@ def _describe_unmatched(
             measures = [caption for caption, part in _list_aggregates(model) if join.path in part.joins]
             if measures:
                 text += f", so {join_names(dict.fromkeys(measures))} may be too low"
-            yield ModelWarning("joins", text, _list_tables(model, join.path), is_minor=not measures)
+            yield ModelWarning("unmatched", text, (*join.path, unmatched), _list_tables(model, join.path), not measures)
 
 
 def _describe_repeated_sums(model: CubeModel, counts: Mapping[Path, _JoinCounts]) -> Iterator[ModelWarning]:
@@ -326,7 +373,7 @@ def _describe_repeated_sums(model: CubeModel, counts: Mapping[Path, _JoinCounts]
                 f"{caption} counts a row of {table} once for each row of the main table that refers to it."
                 " To count it once, use `per` with the level of its key"
             )
-            yield ModelWarning("joins", text, _list_tables(model, path))
+            yield ModelWarning("fan-out", text, (caption, table), _list_tables(model, path))
 
 
 def _list_aggregates(model: CubeModel) -> Iterator[tuple[str, AggregateMeasure]]:

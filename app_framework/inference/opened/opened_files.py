@@ -2,46 +2,28 @@
 
 from __future__ import annotations
 
-import logging
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import combinations, islice
 from pathlib import Path
-from typing import Literal
 
 from typing_extensions import override
 
 from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import is_remote, shown_address
-from app_framework.database.loading.table_loader import WARNED_TABLE
 from app_framework.database.model.file_selection import FileSelection
+from app_framework.database.model.load_warning import LoadWarning, log_load_warnings
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
-from app_framework.inference.files.file_groups import DataFile, columns_of, describe_missing_columns, explain_separation
+from app_framework.inference.files.column_warnings import describe_missing_columns, describe_split_tables
+from app_framework.inference.files.file_groups import DataFile, columns_of
 from app_framework.inference.files.folder_tree import FOLDERS_MAX, FolderTree
 from app_framework.inference.files.locations import is_folder, is_pattern
 from app_framework.inference.files.series import find_near_misses
 from app_framework.inference.files.skipped_rows import count_skipped_rows, list_skipping_settings
 from app_framework.inference.files.unsupported_files import find_unsupported_files
-
-REMARKS_MAX = 10
-"""The most remarks on the files of one table."""
-
-WarningKind = Literal["files", "load", "skipped", "overlap", "outside", "values", "joins", "types", "corrections"]
-
-
-@dataclass(frozen=True, slots=True)
-class ModelWarning:
-    """A reason why the numbers of a cube may be wrong."""
-
-    kind: WarningKind
-    text: str
-    tables: tuple[str, ...] = ()  # the tables that it reveals something about; empty if it may concern any
-    is_minor: bool = False  # whether it changes no total, so that pages list it only on request
-    facts: str = ""  # the text that a saved application has instead, if its advice differs
+from app_framework.inference.opened.warning_kinds import ModelWarning
 
 
 @dataclass(slots=True)
@@ -52,7 +34,8 @@ class OpenedFiles(FileSelection):
     groups: Mapping[str, Sequence[DataFile]] = field(default_factory=dict)  # by table; lake tables have none
     locations: Sequence[str] = ()  # the folders, patterns and files that the user has named, as absolute patterns
     patterns: Mapping[str, Sequence[str]] = field(default_factory=dict)  # the sources of the tables that may grow
-    warnings: list[ModelWarning] = field(default_factory=list)
+    warnings: list[ModelWarning] = field(default_factory=list)  # those that are known before the load
+    load_warnings: dict[str, list[ModelWarning]] = field(default_factory=dict)  # by table
     is_logged: bool = True  # whether the doubts of a load also go to the log
     # Rewrites the advice in a text about a table, for users who have options instead of a configuration.
     write_advice: Callable[[str, str], str] = field(default=lambda text, _: text)
@@ -63,30 +46,32 @@ class OpenedFiles(FileSelection):
         return [self._narrow(table) for table in tables if table.name not in without_files]
 
     @override
-    @contextmanager
-    def watch_load(self) -> Iterator[None]:
-        self.warnings = [warning for warning in self.warnings if warning.kind != "load"]  # of a load with other types
-        names = self._shorten_paths()
+    def receive_warnings(self, table: str, warnings: Sequence[LoadWarning]) -> None:
+        if self.is_logged:
+            log_load_warnings(table, warnings)
+        names = self._shorten_paths() if warnings else {}
 
-        def collect(record: logging.LogRecord) -> bool:
-            table = getattr(record, WARNED_TABLE, None)
-            if table is None:
-                return True
-            text = record.getMessage()
-            if len(self.tables) == 1:
-                text = text.removeprefix(f"table {table}: ")
+        def shorten(text: str) -> str:
             for file in self.groups.get(table, ()):
                 if not is_remote(file.name) and Path(file.name).name in text:
                     text = text.replace(shown(Path(file.name).absolute()), names[file.path])
-            self.warnings.append(ModelWarning("load", self.write_advice(text, table), (table,), facts=text))
-            return self.is_logged
+            return text
 
-        logger = logging.getLogger("app_framework.database.table_loader")
-        logger.addFilter(collect)
-        try:
-            yield
-        finally:
-            logger.removeFilter(collect)
+        self.load_warnings[table] = []  # a second load with other types has other doubts
+        for warning in warnings:
+            text = shorten(warning.text if len(self.tables) == 1 else f"table {table}: {warning.text}")
+            facts = (table, *map(shorten, warning.facts))
+            found = ModelWarning(warning.kind, text, facts, (table,), columns=(warning.column,))
+            self.load_warnings[table].append(self.add_options(found))
+
+    def add_options(self, warning: ModelWarning) -> ModelWarning:
+        """Return a warning about a table with the advice that its user can follow."""
+        text = self.write_advice(warning.text, warning.tables[0])
+        return replace(warning, text=text, other_texts=(*warning.other_texts, warning.text))
+
+    def list_warnings(self) -> list[ModelWarning]:
+        """Return the doubts about the files and about their load."""
+        return [*self.warnings, *(warning for own in self.load_warnings.values() for warning in own)]
 
     def list_files(self) -> dict[str, list[str]]:
         """Return the files of each table, without the folder that all of them are in."""
@@ -104,20 +89,30 @@ class OpenedFiles(FileSelection):
         """Return the columns by which further files of a table are recognised."""
         return sorted(columns_of(self.groups[table]))
 
-    def check_files(self) -> None:
-        """Add the warnings about missing columns, split tables, skipped rows and files that are not read."""
+    def check_files(self, used: Collection[str], *, is_saved: bool) -> None:
+        """Add the warnings about missing columns, split tables, skipped rows and files that are not read.
+
+        Args:
+            used: the tables whose column names a model relies on.
+            is_saved: whether a configuration declares the tables.
+        """
         for name, group in self.groups.items():
-            remarks = (ModelWarning("files", text, (name,)) for text in describe_missing_columns(group))
-            self.warnings += _limit_remarks(remarks)
-        self.warnings += _limit_remarks(self._describe_split_tables())
+            self.warnings += describe_missing_columns(name, group)
+        self.warnings += describe_split_tables(self.groups, used, self.tables if is_saved else {})
         self.warnings += self._describe_skipped_rows()
         self.warnings += self._describe_unsupported_files()
         self.warnings += self._describe_near_misses()
         self.warnings += self._describe_unsearched_folders()
 
-    def list_paths(self) -> list[str]:
-        """Return the absolute paths and the addresses of the files that are read."""
-        return [file.path for group in self.groups.values() for file in group]
+    def list_paths(self, tables: Iterable[str] | None = None) -> list[str]:
+        """Return the absolute paths and the addresses of the files that are read, by all tables or by some."""
+        return [file.path for name in (self.groups if tables is None else tables) for file in self.groups.get(name, ())]
+
+    def warn_of_unread(self, paths: Iterable[str], text: str, former_parts: Sequence[str] = ()) -> ModelWarning:
+        """Return a warning about some files that are not read."""
+        unread = tuple(sorted({*paths}))
+        facts = tuple(Path(path).name for path in unread)
+        return ModelWarning("unread-files", text, facts, uncounted=unread, former_parts=(*former_parts,))
 
     def name_unread(self, paths: Iterable[str]) -> str:
         """Return the beginning of a warning about some files that are not read."""
@@ -130,18 +125,15 @@ class OpenedFiles(FileSelection):
         patterns = tuple(self.patterns.get(table.name, ()))
         if table.source is None or not patterns:
             return table
-        source = self.tables[table.name].source if table.source.files == patterns else table.source
-        return replace(table, source=source and replace(source, _patterns=patterns))
-
-    def _describe_split_tables(self) -> Iterator[ModelWarning]:
-        for earlier, later in combinations(self.groups, 2):
-            if text := explain_separation(self.groups[earlier], self.groups[later]):
-                yield ModelWarning("files", text, (later, earlier))
+        if table.source.files == patterns:  # today's files may have further spellings of its columns
+            own = self.tables[table.name]
+            table = replace(table, source=own.source, renamed_columns=own.renamed_columns)
+        return replace(table, source=table.source and replace(table.source, _patterns=patterns))
 
     def _describe_near_misses(self) -> Iterator[ModelWarning]:
         if missed := [*find_near_misses(filter(is_pattern, self.locations), self.list_paths())]:
             hint = "Put such a file beside the others, with the same format and suffix"
-            yield ModelWarning("files", f"{self.name_unread(missed)}, because no pattern matches. {hint}")
+            yield self.warn_of_unread(missed, f"{self.name_unread(missed)}, because no pattern matches. {hint}")
 
     def _describe_unsearched_folders(self) -> Iterator[ModelWarning]:
         for location in filter(is_folder, self.locations):
@@ -149,7 +141,7 @@ class OpenedFiles(FileSelection):
             if unsearched := FolderTree.of(root).unsearched:
                 names = join_names(folder.relative_to(root).as_posix() for folder in unsearched)
                 text = f"the search for files that are not read ends after {FOLDERS_MAX:,} folders, before {names}"
-                yield ModelWarning("files", text)
+                yield ModelWarning("unsearched", text, (names,))
 
     def _describe_skipped_rows(self) -> Iterator[ModelWarning]:
         names = self._shorten_paths()
@@ -162,13 +154,14 @@ class OpenedFiles(FileSelection):
             if not causes:
                 continue
             if source.is_remote:
-                yield ModelWarning("skipped", f"rows of {name} may be skipped ({causes})", (name,))
+                yield ModelWarning("skipped", f"rows of {name} may be skipped ({causes})", (name, causes), (name,))
                 continue
             counts = {names[file.path]: count_skipped_rows(Path(file.name), written, settings) for file in group}
             if total := sum(counts.values()):
                 files = join_names(file for file, count in counts.items() if count)
+                facts = (causes, {file: count for file, count in counts.items() if count})
                 subject = f"1 row of {files} is" if total == 1 else f"{total:,} rows of {files} are"
-                yield ModelWarning("skipped", f"{subject} skipped ({causes})", (name,))
+                yield ModelWarning("skipped", f"{subject} skipped ({causes})", facts, (name,))
 
     def _describe_unsupported_files(self) -> Iterator[ModelWarning]:
         read = self.list_paths()
@@ -176,7 +169,8 @@ class OpenedFiles(FileSelection):
             names = shorten_paths([*read, *unsupported])
             subject = "may hold data, but is" if len(unsupported) == 1 else "may hold data, but are"
             hint = "Unpack archives and move them away, and save other formats as CSV, JSON, Parquet or a spreadsheet"
-            yield ModelWarning("files", f"{join_names(names[path] for path in unsupported)} {subject} not read. {hint}")
+            text = f"{join_names(names[path] for path in unsupported)} {subject} not read. {hint}"
+            yield self.warn_of_unread(unsupported, text)
 
     def _shorten_paths(self) -> dict[str, str]:
         return shorten_paths(self.list_paths())
@@ -192,13 +186,3 @@ def shorten_paths(paths: Iterable[str]) -> dict[str, str]:
     except ValueError:  # there are none, or they are on several drives
         return names | {str(path): path.name for path in local}
     return names | {str(path): path.relative_to(common).as_posix() for path in local}
-
-
-def _limit_remarks(remarks: Iterator[ModelWarning]) -> Iterator[ModelWarning]:
-    """Yield the first remarks, and count the others, so that a new one shows also when the first are accepted."""
-    yield from islice(remarks, REMARKS_MAX - 1)
-    last = next(remarks, None)
-    if last is None:
-        return
-    count = sum(1 for _ in remarks)
-    yield replace(last, text=f"{last.text}. Further warnings of this kind are left out: {count:,}") if count else last

@@ -15,16 +15,16 @@ import pytest
 import yaml
 
 from app_framework.cli.opened_state import OpenedState
-from app_framework.database.files.errors import FileRefusedError
 from app_framework.inference.files import folder_tree
 from app_framework.inference.files.data_files import open_tables
-from app_framework.inference.files.file_choices import FileChoice
 from tests.cli.commands.opened_files import correct, list_warnings, opened as opened, query, read, run_saved
 
 pytestmark = pytest.mark.slow
 
 Open = Callable[..., str]
-EVENTS = ("new", "corrected", "repriced", "overlapping", "re-saved", "renamed", "nested")
+HARMLESS = ("new", "re-saved", "respelled", "late")
+FAULTS = ("corrected", "repriced", "overlapping", "renamed", "nested", "status", "empty", "short", "padded", "skipped")
+EVENTS = (*HARMLESS, *FAULTS)
 
 
 def make_month(month: int, seed: int = 0) -> pd.DataFrame:
@@ -69,7 +69,7 @@ def start_shop() -> tuple[dict[int, float], str]:
 
 
 def deliver(event: str, months: list[pd.DataFrame], rng: random.Random) -> str:
-    """Write the last month. Return the file that makes the total wrong, if there is one."""
+    """Write the last month. Return the file that makes the total wrong, or else a word of the warning, if any."""
     rows = months[-1]
     stem = f"sales/2024/sales-2024-{len(months):02}"
     name = f"{stem}.csv"
@@ -79,7 +79,26 @@ def deliver(event: str, months: list[pd.DataFrame], rng: random.Random) -> str:
     if event == "re-saved":
         export(rows, name, sep=";", decimal=",", date_format=rng.choice(["%d/%m/%Y", "%d.%m.%y", "%Y-%m-%d"]))
         return ""
-    if event in ("corrected", "repriced"):
+    if event == "respelled":
+        export(rows.rename(columns={"invoice_id": rng.choice(["Invoice ID", "InvoiceId", "invoice id"])}), name)
+        return ""
+    if event == "late":
+        rows.loc[0, "day"] = rng.choice(months[:-1]).day.iloc[-1]
+        export(rows, name)
+        return ""
+    if event == "skipped":
+        export(make_month(len(months) + 1), f"sales/2024/sales-2024-{len(months) + 1:02}.csv")
+        return f"{rows.day.iloc[0]:%B %Y}"
+    if event == "padded":
+        export(rows.assign(region=rows.region.str.ljust(8)), name)
+        return "region"
+    if event == "empty":
+        export(rows.head(0), name)
+    elif event == "short":
+        export(rows.head(rng.randint(3, 12)), name, date_format="%d/%m/%Y")
+    elif event == "status":
+        export(pd.concat([rows, months[-2].tail(rng.randint(1, 14)).assign(region="moved")]), name)
+    elif event in ("corrected", "repriced"):
         is_wrong = rows.index < (3 if event == "corrected" else len(rows))
         export(rows.assign(amount=rows.amount + is_wrong), name)
         name = stem + rng.choice([" (1).csv", "-corrected.csv", "_v2.csv"])
@@ -97,15 +116,17 @@ def deliver(event: str, months: list[pd.DataFrame], rng: random.Random) -> str:
 @pytest.mark.usefixtures("folder")
 @pytest.mark.parametrize(
     ("seed", "is_saved"),
-    [(0, True), (1, False), *(pytest.param(seed, seed % 2, marks=pytest.mark.acceptance) for seed in range(2, 8))],
+    [(0, True), (1, False), *(pytest.param(seed, seed % 4 > 1, marks=pytest.mark.acceptance) for seed in range(2, 10))],
 )
 def test_after_each_of_twelve_months_the_total_is_right_or_a_warning_names_the_file(
     opened: Open, seed: int, is_saved: bool
 ) -> None:
     """The user repairs each fault before the next month, so that no old warning excuses a new fault."""
     rng = random.Random(seed)
-    events = [*EVENTS, *rng.choices(EVENTS, k=3)]
+    events = [*EVENTS[seed % 2 :: 2], *rng.choices(EVENTS, k=3)]
     rng.shuffle(events)
+    if events[0] == "short":  # a single neighbour with other dates is a doubtful notation instead
+        events.reverse()
     months = []
     for month, event in enumerate(["new", *events, "re-saved"], 1):
         months.append(make_month(month, seed))
@@ -115,7 +136,9 @@ def test_after_each_of_twelve_months_the_total_is_right_or_a_warning_names_the_f
         totals, warnings = start_shop() if is_saved else read(opened, "sales", visit=sum_months)[1]
         if culprit:
             assert Path(culprit).name in warnings, event
-            Path(culprit).unlink()
+            if event == "skipped":
+                Path(f"sales/2024/sales-2024-{month + 1:02}.csv").unlink()
+            Path(culprit).unlink(missing_ok=True)
             deliver("new", months, rng)
         else:
             rows = pd.concat(months)
@@ -191,7 +214,7 @@ def test_a_fixed_list_without_a_file_column_reads_nothing_more_and_warns(opened:
     Path("sales/staff.csv").write_text("name,age\nAna,30\n")
     totals, warnings = start_shop()
     assert [*totals] == [1, 2]
-    assert ". latest.csv, sales-2024-03.csv are not read" in warnings
+    assert warnings.startswith("latest.csv, sales-2024-03.csv are not read")
     assert "sales-2024-01.csv and sales-2024-02.csv share 3 rows" in warnings
 
 
@@ -257,8 +280,9 @@ def test_names_of_joined_fields_are_not_clipped_unless_stored_work_uses_them(ope
 
 @pytest.mark.usefixtures("folder")
 def test_a_further_file_changes_the_warnings_also_beyond_their_limit() -> None:
-    for month in range(1, 13):
-        export(make_month(month).rename(columns={"region": f"region_{month}"}), f"sales/sales-2024-{month:02}.csv")
+    for month in range(13):
+        extra = {f"note_{number}": "x" for number in range(1, 13) if number != month}
+        export(make_month(1).assign(**extra), f"sales/sales-2024-{month:02}.csv")
     remarks = open_tables(["sales"], []).remarks
     Path("sales/sales-2024-12.csv").unlink()
     assert open_tables(["sales"], []).remarks != remarks
@@ -287,11 +311,3 @@ def test_a_copy_that_prevents_a_join_is_named(opened: Open) -> None:
     lines = [make_month(month)[["invoice_id"]].assign(quantity=count) for month in (1, 2) for count in (1, 2, 3)]
     export(pd.concat(lines), "shop/lines.csv")
     assert "invoices-2 (1).csv and invoices-2.csv share 28 rows" in opened("shop")
-
-
-@pytest.mark.usefixtures("folder")
-def test_a_third_name_of_a_column_is_refused() -> None:
-    export_months(1, 2)
-    choices = [FileChoice(renamed={"amount": old}) for old in ("net", "revenue")]
-    with pytest.raises(FileRefusedError, match="one `renamed-from`, but has 'net' and 'revenue'"):
-        open_tables(["sales"], choices)

@@ -13,8 +13,11 @@ from typing import Any
 import httpx
 import pytest
 import xlsxwriter
+import yaml
 
 from app_framework.boot.lifecycle import ComponentCreationError
+from app_framework.cli.opened_state import OpenedState
+from app_framework.inference.files import overlaps
 from tests.cli.commands.opened_files import (
     correct,
     find_cube,
@@ -274,10 +277,10 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     (data / "staff.csv").write_text("name,age\nAda,30\nBo,41\n")
     causes = [
         "2024-01 (1).csv and 2024-01.csv share 20 rows",
-        "1 row of products.csv is skipped (skip-totals)",
+        "Stock counts a row of products once for each row of the main table",
         "The table staff (staff.csv) is not in the cube",
         "1 of the 3 rows of products is not in the cube",
-        "Stock counts a row of products once for each row of the main table",
+        "1 row of products.csv is skipped (skip-totals)",
     ]
 
     def check(client: httpx.Client, expected: list[str]) -> None:
@@ -286,7 +289,7 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
         assert all(map(str.startswith, warnings, expected)), warnings
 
     def work(client: httpx.Client) -> None:
-        check(client, causes[:-1])
+        check(client, [causes[0], *causes[2:]])
         correct(client, own={"Stock": {"formula": "sum(products.units_in_stock) / 2"}})
         check(client, causes)
         client.post("/studio/cubes/data/application", json={"folder": "shop"}).raise_for_status()
@@ -303,7 +306,7 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     with run_saved(folder / "shop") as client:
         check(
             client,
-            ["10 rows of the cube have a value of product that is not in products, so Stock", causes[4]],
+            ["10 rows of the cube have a value of product that is not in products, so Stock", causes[1]],
         )
 
     (data / "products.csv").unlink()
@@ -441,3 +444,86 @@ def test_a_corrected_type_ends_the_warning_that_its_column_is_text(folder: Path,
 
     (warning,) = read(opened, "sales.csv", visit=work)[1]
     assert "does not fit its corrected type" in warning
+
+
+def test_warnings_that_the_last_release_has_stored_as_texts_stay_accepted(folder: Path, opened: Open) -> None:
+    """Never change these texts. A reworded warning keeps its old text in `other_texts` or `former_parts`."""
+    data = folder / "data"
+    for name, month, extra in (
+        ("1", 1, "note"),
+        ("1 (1)", 1, "note"),
+        ("2", 2, "remark"),
+        ("3", 3, "memo"),
+        ("4", 4, ""),
+    ):
+        write_month(data / f"sales {name}.csv", month, extra)
+    (data / "staff.csv").write_text("name,age\n" + "".join(f"n{age},{age}\n" for age in [*range(20, 50), "old"]))
+    (data / "april.tar.gz").write_bytes(b"packed")
+    texts = (Path(__file__).parent / "golden" / "accepted_warnings_0.9.txt").read_text().splitlines()
+    before = read(opened, "data", visit=list_warnings)[1]
+    OpenedState(["data"], is_fresh=False).model.update({("accepted_warning", text): True for text in texts})
+    after = read(opened, "data", "--save", "shop", visit=list_warnings)[1]
+    assert len(before) >= 6
+    assert [text for text in after if not text.startswith("No file covers")] == []
+    with run_saved(folder / "shop") as client:
+        assert list_warnings(client) == after
+
+
+def test_an_accepted_warning_stays_away_when_it_is_reworded(
+    folder: Path, opened: Open, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_month(folder / "data" / "sales 1.csv", 1)
+    write_month(folder / "data" / "sales 2.csv", 1)
+
+    def accept(client: httpx.Client) -> None:
+        (warning,) = client.get("/studio/cubes/sales/warnings").json()["warnings"]
+        correct(client, acceptWarnings=[warning["id"]])
+
+    opened("data", visit=accept)
+    monkeypatch.setattr(overlaps, "_list_files", " & ".join)
+    assert read(opened, "data", "--save", "shop", visit=list_warnings)[1] == []
+    with run_saved(folder / "shop") as client:
+        assert client.get("/studio/cubes/sales/warnings").json()["accepted"][0]["text"].startswith("sales 1.csv & ")
+
+
+def test_the_doubts_of_a_load_do_not_depend_on_the_log_level(folder: Path, opened: Open) -> None:
+    (folder / "sales.csv").write_text("item,amount\n" + "".join(f"i{row},{row}\n" for row in range(1, 21)) + "z,210\n")
+    (warning,) = read(opened, "sales.csv", "--logging.level.root=error", visit=list_warnings)[1]
+    assert "sum of the other rows" in warning
+
+
+def test_a_trimmed_column_stays_so_and_ends_its_warning(folder: Path, opened: Open) -> None:
+    write_month(folder / "data" / "sales 1.csv", 1)
+    write_month(later := folder / "data" / "sales 2.csv", 2)
+    later.write_text(later.read_text().replace("Tea", "Tea  "))
+
+    def group(client: httpx.Client) -> tuple[int, list[str]]:
+        return len(query(client, "amount", levels=["product"])), list_warnings(client)
+
+    trim = [{"table": "sales", "column": "product", "type": "trimmed_text"}]
+    assert "--set 'columns={product: {trim: true}}'" in opened("data", visit=lambda client: correct(client, types=trim))
+    for options in ([], ["--fresh", "--set", "columns={product: {trim: true}}"]):
+        assert read(opened, "data", *options, "--save", "shop", "--overwrite", visit=group)[1] == (2, [])
+        with run_saved(folder / "shop") as client:
+            assert group(client) == (2, [])
+
+
+def test_a_saved_application_is_told_all_names_of_a_column_at_once(folder: Path, opened: Open) -> None:
+    def write(month: int, name: str) -> None:
+        write_month(file := folder / "data" / f"sales {month}.csv", month)
+        file.write_text(file.read_text().replace("product", name))
+
+    write(1, "product")
+    write(2, "Pro_duct")
+    opened("data", "--save", "shop")
+    for month, name in ((3, "item"), (4, "article"), (5, "pro duct"), (6, "I tem")):
+        write(month, name)
+    with run_saved(folder / "shop") as client:
+        found = client.get("/studio/cubes/sales/warnings").json()
+    assert found["counted"] == "3 of 6 files counted"
+    file = folder / "shop" / "application.yml"
+    document = yaml.safe_load(file.read_text())
+    document["database"]["tables"]["sales"].update(yaml.safe_load(found["warnings"][0]["text"].split("`")[1]))
+    file.write_text(yaml.safe_dump(document, sort_keys=False))
+    with run_saved(folder / "shop") as client:
+        assert (query(client, "sales", levels=["product"]), list_warnings(client)) == ([["Cola", 60], ["Tea", 60]], [])

@@ -167,3 +167,13 @@ def test_a_reference_holds_in_branches_after_both_of_its_ends_were_renamed(start
         assert read(database, "budget") == before
         database.commit([Insert("notes", [{"item": 3}])], branch="following")
         assert read(database, "notes")["following"] == [(3,)]
+
+
+@pytest.mark.parametrize("stored", ["amount", "cost"])
+def test_a_list_renames_whichever_previous_name_is_stored(start, stored):
+    with start(replace(OLD, columns={"id": "int", stored: "int"})) as database:
+        database.commit([Insert("plan", [{"id": 1, stored: 10}])])
+    renamed = replace(OLD, columns={"id": "int", "net": "int"}, renamed_columns={"net": ["amount", "cost"]})
+    for _ in range(2):
+        with start(renamed) as database:
+            assert [*database.query("SELECT net FROM plan")] == [(10,)]

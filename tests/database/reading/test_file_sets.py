@@ -196,3 +196,37 @@ def test_a_parquet_file_with_another_type_is_named(caplog: pytest.LogCaptureFixt
     assert "b.parquet: column 'x' is text (such as '28.02.2024'), so the date values of a.parquet" in caplog.text
     with pytest.raises(ModelError, match=r"b\.parquet, column 'x': .*28\.02\.2024"):
         load("x", {"x": "date"}, parquet="*.parquet")
+
+
+def test_a_column_may_have_several_previous_names() -> None:
+    write(a="id,net|1,10", b="id,amount|2,20", c="id,Sum|3,30")
+    with pytest.raises(ModelError, match=r"`columns: \{net: \{renamed-from: \[amount, Sum\]\}\}`"):
+        load("net")
+    assert load("net", {"net": {"renamed-from": ["amount", "sum"]}}, where="amount > 10") == [20, 30]
+    assert load("gross", {"gross": {"type": "text", "renamed-from": ["net", "amount", "sum"]}}) == ["10", "20", "30"]
+
+
+def test_previous_names_never_merge_two_columns_of_one_file() -> None:
+    write(a="id,amount,sum|1,10,11", b="id,sum|2,20")
+    renamed = {"net": {"renamed-from": ["amount", "sum"]}}
+    assert load("[net, sum]", renamed, allow_missing_columns=True) == [[10, 11], [20, None]]
+
+
+def test_a_declared_source_does_not_merge_spellings() -> None:
+    write(a="id,net amount|1,10", b="id,net_amount|2,20")
+    assert load("net_amount", allow_missing_columns=True) == [None, 20]
+
+
+def test_trim_applies_before_where_and_loads_a_stored_table_again() -> None:
+    write(a="id,name,note|1, Ada , x|2,Ada,x|3,Bo ,x")
+    stored = {"path": "t.duckdb", "reload": "if-changed", "where": "who <> 'Bo'"}
+    assert load("who", {"who": {"renamed-from": "name"}}, **stored) == [" Ada ", "Ada", "Bo "]
+    assert load("who || note", {"who": {"renamed-from": "name", "trim": True}}, **stored) == ["Ada x", "Adax"]
+    with pytest.raises(ModelError, match="have no column 'nane'"):
+        load("name", {"nane": {"trim": True}})
+
+
+@pytest.mark.parametrize("source", [None, {"delta": "lake"}, {"sql": "SELECT 1"}])
+def test_trim_is_refused_without_files(source: object) -> None:
+    with pytest.raises(ValidationError, match="for a source of files"):
+        TableProperties.model_validate({"source": source, "columns": {"name": {"type": "text", "trim": True}}})

@@ -3,6 +3,7 @@ import { el } from "../pivot/dom.js";
 import { request } from "../request.js";
 
 const SHOWN_MAX = 3; // more would push the numbers out of sight
+const ALWAYS_SHOWN = ["missing", "repeated", "wrong", "unjoined"]; // the effects that change totals
 const UNKNOWN = { warnings: [{ text: "The files could not be checked. Reload the page to try again.", is_minor: false }], files: [] };
 
 const count = (number, noun) => `${number.toLocaleString()} ${noun}${number === 1 ? "" : "s"}`;
@@ -43,18 +44,20 @@ export const drawAccepted = (cube, accepted, onChange) => {
   return [el("h3", {}, "Accepted warnings"), el("ul", { class: "accepted-warnings", "aria-label": "Accepted warnings" }, items)];
 };
 
-// Returns the first warnings, above a disclosure with the others and the files. `action` is a button below the warnings.
-export const drawWarnings = (cube, { warnings, files, accepted = [] }, onChange, action) => {
+// Returns the worst warnings, which come first, above a disclosure with the others and the files. `action` is a button below the warnings.
+export const drawWarnings = (cube, { warnings, files, accepted = [], counted = "" }, onChange, action) => {
   const serious = warnings.filter((warning) => !warning.is_minor);
   const notes = warnings.filter((warning) => warning.is_minor);
-  const further = serious.slice(SHOWN_MAX);
+  const shown = Math.max(SHOWN_MAX, serious.filter(({ effect }) => ALWAYS_SHOWN.includes(effect)).length);
+  const further = serious.slice(shown);
+  const heading = counted && serious.some(({ effect }) => effect === "missing" || effect === "unjoined") && el("p", { class: "counted" }, counted);
   const total = new Set(files.flatMap(({ names }) => names)).size;
-  const labels = [further.length && count(further.length, "more warning"), total && `${count(total, "file")} read`, notes.length && count(notes.length, "note"), accepted.length && count(accepted.length, "accepted warning")].filter(Boolean);
+  const labels = [further.length && count(further.length, "more warning"), total && (heading ? "Files" : counted || `${count(total, "file")} read`), notes.length && count(notes.length, "note"), accepted.length && count(accepted.length, "accepted warning")].filter(Boolean);
   const drawSerious = (warning) => el("div", { class: "warning-line" }, el("p", { class: "warning" }, warning.text), makeButton(cube, warning, "Accept", "acceptWarnings", onChange));
   const drawNotes = (items, prefix) => items.map(({ text }) => el("p", { class: "note" }, prefix + text));
   const tables = el("dl", {}, files.flatMap(({ table, names }) => [el("dt", {}, table), el("dd", {}, names.join(", "))]));
   const body = el("div", { tabindex: 0, role: "group", "aria-label": "Files and notes" }, further.map(drawSerious), tables, drawNotes(notes, ""), drawNotes(accepted, "Accepted: "));
   const details = labels.length > 0 && el("details", {}, el("summary", {}, labels.join(" \u00b7 ")), body);
   const attributes = { class: serious.length ? "warnings notice" : "warnings", "data-accepted": accepted.length, role: "group", "aria-label": serious.length ? "Warnings" : "Files", hidden: !serious.length && !details };
-  return el("div", attributes, serious.slice(0, SHOWN_MAX).map(drawSerious), action, details);
+  return el("div", attributes, heading || null, serious.slice(0, shown).map(drawSerious), action, details);
 };

@@ -6,9 +6,9 @@ import { drawWarnings, readWarnings } from "./list.js";
 export const drawSeriousWarnings = (cube, prefix = "") => {
   const place = el("div", { "data-testid": "warnings", "aria-busy": "true" });
   const fill = async () => {
-    const { warnings } = cube.has_warnings ? await readWarnings(cube.name) : { warnings: [] };
-    const serious = warnings.filter((warning) => !warning.is_minor).map(({ text }) => ({ text: prefix + text }));
-    if (serious.length) place.append(drawWarnings(cube.name, { warnings: serious, files: [] }));
+    const { warnings, counted } = cube.has_warnings ? await readWarnings(cube.name) : { warnings: [], counted: "" };
+    const serious = warnings.filter((warning) => !warning.is_minor).map(({ text, effect }) => ({ text: prefix + text, effect }));
+    if (serious.length) place.append(drawWarnings(cube.name, { warnings: serious, files: [], counted: counted && prefix + counted }));
     place.setAttribute("aria-busy", "false");
   };
   fill();

@@ -3,11 +3,11 @@ import { el } from "../dom.js";
 import { TOKENS, isOverRows, piecesOf, splitPer, unquoted } from "../model/formula.js";
 import { makeSelect } from "./structure.js";
 
-const CHOICES = { number: "Number", text: "Text", date: "Date", year: "Year", unix_time: "Unix time" };
+const CHOICES = { number: "Number", text: "Text", trimmed_text: "Trimmed text", date: "Date", year: "Year", unix_time: "Unix time" };
 const INFERRED = { ...CHOICES, code: "Code", part: "Part of a date", flag: "Yes or no", time: "Time of day" };
 
 const makeLine = (table, { column, inferred, chosen }, name) => {
-  const others = Object.entries(CHOICES).filter(([type]) => type !== inferred || type === chosen);
+  const others = Object.entries(CHOICES).filter(([type]) => type === chosen || (type === "trimmed_text" ? inferred === "text" : type !== inferred));
   const select = makeSelect(`Type of ${name}`, [["", `${INFERRED[inferred]} (inferred)`], ...others], chosen ?? "");
   const read = () => (select.value === (chosen ?? "") ? [] : [{ table, column, type: select.value || null }]);
   return { read, element: el("li", { class: "column-type" }, el("span", {}, column), select) };

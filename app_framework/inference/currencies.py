@@ -1,0 +1,104 @@
+"""Finds the amounts that cannot be added up, because a column beside them has several currencies."""
+
+# ruff: noqa: S608 - names are quoted
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from app_framework.database.model.quoting import quote
+from app_framework.inference import column_words as w
+from app_framework.inference.column_words import has_word
+from app_framework.inference.profile import ColumnProfile, Reader
+from app_framework.inference.roles import ColumnRole, Use
+
+_CODES = (
+    "AED AFN ALL AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BRL BSD BTN BWP BYN BZD CAD CDF "
+    "CHF CLF CLP CNY COP CRC CUC CUP CVE CZK DJF DKK DOP DZD EGP ERN ETB EUR FJD FKP GBP GEL GHS GIP GMD GNF GTQ "
+    "GYD HKD HNL HRK HTG HUF IDR ILS INR IQD IRR ISK JMD JOD JPY KES KGS KHR KMF KPW KRW KWD KYD KZT LAK LBP LKR "
+    "LRD LSL LYD MAD MDL MGA MKD MMK MNT MOP MRU MUR MVR MWK MXN MYR MZN NAD NGN NIO NOK NPR NZD OMR PAB PEN PGK "
+    "PHP PKR PLN PYG QAR RON RSD RUB RWF SAR SBD SCR SDG SEK SGD SHP SLE SLL SOS SRD SSP STN SVC SYP SZL THB TJS "
+    "TMT TND TOP TRY TTD TWD TZS UAH UGX USD UYU UZS VED VES VND VUV WST XAF XCD XCG XDR XOF XPF YER ZAR ZMW ZWG "
+    "ZWL "
+)
+CURRENCIES = frozenset(_CODES.split())
+"""The codes of ISO 4217, without those for metals and funds."""
+_WORDS = frozenset(
+    {"ALL", "AMD", "BOB", "COP", "CUP", "GEL", "MAD", "MOP", "PEN", "PHP", "RON", "RUB", "SOS", "TOP", "TRY"}
+)
+"""The codes that are also words or names. They alone prove nothing."""
+CODES_SHARE_MIN = 0.75
+"""The share of a column's values that must be codes. The others may be withdrawn ones, or words for none."""
+
+
+@dataclass(frozen=True, slots=True)
+class MixedCurrencies:
+    """A column with several currencies, and the amounts that are in these."""
+
+    column: str
+    codes: Sequence[str]
+    amounts: Sequence[str]
+
+
+def find_mixed_currencies(reader: Reader, table: str, roles: Collection[ColumnRole]) -> list[MixedCurrencies]:
+    """Return the columns with several currencies that have amounts beside them."""
+    numbers = [role for role in roles if role.role in (Use.SUM, Use.MEAN)]
+    texts = [role.column for role in roles if role.column.kind == "text" and numbers]
+    short = (column for column in texts if column.distinct <= 2 * len(CURRENCIES) and column.length - column.spaces < 4)
+    currencies = [(column, codes) for column in short if (codes := _read_codes(reader, table, column))]
+    named = {column.name: _list_namesakes(column, numbers) for column, _ in currencies}
+    of_others = {name for names in named.values() for name in names}
+    money = [name for name in _list_money(numbers) if name not in of_others]
+    mixed = (MixedCurrencies(column.name, codes, named[column.name] or money) for column, codes in currencies)
+    return [found for found in mixed if len(found.codes) > 1 and found.amounts]
+
+
+def _read_codes(reader: Reader, table: str, column: ColumnProfile) -> list[str]:
+    """Return the currencies in a column; none if it has other texts."""
+    text = f"upper(trim(CAST({quote(column.name)} AS VARCHAR)))"
+    found = reader.rows(f"SELECT {text}, count(*) FROM {quote(table)} WHERE {text} <> '' GROUP BY 1 ORDER BY 2 DESC, 1")
+    counts = {str(value): int(str(count)) for value, count in found}
+    codes = [value for value in counts if value in CURRENCIES]
+    of_values = len(codes) >= CODES_SHARE_MIN * len(counts)
+    of_rows = sum(counts[code] for code in codes) >= CODES_SHARE_MIN * sum(counts.values()) and 2 * len(codes) > len(
+        counts
+    )
+    return codes if (of_values or of_rows) and not _WORDS.issuperset(codes) else []
+
+
+def _list_namesakes(currency: ColumnProfile, numbers: Sequence[ColumnRole]) -> list[str]:
+    """Return the amounts that are named like a currency: `original_amount` for `original_cur`."""
+    own = {word for word in currency.words if word not in w.CODES}
+    if len(own) < 2:
+        return []
+    money = _list_money(numbers)
+    namesakes = [
+        role.column for role in numbers if own & {*role.column.words} and not w.is_statistic(role.column.label)
+    ]
+    most = max((len(own & {*column.words}) for column in namesakes), default=0)
+    closest = [column for column in namesakes if len(own & {*column.words}) == most]
+    return [
+        column.name
+        for column in closest
+        if column.name in money or (column.kind == "decimal" and not _names_currency(column))
+    ]
+
+
+def _list_money(numbers: Sequence[ColumnRole]) -> list[str]:
+    """Return the numbers that may be money, apart from those whose names have their own currency."""
+    money: list[str] = []
+    counts: list[str] = []
+    for role in numbers:
+        column = role.column
+        is_price = has_word(column.words, w.AMOUNTS | w.PRICES)
+        is_quantity = has_word(column.words, w.QUANTITIES) or "count" in column.words
+        if is_quantity or _names_currency(column) or (role.role is Use.MEAN and not is_price):
+            continue
+        is_count = column.kind == "integer" and w.is_count(column.words) and not is_price
+        (counts if is_count else money).append(column.name)
+    return money or counts  # fees are a plural, too
+
+
+def _names_currency(column: ColumnProfile) -> bool:
+    return any(word.upper() in CURRENCIES - _WORDS for word in column.words)
