@@ -70,6 +70,7 @@ class Prediction:
 
     steps: list[PlanStep] = field(default_factory=list)  # at least one for each table
     warnings: list[str] = field(default_factory=list)
+    unchecked: list[str] = field(default_factory=list)  # the things that only the start can judge
     refusal: Exception | None = None  # the error with which the start would end
 
 
@@ -87,6 +88,7 @@ class DryRun:
         self._properties = context.environment.bind(DatabaseProperties)
         self._tables: Sequence[Table] = ()
         self._plan = StartPlan()
+        self._unchecked: list[str] = []
         self._sizes: dict[str, str] = {}  # by table, the description of its rows after the start
 
     def predict(self) -> Prediction:
@@ -124,6 +126,7 @@ class DryRun:
             except ModelError as error:
                 self._add_refusals(error)
                 prediction.refusal = error
+        prediction.unchecked = self._unchecked
         prediction.warnings = [warning.replace(str(copy), str(original)) for warning in dict.fromkeys(warnings)]
         if self._plan.ended_versions and prediction.refusal is None:
             prediction.warnings.append(self._plan.ended_versions)
@@ -164,12 +167,13 @@ class DryRun:
         if any(table._mirrored == "engine" for table in tables):
             outside = self._components.get(list[OutsideTables])
             queries += [found for found in outside if isinstance(found, TableQueries)]
-        if any(table._mirrored == "sql" for table in tables) and self._is_configured("sql"):
+        if self._is_configured("sql"):
             from app_framework.sql.autoconfigure import preview_queries  # needs the starter sql
 
             async with preview_queries(self._context, self._components) as preview:
                 known = await add_query_columns(tables, [*queries, preview])
             tables = [replace(table, _is_pending=table.name in preview.unknown) for table in known]
+            self._unchecked += [f"table {name!r}" for name in preview.unknown]
         else:
             tables = [*await add_query_columns(tables, queries)]
         for selection in self._components.get(list[FileSelection]):
@@ -203,7 +207,12 @@ class DryRun:
         model = read_model(properties.schemas, properties.catalogs)
         cubes = [*model.cubes, *self._components.get(list[CubeDefinition])]
         if pending := [table.name for table in self._tables if table._is_pending]:
-            PartialCheck(cubes).run(database, list_uncertain(pending, references))
+            partial_check = PartialCheck(cubes)
+            uncertain = list_uncertain(pending, references)
+            left_out = partial_check.list_left_out(uncertain)
+            names = [cube._part_of.whole if cube._part_of else cube.name for cube in left_out]
+            self._unchecked += [f"cube {name!r}" for name in dict.fromkeys(names)]
+            partial_check.run(database, uncertain)
             return None
         sources = self._list_definitions(CubeSource)
         catalogs = [*model.catalogs, *self._components.get(list[CatalogDefinition])]

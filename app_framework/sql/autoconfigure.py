@@ -386,27 +386,31 @@ async def _check_and_migrate(
 
 @asynccontextmanager
 async def preview_queries(context: ApplicationContext, components: OpenApplication) -> AsyncIterator[QueryPreview]:
-    """Yield the queries that tables copy, over databases that are neither created nor migrated."""
+    """Yield the queries that tables copy, over databases that are neither created nor migrated.
+
+    Raises:
+        MigrationError: the start would refuse a database because of its migrations.
+    """
     from sqlalchemy import MetaData
 
-    from app_framework.sql.copying.preview import QueryPreview
+    from app_framework.sql.copying.preview import QueryPreview, is_migrated_first
     from app_framework.sql.copying.tables import SqlTableQueries
 
     models = components.get(list[MetaData])
     settings = context.environment.bind(SqlProperties).by_name
     sources = _find_copied_sources(context.environment)
-    own = [
-        name
-        for name, database in settings.items()
-        if database.migrate == "on-start"
-        and (_select_models(name, models) or _find_migrations_folder(name, context).is_dir())
-    ]
     databases = {
         name: open_database(name, context.environment, creates_file=False, is_preview=True) for name in settings
     }
     queries = SqlTableQueries(sources, databases, (), {name: _select_models(name, models) for name in databases})
     try:
-        yield QueryPreview(queries, [table for table, source in sources.items() if (source.database or MAIN) in own])
+        migrated = []
+        for name, database in databases.items():
+            migrations = migrations_of(name, database, context, models)
+            if await is_migrated_first(database.settings, migrations, settings[name].migrate):
+                migrated.append(name)
+        unknown = [table for table, source in sources.items() if (source.database or MAIN) in migrated]
+        yield QueryPreview(queries, unknown)
     finally:
         for database in databases.values():
             await database.close()

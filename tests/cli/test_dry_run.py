@@ -119,11 +119,81 @@ def test_a_lost_path_is_named_by_the_dry_run_and_by_the_start(folder, stored, co
         assert named in caplog.text
 
 
+def add_migration(folder, statement):
+    (folder / "migrations").mkdir()
+    (folder / "migrations" / "one.py").write_text(
+        f"from alembic import op\nrevision, down_revision = 'one', None\ndef upgrade(): op.execute({statement!r})\n"
+    )
+
+
+@pytest.fixture
+def configure_release(folder, configure, installed, monkeypatch):
+    """Configures a release whose migration renames `price` to `amount`."""
+    installed("database", "olap", "sql")
+    monkeypatch.setattr("sys.dont_write_bytecode", True)
+    with closing(sqlite3.connect(folder / "shop.db")) as shop:
+        shop.execute("create table orders (id integer, price integer)")
+    add_migration(folder, "alter table orders rename price to amount")
+
+    def configure_release(summed, migrate="on-start", query="select * from orders"):
+        sql = {"url": "sqlite:///shop.db", "migrate": migrate, "migrations": "migrations"}
+        configure(summed, more={"sql": sql}, orders={"source": {"sql": query}, "key": "id"})
+
+    return configure_release
+
+
+@pytest.mark.parametrize("summed", ["price", "amount"])
+def test_it_gives_no_verdict_on_cubes_before_their_migration(configure_release, check, summed):
+    configure_release(summed)
+    code, output = check()
+    assert code == 0, output
+    assert "these migrations of `sql` have not run: one" in output
+    assert output.endswith("not checked: table 'orders', cube 'shop'. The start may still be refused")
+
+
+def test_after_the_migration_it_judges_cubes_and_queries(configure_release, check, run_node):
+    configure_release("amount")
+    with run_node():
+        pass
+    assert check()[1].endswith(" ok")
+    configure_release("price")
+    assert check()[0] == 1
+    configure_release("id", query="select id, price from orders")
+    assert check()[0] == 1
+
+
+@pytest.mark.parametrize(
+    ("migrate", "summed", "code", "named"),
+    [
+        ("check", "price", 1, "missing 1 migration: one"),
+        ("never", "price", 0, "have not run: one"),
+        ("never", "amount", 1, "have not run: one"),
+    ],
+)
+def test_it_agrees_with_a_start_that_does_not_migrate(configure_release, check, runner, migrate, summed, code, named):
+    configure_release(summed, migrate)
+    found, output = check()
+    assert (found, named in output) == (code, True), output
+    if code:
+        runner.fails()
+    else:
+        with runner.run():
+            pass
+
+
+def test_it_does_not_judge_a_database_whose_migrations_it_cannot_read(folder, configure_release, check):
+    configure_release("price")
+    code, output = check(f"--sql.url=postgresql://shop@/shop?host={folder}")
+    assert code == 0, output
+    assert "the migrations of `sql` are not checked" in output
+    assert "not checked: table 'orders', cube 'shop'" in output
+
+
 def test_it_reads_the_columns_of_queries_without_changing_or_creating_a_database(folder, configure, check, installed):
     installed("database", "olap", "sql")
     with closing(sqlite3.connect(folder / "erp.db")) as erp:
         erp.execute("create table orders (id integer)")
-    (folder / "migrations").mkdir()
+    add_migration(folder, "create table notes (id integer)")
     sql = {"url": "sqlite:///own.db", "databases": {"erp": {"url": "sqlite:///erp.db"}}}
     orders = {"source": {"sql": "select * from orders", "database": "erp"}, "key": "id"}
     own = {"source": {"sql": "select * from notes"}, "key": "id"}

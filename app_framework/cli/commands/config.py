@@ -41,6 +41,7 @@ def check(selection: Selection, data: bool) -> None:
 
     With --data, it also loads the tables and builds the cubes, and changes nothing. It shows what the start would
     create, keep, rename, convert, reload, lose or refuse. The exit code is 1 if the start would be refused.
+    Tables and cubes over a database that the start would migrate first are reported as not checked.
     """
     selection = _select_main(selection)
     context = selection.checked()
@@ -49,9 +50,10 @@ def check(selection: Selection, data: bool) -> None:
     advised = (f"{problem}. {problem.action}" for problem in context.environment.warnings)
     for problem in (*advised, *context.wiring.warnings):
         say(f"{toned('warning', 'yellow')}: {problem}")
-    if data:
-        _show_dry_run(selection, context)
-    click.echo(toned("ok", "green"))
+    if data and (unchecked := _show_dry_run(selection, context)):
+        click.echo(f"{toned('not checked', 'yellow')}: {', '.join(unchecked)}. The start may still be refused")
+    else:
+        click.echo(toned("ok", "green"))
 
 
 def _select_main(selection: Selection) -> Selection:
@@ -72,15 +74,15 @@ def _select_main(selection: Selection) -> Selection:
     return with_main
 
 
-def _show_dry_run(selection: Selection, context: ApplicationContext) -> None:
-    """Print what the start would do to each table.
+def _show_dry_run(selection: Selection, context: ApplicationContext) -> list[str]:
+    """Print what the start would do to each table, and return the tables and cubes that only the start can judge.
 
     Raises:
         CommandError: the start would be refused, or the stored data cannot be compared now.
     """
     if "database" not in context.conditions or not context.conditions["database"].matched:
         click.echo("the application has no analytic database")
-        return
+        return []
     from app_framework.cli.dry_run import DryRun  # needs the starter database
 
     application = selection.application()
@@ -100,6 +102,7 @@ def _show_dry_run(selection: Selection, context: ApplicationContext) -> None:
     if prediction.refusal is not None:
         click.echo("The start would be refused, and would change no table.")
         raise NotPreparedError(context.failure(prediction.refusal), context.redactor()) from prediction.refusal
+    return prediction.unchecked
 
 
 def _summarize_configuration(context: ApplicationContext) -> Iterator[str]:

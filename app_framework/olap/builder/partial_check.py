@@ -24,13 +24,18 @@ class PartialCheck:
         Raises:
             ModelError: they have errors.
         """
+        left_out = self.list_left_out(uncertain)
+        builder = ModelBuilder(database)
+        builder.build([cube for cube in self.cubes if cube not in left_out])
+        if builder.problems:
+            raise ModelError(builder.problems)
+
+    def list_left_out(self, uncertain: Collection[str]) -> list[CubeDefinition]:
+        """Return the cubes that may read one of the uncertain tables."""
         # Lookups, trees and formulas name tables in many ways. A cube that is left out needlessly is checked later.
         words = "|".join(re.escape(repr(name)[1:-1]) for name in uncertain)
         named = re.compile(rf"(?<!\w)({words})(?!\w)", re.IGNORECASE)
-        builder = ModelBuilder(database)
-        builder.build([cube for cube in self.cubes if not named.search(_spell_out(cube))])
-        if builder.problems:
-            raise ModelError(builder.problems)
+        return [cube for cube in self.cubes if named.search(_spell_out(cube))]
 
 
 def _spell_out(cube: CubeDefinition) -> str:

@@ -1,41 +1,69 @@
-"""The columns of the queries that tables copy, for a dry run, which must not create or migrate a database."""
+"""The relational databases as a dry run sees them, which must not create or migrate one."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection, Mapping, Sequence
 
+from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
-from app_framework.database.errors import ModelError
 from app_framework.database.model.schema import Table
 from app_framework.database.model.table_queries import TableQueries
+from app_framework.errors import ServiceUnavailableError
+from app_framework.sql.backup import find_sqlite_file
+from app_framework.sql.database import DatabaseSettings
+from app_framework.sql.errors import MissingMigrationsError
+from app_framework.sql.migrations import Migrations
+
+_logger = logging.getLogger(__name__)
 
 
 class QueryPreview(TableQueries):
-    """Reads the columns as they are before any migration.
+    """Reads the columns of the queries that the start will find as they are now.
 
     Args:
         queries: the queries, over databases that they do not change.
-        migrated: the names of the tables whose database the start may migrate.
-
-    Attributes:
-        unknown: those of these tables whose query does not work yet.
+        unknown: the tables whose database the start may change first. A query that works now says nothing then.
     """
 
-    def __init__(self, queries: TableQueries, migrated: Collection[str]) -> None:
+    def __init__(self, queries: TableQueries, unknown: Collection[str]) -> None:
         self.tables = queries.tables
-        self.unknown: set[str] = set()
+        self.unknown = unknown
         self._queries = queries
-        self._migrated = migrated
 
     @override
     async def columns(self, tables: Sequence[Table]) -> Mapping[str, Mapping[str, str]]:
-        found = dict(await self._queries.columns([table for table in tables if table.name not in self._migrated]))
-        for table in tables:
-            if table.name in self._migrated:
-                try:
-                    found |= await self._queries.columns([table])
-                except ModelError:
-                    self.unknown.add(table.name)
-        self.unknown |= {*self._migrated} - found.keys()
-        return found
+        return await self._queries.columns([table for table in tables if table.name not in self.unknown])
+
+
+async def is_migrated_first(settings: DatabaseSettings, migrations: Migrations, migrate: str) -> bool:
+    """Return whether the start may migrate a database, and warn of the migrations that have not run.
+
+    Raises:
+        MissingMigrationsError: the start would refuse the database.
+        MigrationError: the start could not run its migrations.
+    """
+    section = settings.section
+    file = find_sqlite_file(settings.url)
+    try:
+        if file is not None and not file.exists():
+            missing = migrations.all()
+        else:
+            missing = await migrations._list_runnable() if migrate == "on-start" else await migrations.missing()
+    except (SQLAlchemyError, ServiceUnavailableError, OSError) as error:
+        reason = str(getattr(error, "orig", None) or error).strip().partition("\n")[0]
+        _logger.warning(
+            "the migrations of `%s` are not checked, because its database cannot be read: %s", section, reason
+        )
+        return migrate != "never"
+    if not missing:
+        return False
+    if migrate == "check":
+        raise MissingMigrationsError(section, missing)
+    if migrate == "never":
+        outcome = f"With `{section}.migrate: never`, the start does not run them, so the present columns are checked"
+    else:
+        outcome = "The start runs them first, which a dry run cannot do. For a full check, run `af migrate` before"
+    _logger.warning("these migrations of `%s` have not run: %s. %s", section, ", ".join(missing), outcome)
+    return migrate == "on-start"

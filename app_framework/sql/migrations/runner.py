@@ -200,6 +200,14 @@ class Migrations:
             )
         await self._map_schemas()
 
+    async def _list_runnable(self) -> list[str]:
+        """Return the missing migrations, or raise the error with which a start would refuse to run them."""
+        if not self._scripts():
+            return []
+        if (applied := await self._inspect()).missing:
+            self._require_runnable(applied)
+        return self._list_titles(applied.missing)
+
     async def _upgrade(self, *, accepts_uncertain: bool) -> list[str]:
         def run(connection: Connection, config: Config) -> list[str]:
             before = self._read_applied(connection)
