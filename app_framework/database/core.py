@@ -455,10 +455,11 @@ class DatabaseCore:
         new_version: bool = False,
         record_rejects: RejectsRecorder | None = None,
         key: RequestKey | None = None,
+        positions: Mapping[str, Receipt] | None = None,
     ) -> PendingResult[Commit]:
         """Submit changes that every copy of a table gets, such as those of its source. The table may be read-only."""
         request = CommitRequest(changes, on_error, branch, receipt, new_version, record_rejects, is_copy=True, key=key)
-        return self.submit_request(request, timeout_s)
+        return self.submit_request(replace(request, positions=positions) if positions else request, timeout_s)
 
     def submit_request(self, request: CommitRequest, timeout_s: float | None) -> PendingResult[Commit]:
         """Put a commit into the writer's queue."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from app_framework.database.commits.key_index import has_rowids
 from app_framework.database.commits.request_keys import RequestKey
@@ -33,6 +33,8 @@ class CommitRequest:
     record_rejects: RejectsRecorder | None = None
     is_copy: bool = False  # whether a source could replay it
     key: RequestKey | None = None  # lets it count once, however often it is submitted
+    # The positions of several tables in their sources, by table. They are stored also if no row changes.
+    positions: Mapping[str, Receipt] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

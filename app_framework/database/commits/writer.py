@@ -202,7 +202,7 @@ class Writer:
 
     def can_share(self, request: CommitRequest) -> bool:
         """Return whether a commit can share a transaction: it is quick, and can be retried if another one fails."""
-        is_position = request.record_rejects or (request.receipt is not None and request.receipt.replaces)
+        is_position = request.record_rejects or request.positions or (request.receipt and request.receipt.replaces)
         return request.branch == MASTER and not is_position and all(map(self._is_quick, request.changes))
 
     def commit(
@@ -283,6 +283,10 @@ class Writer:
                 # The position of a stream moves on, also if its last messages have changed nothing.
                 with cursor.transaction():
                     Receipts(cursor).record(receipt, {change.table for change in request.changes}, commit.version)
+                self._checkpoints.count_transaction({})
+            if request.positions and not any(commit.rows):
+                with cursor.transaction():
+                    Receipts(cursor).record_positions(request.positions, commit.version)
                 self._checkpoints.count_transaction({})
             if keyed:  # a delete that has found nothing must not find later rows when it is repeated
                 with cursor.transaction():
@@ -555,6 +559,8 @@ class Writer:
             receipts.append(request.receipt)
         for receipt in receipts:
             Receipts(cursor).record(receipt, {change.table for change in changes}, version)
+        if request.positions and changed:
+            Receipts(cursor).record_positions(request.positions, version)
         return rows, changed
 
     def check_followable(self, branch: str, tables: set[str]) -> None:

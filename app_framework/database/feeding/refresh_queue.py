@@ -7,6 +7,8 @@ ten times a second, and about half of the time.
 from __future__ import annotations
 
 import asyncio
+import math
+import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 
@@ -22,6 +24,7 @@ class RefreshQueue:
     def __init__(self, table: str) -> None:
         self.table = table
         self.obstacle = ""  # why refreshes fail until somebody corrects it, in words for any client
+        self.requested_s = -math.inf  # the monotonic time of the last request
         self.loop = asyncio.get_running_loop()
         self._waiting: set[asyncio.Future[bool]] = set()
         self._requested = asyncio.Event()
@@ -33,6 +36,7 @@ class RefreshQueue:
         result: asyncio.Future[bool] = self.loop.create_future()
         result.add_done_callback(self._waiting.discard)
         self._waiting.add(result)
+        self.requested_s = time.monotonic()
         self._requested.set()
         return result
 

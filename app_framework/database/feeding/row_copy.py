@@ -4,7 +4,10 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -34,7 +37,7 @@ PIECE = 1_000_000
 """The number of rows in one commit to an empty table. Other commits can be made in between."""
 
 _PIECE = '"#piece"'
-_READ = '"#read"'
+READ = '"#read"'
 _DIFFERENT = '"#different"'
 _HELD = "#held"
 # no table has columns with these names
@@ -57,8 +60,12 @@ class RowCopy:
         self._cursor = self._engine.cursor()
         self._cursor.execute("SET arrow_lossless_conversion = true")  # otherwise, UUIDs would arrive as text
         declared = ", ".join(f"{quote(name)} {column.type.sql}" for name, column in table.columns.items())
-        self._cursor.execute(f"CREATE TABLE {_READ} ({declared})")
+        self._cursor.execute(f"CREATE TABLE {READ} ({declared})")
         self._readers = [(name, column_reader(column.type)) for name, column in table.columns.items()]
+
+    def select_lines(self, lines: Sequence[bytes]) -> bytes:
+        """Return the part of some lines that `read_csv` needs. Each line is a whole row."""
+        return b"".join(lines)
 
     def read_csv(self, path: Path, types: Mapping[str, DataType | None]) -> None:
         """Add the rows of a CSV file without a header. Null is an empty value, and empty texts have quotes.
@@ -92,7 +99,7 @@ class RowCopy:
                 rows = quote(_HELD)
                 self._refuse_misfits(rows, changed)
             casts = ", ".join(write_conversion(quote(n), kind or VARCHAR, stored[n]) for n, kind in types.items())
-            self._cursor.execute(f"INSERT INTO {_READ} ({names(types)}) SELECT {casts} FROM {rows}")
+            self._cursor.execute(f"INSERT INTO {READ} ({names(types)}) SELECT {casts} FROM {rows}")
         except EngineError as error:
             if error.kind == "interrupted":
                 raise
@@ -113,16 +120,16 @@ class RowCopy:
             except ValueRefusedError as problem:
                 raise self._refused(name, str(problem)) from None
         if parts := self._table.parts:
-            self._cursor.execute(f"CREATE OR REPLACE TABLE {_PIECE} AS FROM {_READ} LIMIT 0")
-        self._cursor.append(_PIECE if parts else _READ, [*self._table.columns], list(zip(*columns, strict=True)))
+            self._cursor.execute(f"CREATE OR REPLACE TABLE {_PIECE} AS FROM {READ} LIMIT 0")
+        self._cursor.append(_PIECE if parts else READ, [*self._table.columns], list(zip(*columns, strict=True)))
         if parts:
             own = parts.write_condition(self._table.columns)
-            self._cursor.execute(f"INSERT INTO {_READ} FROM {_PIECE} WHERE {own}")
+            self._cursor.execute(f"INSERT INTO {READ} FROM {_PIECE} WHERE {own}")
 
     @property
     def count(self) -> int:
         """The number of rows."""
-        return self._cursor.count(f"SELECT count(*) FROM {_READ}")
+        return self._cursor.count(f"SELECT count(*) FROM {READ}")
 
     def inserts(self) -> Iterator[Insert]:
         """Yield all rows, in pieces.
@@ -135,7 +142,7 @@ class RowCopy:
             self._refuse_keys()
         places = names(map(str, range(len(self._table.columns))))  # a column called rowid would hide the rowids
         for first in range(0, count, PIECE):
-            piece = f"FROM {_READ} AS read({places}) WHERE rowid >= {first} AND rowid < {first + PIECE}"
+            piece = f"FROM {READ} AS read({places}) WHERE rowid >= {first} AND rowid < {first + PIECE}"
             yield self._insert(f"({piece}) AS piece({names(self._table.columns)})")
 
     def differences(self, held: Cursor) -> list[Change]:
@@ -147,22 +154,26 @@ class RowCopy:
         Raises:
             InvalidRowsError: a key is null, or several rows have it.
         """
+        return self._compare(held, quote(self._table.name))
+
+    def _compare(self, held: Cursor, replaced: str) -> list[Change]:
+        """Return the changes that put these rows in the place of some rows of the table, which `held` can read."""
         self._refuse_keys()
         columns = self._table.columns
         key = self._table.key
         same = " AND ".join(f"read.{quote(name)} = held.{quote(name)}" for name in key)
         equal = " AND ".join(f"read.{quote(name)} IS NOT DISTINCT FROM held.{quote(name)}" for name in columns)
         keys = ", ".join(f"CAST(held.{quote(name)} AS VARCHAR)" for name in key)
-        present = f"SELECT {names(columns)} FROM {quote(self._table.name)}"
+        present = f"SELECT {names(columns)} FROM {replaced}"
         with transferred(present, held, self._cursor, _HELD) as rows:
             self._cursor.execute(
                 f"CREATE TABLE {_DIFFERENT} AS SELECT read.*, [{keys}] AS {_HELD_KEY}"
-                f" FROM (SELECT *, true AS {_HERE} FROM {_READ}) AS read"
+                f" FROM (SELECT *, true AS {_HERE} FROM {READ}) AS read"
                 f" FULL JOIN ({rows}) AS held ON {same} WHERE NOT ({equal})"
             )
         came, gone = self._cursor.rows(f"SELECT count({_HERE}), count(*) - count({_HERE}) FROM {_DIFFERENT}")[0]
         if gone > KEYS_MAX:  # type: ignore[operator]
-            return [Delete(self._table.name, Condition("true")), self._insert(_READ)]
+            return self._replace_all()
         changes: list[Change] = []
         if gone:
             listed = ", ".join(f"{_HELD_KEY}[{place + 1}]" for place in range(len(key)))
@@ -172,10 +183,24 @@ class RowCopy:
             changes.append(self._insert(f"{_DIFFERENT} WHERE {_HERE}"))
         return changes
 
+    def differs_beyond(self, keys: Sequence[Sequence[object]]) -> bool:
+        """Return whether `differences` has found rows with other keys than these, which are given as texts."""
+        columns = [self._table.columns[name] for name in self._table.key]
+        listed = ", ".join(
+            f"coalesce({quote(column.name)}, CAST({_HELD_KEY}[{place}] AS {column.type.sql})) AS {quote(column.name)}"
+            for place, column in enumerate(columns, 1)
+        )
+        known = with_keys(self._table, keys)
+        others = f"SELECT 1 FROM (SELECT {listed} FROM {_DIFFERENT}) WHERE NOT ({known.sql}) LIMIT 1"
+        return bool(self._cursor.rows(others, known.parameters))
+
     def close(self) -> None:
         """Forget the rows."""
         self._cursor.close()
         self._engine.close()
+
+    def _replace_all(self) -> list[Change]:
+        return [Delete(self._table.name, Condition("true")), self._insert(READ)]
 
     def _insert(self, rows: str) -> Insert:
         return Insert(self._table.name, self._cursor.lazy_rows(f"SELECT {names(self._table.columns)} FROM {rows}"))
@@ -191,15 +216,21 @@ class RowCopy:
     def _refuse_keys(self) -> None:
         key = names(self._table.key)
         complete = " AND ".join(f"{quote(name)} IS NOT NULL" for name in self._table.key)
-        if self._cursor.count(f"SELECT count(*) FROM {_READ} WHERE NOT ({complete})"):
+        if self._cursor.count(f"SELECT count(*) FROM {READ} WHERE NOT ({complete})"):
             raise self._refused("", f"the key ({', '.join(self._table.key)}) of a row is null")
-        if self.count != self._cursor.count(f"SELECT count(*) FROM (SELECT DISTINCT {key} FROM {_READ})"):
-            twice = f"SELECT {key} FROM {_READ} GROUP BY ALL HAVING count(*) > 1 LIMIT 1"
+        if self.count != self._cursor.count(f"SELECT count(*) FROM (SELECT DISTINCT {key} FROM {READ})"):
+            twice = f"SELECT {key} FROM {READ} GROUP BY ALL HAVING count(*) > 1 LIMIT 1"
             values = ", ".join(map(str, self._cursor.rows(twice)[0]))
             raise self._refused("", f"several rows have the key ({', '.join(self._table.key)}) = ({values})")
 
     def _refused(self, column: str, reason: str) -> InvalidRowsError:
         return InvalidRowsError(self._table.name, [RowProblem(0, column, reason)])
+
+
+@cache
+def can_hash_lines() -> bool:
+    """Return whether `NewLines` can be used. It needs two libraries, and hashes that practically never collide."""
+    return sys.hash_info.width >= 64 and all(map(find_spec, ("numpy", "pyarrow")))
 
 
 def can_keep(stored: DataType, sent: DataType | None) -> bool:

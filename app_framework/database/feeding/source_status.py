@@ -31,6 +31,8 @@ class SourceStatus:
     is_quiet: bool = False  # whether a source that sends its changes has sent none since then
     error: str = ""  # why the table is behind; empty if it is current
     behind_since: str = ""  # with `error`, `current_s` in ISO 8601
+    # The latest versions in which other tables of its source were from another moment, with `behind_since` of then.
+    out_of_step: Sequence[tuple[range, str]] = ()
     left_out: Sequence[tuple[int, LeftOut]] = ()  # the documents that it lacks from each version on, oldest first
     taken: int = 0  # the number of documents, entries or rows that were taken over since the start
     commits: int = 0  # the number of versions that the feed has made
@@ -133,9 +135,18 @@ class SourceStatuses:
             return None
         return 0.0 if status.is_quiet else self._clock.monotonic_s() - status.current_s
 
-    def list_behind(self) -> dict[str, str]:
-        """Return the tables that are behind, each with the time at which it was last known to be current."""
-        return {name: since for name, status in self.by_table.items() if (since := status.behind_since)}
+    def list_behind(self, version: int | None = None) -> dict[str, str]:
+        """Return the tables that are behind, each with the time at which it was last known to be current.
+
+        With a version, add those that were out of step in it. They may have caught up while it was read.
+        """
+        behind = {name: since for name, status in self.by_table.items() if (since := status.behind_since)}
+        if version is not None:  # afterwards, because a table gets this entry before it loses its error
+            for name, status in self.by_table.items():
+                for versions, since in status.out_of_step:
+                    if version in versions:
+                        behind[name] = since
+        return behind
 
     def list_left_out(
         self, tables: Container[str], branch: str = MASTER, version: int | None = None
@@ -149,13 +160,17 @@ class SourceStatuses:
         self, node: str, tables: Container[str], branch: str = MASTER, version: int | None = None
     ) -> tuple[ResultWarning, ...]:
         """Return the warnings of a result that has read some tables. A frozen branch is never behind."""
-        behind = {} if self._find_frozen_base(branch) else self.list_behind()
+        behind = {} if self._find_frozen_base(branch) else self.list_behind(version)
         warnings = list_table_warnings(node, tables, behind, self.list_left_out(tables, branch, version))
         return (*warnings, *self.copies.list_result_warnings(tables, branch)) if self.copies else warnings
 
     @property
     def has_gaps(self) -> bool:
         """Whether any result can have a warning."""
+        return self._has_present_gaps or any(status.out_of_step for status in self.by_table.values())
+
+    @property
+    def _has_present_gaps(self) -> bool:
         return bool(self._differences) or any(status.error or status.left_out for status in self.by_table.values())
 
     @property
@@ -163,7 +178,9 @@ class SourceStatuses:
         """A text that changes whenever the same rows get other warnings."""
         if any(status.uncommitted for status in self.by_table.values()):  # no cached result may hide the refusal
             return f"uncommitted {[name for name, status in self.by_table.items() if status.uncommitted]}"
-        return f"{self.list_behind()}{self.list_left_out(self.by_table)}{self._differences}" if self.has_gaps else ""
+        if not self._has_present_gaps:
+            return ""
+        return f"{self.list_behind()}{self.list_left_out(self.by_table)}{self._differences}"
 
     @property
     def _differences(self) -> str:

@@ -156,6 +156,10 @@ class TableFeed(ABC):
         """Wait until the table can be read and has its status, or until the time is over."""
         await wait_briefly(self._ready, timeout_s)
 
+    async def wait_until_complete(self) -> None:
+        """Wait until the first copy is in the table."""
+        await self._wait_until(lambda: self.state.is_complete)
+
     async def _run(self) -> None:
         """Follow the source until the feed stops."""
         while True:
@@ -188,7 +192,8 @@ class TableFeed(ABC):
 
     def _list_usual_times(self) -> list[tuple[bool, bool, float]]:
         """Return each kind of reading with its usual time. During the first one, that is the time so far."""
-        usual = [(*kind, median_low(durations_s)) for kind, durations_s in self._durations_s.items()]
+        measured = dict(self._durations_s)  # the thread of another feed may call this during a reading
+        usual = [(*kind, median_low(durations_s)) for kind, durations_s in measured.items() if durations_s]
         return usual or [(True, self._reads_all, self._core.clock.monotonic_s() - self._began_s)]
 
     @property

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -87,6 +87,11 @@ class Receipts:
                 receipt.source, receipt.item, receipt.digest, receipt.size, receipt.changed_ns, sorted(tables), version,
             ],
         )  # fmt: skip
+
+    def record_positions(self, positions: Mapping[str, Receipt], version: int) -> None:
+        """Store the receipts of a commit to several tables, each of which belongs to one of them."""
+        for table, receipt in positions.items():
+            self.record(receipt, [table], version)
 
     def of(self, source: str) -> list[Receipt]:
         """Return the receipts of a source, oldest first."""

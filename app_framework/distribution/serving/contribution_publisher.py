@@ -144,10 +144,13 @@ class Publisher:
         """
         before = self.current.contribution if self.current else None
         # First, because a table that catches up meanwhile has its rows only in a later version.
-        behind = {name: since for name, since in self._database.behind.items() if name in self.contribution.tables}
+        behind = self._database.behind
         earlier = self._database.branches
         sources = core_of(self._database).sources
         version, members = await self._members()
+        # And again, because other tables may have gone on without one in this very version.
+        behind = {**behind, **sources.list_behind(version)}
+        behind = {name: since for name, since in behind.items() if name in self.contribution.tables}
         joined = await self.digests.describe(version)
         if (
             self._read_published_model

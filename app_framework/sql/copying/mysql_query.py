@@ -76,12 +76,12 @@ class MysqlQuery(DescribedQuery):
 
     @override
     def cancel(self) -> None:
-        if self._driver is None:
+        if not self._drivers:
             return
         engine = self.database.engine
         pool = engine.pool.recreate()  # the application's pool may have no free connection
         with suppress(ServiceUnavailableError, engine.dialect.loaded_dbapi.Error), closing(pool.connect()) as other:
-            if self._driver is not None:
+            if self._drivers:
                 other.cursor().execute(f"KILL QUERY {self._connection_id:d}")
         pool.dispose()
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
@@ -26,6 +26,8 @@ from app_framework.sql.plain_text import plain_text
 
 PIECE = 10_000
 """The number of rows that are converted at a time."""
+BATCH_BYTES = 1 << 18
+"""The size of the lines of PostgreSQL that are handled at a time."""
 NO_DIGITS = "has no fixed number of digits. Set its type in `columns`: decimal(18,4)"
 NO_TYPE = "has no type that is known before its rows are read. Set it in `columns`"
 BYTES = "has bytes, which tables cannot keep. Leave it out of the query"
@@ -69,11 +71,13 @@ class TableQuery(ABC):
 
     converts_values = False
     """Whether any type can be declared for a column, because only its values show whether they fit."""
+    sends_lines = False
+    """Whether rows arrive as lines of CSV, so that known ones need not be parsed."""
 
     def __init__(self, database: SqlDatabase, sql: str) -> None:
         self.database = database
         self.sql = sql.strip().rstrip(";")
-        self._driver: Any = None  # its connection, while the query is asked
+        self._drivers: set[Any] = set()  # the connections that run it now
 
     @contextmanager
     def snapshot(self) -> Iterator[Connection]:
@@ -83,20 +87,30 @@ class TableQuery(ABC):
             OperationalError: the database does not respond.
             SourceUnavailableError: it refuses a statement, or stops responding.
         """
-        engine = self.database.engine
-        with engine.connect() as connection:
-            self._driver = connection.connection.driver_connection
+        with self.database.engine.connect() as connection:
+            driver = connection.connection.driver_connection
+            self._drivers.add(driver)
             try:
-                self._begin(connection)
-                yield connection
-            except (DBAPIError, engine.dialect.loaded_dbapi.Error) as error:
-                raise SourceUnavailableError(str(getattr(error, "orig", error)).strip()) from error
+                with self.translating_errors():
+                    self._begin(connection)
+                    yield connection
             finally:
-                self._driver = None
+                self._drivers.discard(driver)
+
+    @contextmanager
+    def translating_errors(self) -> Iterator[None]:
+        """Raise the errors of the database and of its driver as `SourceUnavailableError`."""
+        try:
+            yield
+        except (DBAPIError, self.database.engine.dialect.loaded_dbapi.Error) as error:
+            raise SourceUnavailableError(str(getattr(error, "orig", error)).strip()) from error
 
     def cancel(self) -> None:
-        """End the running statement, from any thread. Not every driver can do this."""
-        driver = self._driver
+        """End the running statements, from any thread. Not every driver can do this."""
+        for driver in tuple(self._drivers):
+            self._cancel_statement(driver)
+
+    def _cancel_statement(self, driver: Any) -> None:
         if hasattr(driver, "cancel_safe"):  # psycopg's `cancel` holds the GIL until the server responds
             with suppress(self.database.engine.dialect.loaded_dbapi.Error):
                 driver.cancel_safe(timeout=self.database.settings.pool_timeout_s)
@@ -207,6 +221,8 @@ LEFT JOIN pg_class ON pg_class.oid = relation
 class PostgresQuery(TableQuery):
     """A query of PostgreSQL, which sends many rows as text, with all their digits."""
 
+    sends_lines = True
+
     def _begin(self, connection: Connection) -> None:
         connection.execute(text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"))
         connection.execute(text(_NOTATION))
@@ -258,10 +274,24 @@ class PostgresQuery(TableQuery):
             pipe_into(lambda path: rows.read_csv(path, kinds)) as pipe,
             cursor.copy(copy) as blocks,
         ):
-            for block in blocks:
+            for lines in _collect_lines(blocks):
                 check()
-                pipe.write(block)
+                pipe.write(rows.select_lines(lines))
         self.relations_read(connection)
+
+
+def _collect_lines(blocks: Iterable[memoryview]) -> Iterator[list[bytes]]:
+    """Yield the rows of a COPY in batches. PostgreSQL sends one block for each row."""
+    lines: list[bytes] = []
+    size = 0
+    for line in map(bytes, blocks):
+        lines.append(line)
+        size += len(line)
+        if size >= BATCH_BYTES:
+            yield lines
+            lines = []
+            size = 0
+    yield lines
 
 
 def _select_for_csv(name: str, kind: DataType | None) -> str:

@@ -35,6 +35,7 @@ from app_framework.sql.database import SqlDatabase, convert_to_blocking, has_blo
 from app_framework.sql.dialects import mysql
 from app_framework.sql.following.catalogue import Recording, quote_table, read_recording
 from app_framework.sql.following.feed import FollowingFeed, FollowSettings
+from app_framework.sql.following.group import FollowingGroup
 from app_framework.sql.following.triggers import upgrade_triggers
 from app_framework.sql.properties import MAIN
 
@@ -86,15 +87,18 @@ class SqlTableQueries(TableQueries):
             database: the analytic database.
             keep_s: the time for which records of changes are retained.
         """
-        return [self._feed(name, database, keep_s) for name in self._sources]
+        groups = {name: FollowingGroup(database) for name in self._databases}
+        return [self._feed(name, database, keep_s, groups) for name in self._sources]
 
-    def _feed(self, table: str, database: Database, keep_s: float) -> SqlTableFeed:
+    def _feed(
+        self, table: str, database: Database, keep_s: float, groups: Mapping[str, FollowingGroup]
+    ) -> SqlTableFeed:
         source = self._sources[table]
         query = self._query(table)
         if not (source.follows and isinstance(query, PostgresQuery)):
             return SqlTableFeed(table, query, source.every_s, database)
         settings = FollowSettings(source.follows, keep_s, source.compare_every.total_seconds())
-        return FollowingFeed(table, query, source.every_s, database, settings)
+        return FollowingFeed(table, query, source.every_s, database, settings, groups[source.database or MAIN])
 
     def _query(self, table: str) -> TableQuery:
         source = self._sources[table]

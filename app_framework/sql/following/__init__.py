@@ -2,7 +2,7 @@
 
 Triggers write the keys of changed rows (`triggers`), and a feed reads them (`records`). Triggers do not see everything,
 so the feed also watches the system catalogue (`catalogue`), and regularly compares its rows with the source
-(`checksum`).
+(`checksum`). The tables of one database advance together (`group`).
 
 Start reading at `feed.py`.
 """

@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from sqlalchemy import Connection, text
@@ -51,16 +51,17 @@ def read_position(connection: Connection) -> tuple[CopiedChanges, bool]:
     return CopiedChanges(server, snapshot), is_standby
 
 
-def add_running(connection: Connection, position: CopiedChanges, earlier: CopiedChanges | None) -> CopiedChanges:
+def add_running(connection: Connection, position: CopiedChanges, earlier: Iterable[CopiedChanges]) -> CopiedChanges:
     """Return the position of a standby with its running transactions, which its snapshots leave out.
 
     Transactions may end while they are examined, so the position only holds for a snapshot that is taken afterwards.
+    Those that had ended at the latest of the `earlier` positions are not examined again.
     """
     oldest, end, _ = _parse(position.snapshot)
     first = oldest
     known = list[int]()
-    if earlier is not None and position.continues(earlier):
-        _, examined, known = _parse(earlier.snapshot)
+    if snapshots := [_parse(other.snapshot) for other in earlier if position.continues(other)]:
+        _, examined, known = max(snapshots, key=lambda snapshot: snapshot[1])
         first = max(oldest, examined)
     end = min(end, first + EXAMINED_MAX)
     candidates = {
