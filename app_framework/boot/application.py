@@ -278,8 +278,9 @@ async def _serve(
         async with context:
             for line in _summarize_startup(context).splitlines():
                 _logger.info(line)
-            with _announced(context, ready_file):
-                await context.stop_requested()
+            if await context._wait_until_warm():
+                with _announced(context, ready_file):
+                    await context.stop_requested()
             _logger.info("%s is stopping", context.application_name)
 
 

@@ -639,6 +639,19 @@ class ApplicationContext:
         """Wait until a stop is requested."""
         await self._stop_requested.wait()
 
+    async def _wait_until_warm(self, timeout_s: float | None = None) -> bool:
+        """Wait for the warm-ups, but not beyond a stop request. Return whether they have ended."""
+        if not self._core.warm_ups:
+            return True
+        warm = asyncio.ensure_future(asyncio.wait(self._core.warm_ups))
+        stopped = asyncio.ensure_future(self.stop_requested())
+        try:
+            await asyncio.wait((warm, stopped), timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+            return warm.done()
+        finally:
+            warm.cancel()
+            stopped.cancel()
+
     async def __aenter__(self) -> ApplicationContext:
         await self.start()
         return self

@@ -40,6 +40,7 @@ class ContextState:
         runner: stops and closes the components; None before the start and after the stop.
         variables: returns the context variables of the application itself, which are not those of a request.
         lasting_changes: sentences about what the start has done and cannot undo. A failure shows them.
+        warm_ups: work that outlasts the start, and refuses readiness until its end. The ready file waits for it too.
     """
 
     def __init__(self, options: RunOptions) -> None:
@@ -52,6 +53,7 @@ class ContextState:
         self.runner: LifecycleRunner | None = None
         self.variables: Callable[[], contextvars.Context] = contextvars.Context
         self.lasting_changes: list[str] = []
+        self.warm_ups: list[asyncio.Task[None]] = []
 
     @cached_property
     def environment(self) -> Environment:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.files.disk import advise_on_disk
 from app_framework._internal.files.recovery import PendingRestore
 from app_framework._internal.lazy_exports import lazy_exports
@@ -41,6 +42,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.errors import advise, describe
+from app_framework.boot.context import core_of as context_core_of
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.builtin_health import DiskSpaceHealth
 from app_framework.database.database import Database, core_of
@@ -160,6 +162,58 @@ class TableFeeds(Lifecycle):
 
 class LakeTables(TableFeeds):
     """Knows the snapshots of the tables from Delta and Iceberg, and follows new ones."""
+
+
+class FirstCopies(Lifecycle):
+    """Handles the first copies that take longer than the start waits for them.
+
+    Args:
+        feeds: the feeds of all tables.
+        context: the application.
+        delays_readiness: whether the node is only ready after them; None if that is not configured.
+    """
+
+    phase = 1_000_000  # after all feeds have started
+
+    def __init__(self, feeds: Sequence[TableFeed], context: ApplicationContext, delays_readiness: bool | None) -> None:
+        self._feeds = feeds
+        self._context = context
+        self._delays_readiness = delays_readiness
+        self._tasks = BackgroundTasks("the first copies")
+
+    async def start(self) -> None:
+        """Refuse readiness until the copies are complete, or name the setting that does this."""
+        # A new cluster creates some sources only with more nodes, which may wait for the readiness of this one.
+        copying = [feed for feed in self._feeds if feed.is_possible and not feed.state.is_complete]
+        if copying and self._delays_readiness:
+            _logger.info("the node is not ready until %s", self._refuse_readiness(copying))
+            context_core_of(self._context).warm_ups.append(self._tasks.start(self._wait_for(copying), "readiness"))
+        elif copying and self._delays_readiness is None:
+            _logger.warning(
+                "the node is ready, but cubes respond with 503 until %s. To let readiness wait for that, set "
+                "`database.ready-after-first-copy: true`",
+                _describe_copies(copying),
+            )
+
+    async def stop(self) -> None:
+        """Stop waiting."""
+        await self._tasks.stop()
+
+    async def _wait_for(self, feeds: Sequence[TableFeed]) -> None:
+        while copying := [feed for feed in feeds if not feed.state.is_complete]:
+            self._refuse_readiness(copying)
+            await copying[0].wait_until_complete()
+        self._context.availability.readiness.accept(owner="database")
+        _logger.info("the first copies are complete")
+
+    def _refuse_readiness(self, copying: Sequence[TableFeed]) -> str:
+        awaited = _describe_copies(copying)
+        self._context.availability.readiness.refuse(f"waiting until {awaited}", owner="database")
+        return awaited
+
+
+def _describe_copies(feeds: Sequence[TableFeed]) -> str:
+    return f"the first copy of {', '.join(repr(feed.table) for feed in feeds)} is complete"
 
 
 class Retentions(Lifecycle):
@@ -302,6 +356,15 @@ class DatabaseAutoConfiguration:
             if table.source and table.source.format in LAKES and table.name in database.tables
         ]
         return LakeTables(feeds)
+
+    @bean(on_component(Database))
+    def first_copies(
+        self, followers: list[TableFeeds], properties: DatabaseProperties, context: ApplicationContext
+    ) -> FirstCopies:
+        """The component that lets readiness wait for first copies."""
+        is_set = "ready_after_first_copy" in properties.model_fields_set
+        feeds = [feed for follower in followers for feed in follower.feeds]
+        return FirstCopies(feeds, context, properties.ready_after_first_copy if is_set else None)
 
     @bean(on_component(Database))
     def table_retentions(

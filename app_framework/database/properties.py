@@ -485,6 +485,11 @@ class DatabaseProperties(ConfigProperties, prefix="database"):
         "table, `orders.amount` for a column, `orders@offer` for its rows in a branch. A refused start names them.",
     )
     tables: dict[str, TableProperties] = Field(default_factory=dict, description="Tables by name.")
+    ready_after_first_copy: bool = Field(
+        default=False,
+        description="Whether the node is only ready when all tables that copy a query, a collection or a keyed table "
+        "have their first copy. Otherwise, it is ready while their cubes still respond with 503.",
+    )
     references: tuple[str, ...] = Field(
         default=(),
         description="Many-to-one references: `orders.customer_id -> customers.id`, `a.(x, y) -> b.(x, y)`, `… as "

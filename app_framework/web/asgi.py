@@ -73,6 +73,7 @@ class AsgiApplication:
                 raise  # as Starlette does. Its test client would go on, and hang at its end
             self._running[loop] = node
             lifespan.callback(self._running.pop, loop, None)  # until then, a node that has stopped refuses requests
+            await node.wait_until_warm()
             await send({"type": "lifespan.startup.complete"})
             shutdown: asyncio.Future[object] = asyncio.ensure_future(receive())
             lifespan.callback(shutdown.cancel)

@@ -99,6 +99,12 @@ class HostedNode(Lifecycle):
         else:
             await _serve_on_other_loop(self._web, scope, receive, send)
 
+    async def wait_until_warm(self) -> None:
+        """Leave the requests to other workers until this one is ready. A probe could not tell workers apart."""
+        while self._host.is_starting_worker and not self._context._stop_requested.is_set():
+            if await self._context._wait_until_warm(POLL_S):
+                return
+
     async def wait_for_stop(self, *shutdown: asyncio.Future[object]) -> None:
         """Wait until the node requests its stop, or its host shuts down.
 

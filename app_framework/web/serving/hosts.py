@@ -74,6 +74,11 @@ class Host:
         """Let the server end, because the node has stopped."""
 
     @property
+    def is_starting_worker(self) -> bool:
+        """Whether this process shares its port with others, and may take as long as it needs to start."""
+        return False
+
+    @property
     def is_closing(self) -> bool:
         """Whether the server has begun its shutdown."""
         return False
@@ -186,6 +191,13 @@ class _Uvicorn(_KnownServer):
     @override
     def detach(self) -> None:
         self._call_soon(self._node_stopped.cancel)
+
+    @property
+    @override
+    def is_starting_worker(self) -> bool:
+        # Gunicorn does not use `multiprocessing`. It would kill a worker that starts slowly.
+        is_worker = self._server.config.workers > 1 and multiprocessing.parent_process() is not None
+        return is_worker and not self._server.should_exit
 
     @property
     @override
