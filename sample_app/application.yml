@@ -89,12 +89,13 @@ schemas:
           cancelled:
             sum: case when dep_time is null then 1 else 0 end
             caption: Cancelled
+            better: lower
             format: "#,##0"
-          cancelled_pct: {formula: "100.0 * cancelled / flights", caption: "Cancelled, %", format: "0.00"}
-          avg_dep_delay: {avg: dep_delay, caption: "Average departure delay, minutes", format: "0.0"}
-          max_dep_delay: {max: dep_delay, caption: "Longest departure delay, minutes", format: "#,##0"}
-          avg_arr_delay: {avg: arr_delay, caption: "Average arrival delay, minutes", format: "0.0"}
-          median_arr_delay: {median: arr_delay, caption: "Median arrival delay, minutes", format: "0.0"}
+          cancelled_pct: {formula: "100.0 * cancelled / flights", caption: "Cancelled, %", format: "0.00", better: lower}
+          avg_dep_delay: {avg: dep_delay, caption: "Average departure delay, minutes", format: "0.0", better: lower}
+          max_dep_delay: {max: dep_delay, caption: "Longest departure delay, minutes", format: "#,##0", better: lower}
+          avg_arr_delay: {avg: arr_delay, caption: "Average arrival delay, minutes", format: "0.0", better: lower}
+          median_arr_delay: {median: arr_delay, caption: "Median arrival delay, minutes", format: "0.0", better: lower}
           on_time:
             sum: case when arr_delay <= 15 then 1 else 0 end
             caption: Arrived at most 15 minutes late
@@ -106,5 +107,6 @@ schemas:
           delay_minutes:
             sum: case when arr_delay > 0 then arr_delay else 0 end
             caption: "Late arrival, minutes"
+            better: lower
             format: "#,##0"
-          delay_cost: {formula: "delay_minutes * 100", caption: "Delay cost, USD at 100 a minute", format: "#,##0"}
+          delay_cost: {formula: "delay_minutes * 100", caption: "Delay cost, USD at 100 a minute", format: "#,##0", better: lower}

@@ -86,7 +86,7 @@ _DIMENSION = {
 }
 DIMENSIONS = _build_mapping_schema(_DIMENSION)
 """The JSON schema of dimensions by name."""
-_SHOWN = {"format": _TEXT, "folder": _TEXT, "visible": _VISIBLE, **_ABOUT}
+_SHOWN = {"format": _TEXT, "better": {"enum": ["higher", "lower"]}, "folder": _TEXT, "visible": _VISIBLE, **_ABOUT}
 _FACTORS = {"type": "array", "items": _TEXT, "minItems": 2}
 _FRACTION = {"type": "number", "minimum": 0, "maximum": 1}
 _KINDS = {

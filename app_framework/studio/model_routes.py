@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import date
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +18,7 @@ from app_framework.olap import Manager
 from app_framework.olap.http.section import CUBES_PAGE
 from app_framework.studio.open_columns import list_open_columns
 from app_framework.studio.saving import ApplicationToSave, Corrections
-from app_framework.web.access import access_of
+from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.content.request_body import JsonBody
 from app_framework.web.pages import json_page
@@ -78,6 +79,14 @@ class OpenedModels:
                 given[0] if given else CubeWarnings(self._context[Database], self._context.all(FILES)[0], {})
             )
         return self._warnings
+
+    async def find_gaps(self, manager: Manager, cube: str, access: AccessCheck) -> list[tuple[date, date]]:
+        """Return the periods whose files a cube lacks."""
+        if not self.has_warnings:
+            return []
+        access.check("POST", f"/cubes/{cube}/query")
+        manager.cube(cube)  # refuses a cube that does not exist for this user
+        return await self.find_warnings().find_gaps(manager, cube, self.find_if_opened(cube), access)
 
     async def store(self) -> None:
         """Make the models last as long as the views that were just saved."""

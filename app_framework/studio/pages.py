@@ -184,7 +184,9 @@ def cubes_router(context: ApplicationContext, properties: StudioProperties) -> A
         cube: str, wanted: JsonBody[PeriodRequest], request: Request, manager: Autowired[Manager]
     ) -> Response:
         """Return the days of a period, those that it is compared with, and its incomplete members."""
-        return json_page(await while_connected(request, plan_period(manager, cube, wanted, access_of(request))))
+        access = access_of(request)
+        gaps = await models.find_gaps(manager, cube, access) if wanted.compare or wanted.trend else []
+        return json_page(await while_connected(request, plan_period(manager, cube, wanted, access, gaps)))
 
     @router.post(CUBES_PAGE + "/{cube}/export")
     async def export(
@@ -242,6 +244,7 @@ def describe_fields(cube: Mapping[str, Any], traits: FieldTraits) -> dict[str, A
         for key, levels in (("except", exceptions), ("lacks", own.pop("lacks", None))):
             own |= {key: sorted(names[level] for level in levels if level in names)} if levels else {}
         parts = [name for name in own.pop("applications", ()) if name in cube.get("parts", ())]
+        own |= {"better": "lower"} if measure.get("better") == "lower" else {}
         formula = {"formula": measure["expression"]} if measure["kind"] == "formula" else {}
         return {**own, **formula, **({"parts": parts} if parts else {})}
 

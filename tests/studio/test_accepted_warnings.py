@@ -1,5 +1,7 @@
 """Those who may edit the model of opened data can accept its warnings, and take that back."""
 
+from textwrap import dedent
+
 import httpx
 import pytest
 from playwright.sync_api import expect
@@ -84,4 +86,34 @@ def test_the_start_page_and_dashboards_show_a_warning_until_it_is_accepted(runne
         page.goto(f"{url}/studio")
         expect(page.get_by_test_id("warnings")).to_have_attribute("aria-busy", "false")
         expect(banner).to_have_count(0)
+        page.goto("about:blank")
+
+
+@pytest.mark.browser
+@needs_chromium
+def test_the_banner_says_first_how_many_files_count_and_folds_only_doubts(tmp_path, page):
+    names = ["day", "supplier", "amount", "area", "code", "kind"]
+    for month, lacking in {1: "", 2: "area", 3: "code", 4: "kind", 5: "amount", 7: "", 8: "", 9: ""}.items():
+        own = [name for name in names if name != lacking]
+        values = ({"day": f"2024-{min(month, 8):02}-{day:02}", "amount": str(day)} for day in range(1, 29))
+        lines = [",".join(row.get(name, "x") for name in own) for row in values]
+        header = ",".join(own).replace("supplier", "vendor" if month == 7 else "supplier")
+        (tmp_path / f"spend-{month}.csv").write_text("\n".join([header, *lines]))
+    model = """
+    database: {tables: {sales: {source: {csv: "*.csv", file-column: file}}}}
+    opened: {files: ["*.csv"], columns: {sales: [day, supplier, amount, area, code, kind]}}
+    schemas: {Data: {base: sales, cubes: {sales: {dimensions: {Day: [day]}, measures: {amount: {sum: amount}}}}}}
+    """
+    with ContextRunner(AUTO).directory(tmp_path).yaml(dedent(model)).properties({"server.port": 0}).run() as context:
+        page.goto(f"{context.addresses['http']}/studio/cubes/sales/overview")
+        banner = page.get_by_role("group", name="Warnings")
+        shown = [
+            "7 of 8 files counted",
+            "spend-7.csv is not read",
+            "no value for amount",
+            "June 2024 to July",
+            "share 28 rows",
+        ]
+        expect(banner.locator("p:visible")).to_contain_text(shown)
+        expect(banner.locator("summary")).to_contain_text("3 more warnings")
         page.goto("about:blank")

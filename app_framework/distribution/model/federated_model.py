@@ -494,6 +494,7 @@ class RowlessCube:
         return MeasureDefinition(
             measure.name, measure.kind, argument, (*self.path, "measures", measure.name, measure.kind),
             measure.caption, measure.format, measure.description, measure.folder, measure.visible, options,
+            better=measure.better,
             _decided=frozenset(self.merged.decided.get(measure.name, ())),
         )  # fmt: skip
 

@@ -167,6 +167,7 @@ class _ModelPublisher:
             cast("Mapping[str, Json]", json.loads(json.dumps(options))),
             tuple(_type(argument.type) for argument in arguments),
             definition.caption, definition.format, definition.description, definition.folder, definition.visible,
+            definition.better,
         )  # fmt: skip
 
     def name_options(self, definition: MeasureDefinition, measure: Measure) -> dict[str, object]:

@@ -145,6 +145,7 @@ class PublishedMeasure:
     description: str | None = field(default=None, compare=False)
     folder: str | None = field(default=None, compare=False)
     visible: bool = field(default=True, compare=False)
+    better: str | None = field(default=None, compare=False)
 
     def __str__(self) -> str:
         options = "".join(f", {name} {_format_option(value)}" for name, value in self.options.items())
@@ -309,7 +310,7 @@ class PublishedModel:
             "dimensions": [asdict(dimension) for dimension in self.dimensions],
             "hierarchies": [_write_hierarchy(hierarchy) for hierarchy in self.hierarchies if not hierarchy.has_many],
             **({"bridged": [[at, _write_hierarchy(hierarchy)] for at, hierarchy in bridged]} if bridged else {}),
-            "measures": [asdict(measure) for measure in self.measures],
+            "measures": [_write_measure(measure) for measure in self.measures],
             "concealed-hierarchies": {name: list(levels) for name, levels in concealed.items()},
             "concealed-measures": sorted(self.concealed_measures),
             "columns": None if self.columns is None else dict(self.columns),
@@ -339,6 +340,11 @@ class PublishedModel:
 def _write_hierarchy(hierarchy: PublishedHierarchy) -> dict[str, object]:
     """Return a hierarchy as JSON. Traits that it lacks are left out, so that its digest is the same in all releases."""
     return {key: value for key, value in asdict(hierarchy).items() if value or key not in ("tree", "has_many")}
+
+
+def _write_measure(measure: PublishedMeasure) -> dict[str, object]:
+    """Return a measure as JSON, in the same way."""
+    return {key: value for key, value in asdict(measure).items() if value or key != "better"}
 
 
 def _name_result_type(kind: str) -> str:

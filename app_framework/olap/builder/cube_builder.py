@@ -326,6 +326,8 @@ class _CubeBuilder:
             if definition.name in measures:
                 path = (*definition.path[:-1], "format")
                 self.reader.check_format(definition.format, measures[definition.name].type, path)
+                if definition.better:
+                    measures[definition.name] = replace(measures[definition.name], better=definition.better)
         declared = {d.name: measures[d.name] for d in self.cube.measures if d.name in measures}
         return declared | {name: measure for name, measure in measures.items() if find_owner(name) != name}
 

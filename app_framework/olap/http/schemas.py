@@ -276,6 +276,7 @@ class Measure(Shown):
 
     folder: Annotated[str | None, about("Folder in browsers; `/` separates nested folders.")]
     format: Annotated[str | None, about("Format for people, such as `#,##0.00`.")]
+    better: NotRequired[Annotated[Literal["higher", "lower"], about("The direction in which a change is good.")]]
     type: str
     kind: Annotated[str, about("`sum`, `count`, …, `formula`.")]
     expression: Annotated[str, about("The column, expression or formula that it is made of.")]

@@ -376,6 +376,7 @@ class Measure:
         partial: how the results of several nodes are merged.
         parts: the values that a node sends for it.
         format: how it is shown to people, for example ``#,##0.00``. Values for programs are never formatted.
+        better: ``lower`` if people welcome a decrease, as with delays.
     """
 
     name: str
@@ -389,6 +390,7 @@ class Measure:
     description: str | None = None
     folder: str | None = None
     visible: bool = True
+    better: str | None = field(default=None, kw_only=True)
 
     def __repr__(self) -> str:
         return f"<Measure {self.name} = {self.kind}({self.text}) {self.type}>"
@@ -640,6 +642,7 @@ def _measure(measure: Measure) -> dict[str, object]:
         "description": measure.description,
         "folder": measure.folder,
         "format": measure.format,
+        **({"better": measure.better} if measure.better else {}),
         "visible": measure.visible,
         "type": measure.type.answered.name,
         "kind": measure.kind,

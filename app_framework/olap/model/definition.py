@@ -121,6 +121,7 @@ class MeasureDefinition:
     # The Python function, if it was given itself instead of its import path.
     function: Callable[..., object] | None = field(default=None, repr=False)
     _each: str = field(default="", repr=False)  # the table of which an aggregation counts each row once
+    better: str | None = field(default=None, kw_only=True, repr=False)  # ``lower`` or ``higher``
     _decided: frozenset[str] = field(default=frozenset(), repr=False)  # `Per.decided`, as data cubes have published it
 
     @property

@@ -5,6 +5,7 @@ from __future__ import annotations
 from app_framework.olap.model.aggregation import AGGREGATIONS
 
 COMMON = {
+    "better": "With `lower`, a decrease has the colour of good news, as with delays. Default: `higher`.",
     "caption": "Name that people see.",
     "description": "Explanation that people see.",
     "folder": "Group in which lists of fields show it.",

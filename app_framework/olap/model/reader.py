@@ -572,8 +572,9 @@ class DimensionReader(ShapeReader):
         return part.level(name, date, path)
 
 
-SHOWN = ("format", "folder", "visible", *TEXTS)
+SHOWN = ("format", "folder", "visible", "better", *TEXTS)
 """The keys that every measure may have beside its computation."""
+BETTER = ("higher", "lower")
 
 _Options = dict[str, object]
 
@@ -616,7 +617,15 @@ class MeasureReader(ShapeReader):
             options,
             document[kind] if callable(document[kind]) else None,
             each,
+            better=self._read_better(document, path),
         )
+
+    def _read_better(self, document: Mapping[str, object], path: ConfigurationPath) -> str | None:
+        better = document.get("better")
+        if better is None or better in BETTER:
+            return None if better is None else str(better)
+        self.add((*path, "better"), "INVALID_SHAPE", f"`better` is `higher` or `lower`, not {better!r}.")
+        return None
 
     def _kind(self, name: str, document: Mapping[object, object], path: ConfigurationPath) -> str | None:
         """Return the key of a measure that selects its computation. There must be exactly one."""

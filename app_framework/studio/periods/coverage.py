@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from itertools import pairwise
 from typing import NamedTuple
@@ -93,6 +93,26 @@ class Coverage:
         step = 7 * self.weeks_apart
         return days.first + (math.ceil(DayRange(days.first, self.rows.last).length / step) * step - 1) * DAY
 
+    def end_with(self, own: Coverage) -> Coverage:
+        """Return the coverage of some of the rows. It begins like that of all, since a new product had no sales before.
+
+        It ends with these rows, unless they often pause as long as they do at the end.
+        """
+        if own.days[-1] > self.days[-1]:  # they are in a fact table without days
+            return own
+        gaps = sorted(after - before for before, after in pairwise(own.days)) or [DAY]
+        if self.days[-1] - own.days[-1] < gaps[len(gaps) * 19 // 20]:
+            return self
+        until = DayRange(date.min, own.covered.last)
+        return replace(
+            self,
+            days=[day for day in self.days if day <= own.days[-1]],
+            rows=DayRange(self.rows.first, own.rows.last),
+            covered=self.covered.intersect(until),
+            complete=self.complete.intersect(DayRange(date.min, own.complete.last)),
+            weeks_apart=own.weeks_apart,
+        )
+
     @property
     def grain(self) -> str:
         """The grain of a trend over all the data."""
@@ -101,6 +121,21 @@ class Coverage:
     def describe(self) -> dict[str, object]:
         """Return the coverage as JSON."""
         return {**self.rows.describe(), "complete": self.complete.describe(), "grain": self.grain}
+
+
+def describe_gap(gaps: Sequence[DayRange], periods: Sequence[DayRange]) -> dict[str, object] | None:
+    """Return the longest part of some periods that has no file, and whether it is short enough to compare them."""
+    parts = [(gap.intersect(period), period) for gap in gaps for period in periods]
+    longest = max((part for part, _ in parts), key=lambda part: part.length, default=None)
+    if longest is None or not longest.length:
+        return None
+    is_short = all(is_short_gap(sum(gap.intersect(period).length for gap in gaps), period.length) for period in periods)
+    return {**longest.describe(), "isCompared": is_short}
+
+
+def is_short_gap(missing_days: int, days: int) -> bool:
+    """Return whether a period can be compared although some daily files are missing, such as those of holidays."""
+    return missing_days < 7 and 10 * missing_days < days
 
 
 def is_mostly_covered(covered_days: int, days: int) -> bool:

@@ -18,7 +18,7 @@ from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.fiscal_periods import LENGTHS
 from app_framework.olap.query import LEVELS_MAX
 from app_framework.studio.field_traits import find_traits
-from app_framework.studio.periods.coverage import DAY, Coverage, DayRange, is_mostly_covered
+from app_framework.studio.periods.coverage import DAY, Coverage, DayRange, describe_gap, is_mostly_covered, is_short_gap
 from app_framework.studio.periods.levels import UNIT_DAYS, GregorianLevel, TimeLevel
 from app_framework.studio.periods.reader import CalendarReader, refuse
 from app_framework.studio.periods.shifts import (
@@ -65,10 +65,17 @@ class PeriodRequest(RequestBody):
     trend: Grain | Literal["auto"] | None = Field(None, description="The grain of a key figure's trend.")
     members: dict[str, Any] | None = Field(None, description="A time whose likely partners are wanted, by level.")
     scope: dict[str, Any] = Field({}, description="Branch, time zone, and filters by this date, as in a query.")
+    selection: dict[str, Any] | None = Field(
+        None, description="The `measures`, their other filters and their definitions, with whose values the data ends."
+    )
 
 
-async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access: AccessCheck) -> dict[str, object]:
+async def plan_period(
+    manager: Manager, cube: str, wanted: PeriodRequest, access: AccessCheck, gaps: Sequence[tuple[date, date]] = ()
+) -> dict[str, object]:
     """Return the plan of a period as JSON. The script `pivot/period/plan.js` lists its keys.
+
+    `gaps` has the first and the last day of each period whose file is missing.
 
     Raises:
         QueryError: the period has an error, or the calendar does not have its partner.
@@ -77,9 +84,25 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     if wanted.compare:
         reader.check_unknown_names(wanted.unknown)
     coverage = await reader.read_coverage()
+    missing = [DayRange(*gap) for gap in gaps]
+    if not (coverage and wanted.selection):
+        return await _plan_for_coverage(reader, wanted, coverage, missing)
+    own = await reader.read_own_coverages(wanted.selection, coverage)
+    if not wanted.trend:  # the values of a table share their rows
+        return await _plan_for_coverage(reader, wanted, max(own.values(), key=lambda one: one.covered.last), missing)
+    first = next(iter(own.values()))
+    others = {name: await _plan_for_coverage(reader, wanted, one, missing) for name, one in own.items() if one != first}
+    return await _plan_for_coverage(reader, wanted, first, missing) | ({"ofMeasures": others} if others else {})
+
+
+async def _plan_for_coverage(
+    reader: CalendarReader, wanted: PeriodRequest, coverage: Coverage | None, gaps: Sequence[DayRange]
+) -> dict[str, object]:
     last_day = coverage.days[-1] if coverage else None
     period, days = await reader.resolve({RELATIVE: wanted.range}) if wanted.range else (None, None)
     filtered_days: Sequence[date] | None = await reader.read_filtered_days() if coverage else None
+    if coverage and filtered_days:
+        filtered_days = [day for day in filtered_days if day <= coverage.rows.last]
     if coverage and not _has_future_rows(reader.today, coverage, days, filtered_days):
         coverage, filtered_days = _drop_future_rows(reader, coverage, filtered_days)
     shown: list[TimeLevel] = []
@@ -101,7 +124,7 @@ async def plan_period(manager: Manager, cube: str, wanted: PeriodRequest, access
     fiscal = None
     if wanted.compare and period and period.is_fiscal and days:
         fiscal = await _find_fiscal_partner(reader, period, days, wanted.compare)
-    planner = _PeriodPlanner(reader, coverage, period, days, fiscal, filtered_days, shown, filtered)
+    planner = _PeriodPlanner(reader, coverage, period, days, fiscal, filtered_days, shown, filtered, gaps)
     try:
         plan = await asyncio.to_thread(planner.describe, wanted, trend)
     except (OverflowError, ValueError):
@@ -163,6 +186,7 @@ class _PeriodPlanner:
     kept: Sequence[date] | None  # the days with rows that pass the filters; None without filters
     shown: Sequence[TimeLevel]
     filtered: Sequence[TimeLevel]
+    gaps: Sequence[DayRange]  # the days whose files are missing
 
     def describe(self, wanted: PeriodRequest, trend: GregorianLevel | None) -> dict[str, object]:
         """Return the plan."""
@@ -184,7 +208,7 @@ class _PeriodPlanner:
         if wanted.members:
             plan["partners"] = self._list_partners(wanted.members)
         if trend:
-            plan[TREND] = describe_trend(trend, days, coverage)
+            plan[TREND] = describe_trend(trend, days, coverage, self.gaps)
             if compare and days:  # a key figure does not depend on the grain of its trend
                 plan["earlierTotal"] = replace(self, shown=[])._describe_earlier(compare)
         return plan
@@ -204,7 +228,7 @@ class _PeriodPlanner:
         ended_days = replace(whole_days, complete=whole_days.complete.intersect(self.coverage.complete))
         for grain in list_compared_grains(wanted.trend, trend.unit, self.reader.date.unit):
             coverage = ended_days if grain == "day" else whole_days
-            if periods := describe_last_periods(grain, wanted.compare, coverage, kept):
+            if periods := describe_last_periods(grain, wanted.compare, coverage, kept, self.gaps):
                 return periods
         return None
 
@@ -318,7 +342,23 @@ class _PeriodPlanner:
             "running": self._list_members(running),
             "unpaired": self._list_members(lone) if day_levels else [],
             "dayLevels": day_levels,
+            **self._describe_gaps(shift, inside, earlier),
         }
+
+    def _describe_gaps(self, shift: Shift, inside: DayRange, earlier: DayRange) -> dict[str, object]:
+        """Return the longest gap in both periods, and the members that are not compared because of one."""
+        gap = describe_gap(self.gaps, [inside, earlier]) if inside.length else None
+        if gap is None:
+            return {}
+        missing = {day for own in self.gaps for day in own.list_days()}
+        affected = [day for day in inside.list_days() if day in missing or shift.find_partner(day) in missing]
+        length = round(min([inside.length, *(level.length for level in self.shown)]))
+        days = []
+        for _, run in groupby(affected, lambda day: [level.find_member(day) for level in self.shown]):
+            of_member = [*run]
+            if not is_short_gap(len(of_member), length):
+                days.append(of_member[0])
+        return {"gap": gap, "gapped": self._list_members(days)}
 
     def _find_end(self, coverage: Coverage) -> date:
         """Return the day on which the data ends within its last member, or else within the range."""

@@ -7,16 +7,19 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakKeyDictionary
 
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.text.relative_period import RELATIVE
 from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap import CubeQuery
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.freshness import is_cacheable
+from app_framework.olap.model.aggregation import FORMULA
+from app_framework.olap.model.cube_model import AggregateMeasure, built_on
 from app_framework.olap.query import read_period
 from app_framework.olap.relative_dates import RelativeDates, dates_of
 from app_framework.studio.periods.coverage import DAY, Coverage, DayRange
@@ -29,7 +32,7 @@ if TYPE_CHECKING:
     from app_framework.studio.field_traits import FieldTraits
     from app_framework.web.access import AccessCheck
 
-ANSWERS_CACHED = 16
+ANSWERS_CACHED = 32
 MARGIN = 800 * DAY
 """The part of a calendar that is read on each side of the data. It has a whole year wherever that begins."""
 
@@ -110,6 +113,67 @@ class CalendarReader:
         """Return the days with rows that the filters keep; None without filters."""
         return await self._read_days(self._scope.where) if self._scope.where else None
 
+    async def read_own_coverages(self, selection: Mapping[str, Any], coverage: Coverage) -> dict[str, Coverage]:
+        """Return the coverage of each measure with some filters. A budget must not hide the end of the sales.
+
+        Args:
+            selection: the measures, the filters by other levels than this date, and their definitions.
+            coverage: that of all rows, which a measure keeps if its own cannot be read.
+        """
+        wanted = CubeQuery.parse(selection)
+        measures = [*wanted.measures]
+        coverages = dict.fromkeys(measures, coverage)
+        unfinished = measures
+        if not self.date.coarser:  # most measures have a value on the last day, which is quick to read
+            last = f"{coverage.days[-1]} to {coverage.rows.last}"
+            found = await self._read_days_with_values(
+                wanted, measures, self.date.day, {self.date.names[0]: {RELATIVE: last}}
+            )
+            unfinished = [name for name in measures if not found.get(name)]
+        units = {self.date.unit: self.date.day, **self.date.coarser}
+        for name in unfinished:
+            for unit, day in units.items():
+                if days := (await self._read_days_with_values(wanted, [name], day, {})).get(name):
+                    own = Coverage.of(days, unit, self.today)
+                    coverages[name] = coverage.end_with(own) if unit == self.date.unit else own
+                    break
+        return coverages
+
+    async def _read_days_with_values(
+        self, wanted: CubeQuery, measures: Sequence[str], day: str, where: Mapping[str, object]
+    ) -> dict[str, list[date]]:
+        """Return the days on which each measure has a value; nothing if that is not known for certain."""
+        query = replace(
+            self._scope,
+            measures=measures,
+            levels=[_DAY],
+            where={**wanted.where, **where},
+            define={**wanted.definitions, _DAY: {"expression": day}},
+            unavailable="partial",
+        )
+        try:
+            cells = await self._read(query)
+        except (ServiceUnavailableError, UserError):  # the page reports it with its query
+            return {}
+        if cells.partial:
+            return {}
+        rows = [row for row in cells.rows if isinstance(row[0], date) and not is_placeholder(row[0])]
+        found = {}
+        for place, name in enumerate(measures, 1):
+            empty = (None, 0) if self._is_count(name) else (None,)
+            found[name] = sorted({cast("date", row[0]) for row in rows if row[place] not in empty})
+        return found
+
+    def _is_count(self, name: str) -> bool:
+        """Return whether a measure is 0 where it has no rows."""
+        measures = self._levels.model.measures
+        parts = (
+            [part for part in built_on([name], measures) if isinstance(part, AggregateMeasure)]
+            if name in measures
+            else []
+        )
+        return bool(parts) and all("count" in part.kind for part in parts) and measures[name].kind != FORMULA
+
     async def read_level(self, name: str, coverage: Coverage | None) -> TimeLevel | None:
         """Return a level of the model; None if its members are not periods."""
         found = self._levels.model.find_levels(name)
@@ -173,12 +237,15 @@ class CalendarReader:
             timeout=self._scope.timeout,
             unavailable="partial",  # the filters of the page may not need the node that is away
         )
+        return (await self._read(query)).rows
+
+    async def _read(self, query: CubeQuery) -> CellSet:
         read = self._access.check_query(self._cube.name, query)
         cells = await self._run_query(await self._dates.pin(query))
         read.note(len(cells))
         self.versions = {**cells.versions, **self.versions}
         self.is_partial |= cells.partial
-        return cells.rows
+        return cells
 
     async def _run_query(self, query: CubeQuery) -> CellSet:
         cached = _cache.setdefault(self._dates, RecentValues(ANSWERS_CACHED))

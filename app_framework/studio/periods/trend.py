@@ -7,12 +7,14 @@ from datetime import date
 
 from app_framework._internal.text.relative_period import span_of
 from app_framework.studio.field_traits import UNITS
-from app_framework.studio.periods.coverage import DAY, Coverage, DayRange, is_mostly_covered
+from app_framework.studio.periods.coverage import DAY, Coverage, DayRange, describe_gap, is_mostly_covered
 from app_framework.studio.periods.levels import GregorianLevel
 from app_framework.studio.periods.shifts import choose_for_levels, move_range
 
 POINTS_MAX = 20_000
 """The most points of a trend. The latest ones stay."""
+MISSING_SHARE = 0.75
+"""The share of its days without a file from which a point has no value."""
 DAYS_MAX = {"day": 62, "week": 190, "month": 2_200}
 """The longest range that has a grain by default."""
 
@@ -27,15 +29,20 @@ def choose_grain(wanted: str, unit: str, days: DayRange | None, coverage: Covera
     return wanted if wanted in grains else unit
 
 
-def describe_trend(level: GregorianLevel, days: DayRange | None, coverage: Coverage | None) -> dict[str, object]:
-    """Return each point of a trend, also those without rows."""
+def describe_trend(
+    level: GregorianLevel, days: DayRange | None, coverage: Coverage | None, gaps: Sequence[DayRange]
+) -> dict[str, object]:
+    """Return each point of a trend, also those without rows. `gaps` are the days whose files are missing."""
     points: list[dict[str, object]] = []
     if coverage:
         first, day = coverage.rows.intersect(days)
         complete = coverage.complete.intersect(days)
         while day >= first and len(points) < POINTS_MAX:
             point = DayRange(*span_of(day, level.unit))
-            points.append({**point.describe(), "isComplete": point.intersect(complete) == point})
+            missing = sum(gap.intersect(point).length for gap in gaps)
+            is_complete = point.intersect(complete) == point and not missing
+            is_missing = {"isMissing": True} if missing >= MISSING_SHARE * point.length else {}
+            points.append({**point.describe(), "isComplete": is_complete, **is_missing})
             day = point.first - DAY
     return {"grain": level.unit, "points": points[::-1]}
 
@@ -51,7 +58,7 @@ def list_compared_grains(wanted: str | None, grain: str, unit: str) -> Sequence[
 
 
 def describe_last_periods(
-    grain: str, compare: str, coverage: Coverage, filtered_days: Sequence[date] | None
+    grain: str, compare: str, coverage: Coverage, filtered_days: Sequence[date] | None, gaps: Sequence[DayRange]
 ) -> dict[str, object] | None:
     """Return the last complete period and its partner. None if the data or a filter by date lacks a part of them."""
     days = coverage.days if filtered_days is None else filtered_days
@@ -69,4 +76,8 @@ def describe_last_periods(
     if not excluded.isdisjoint([*before.list_days(), *now.list_days()]):
         return None
     begins_late = covered_days < before.length
-    return {"grain": grain, "now": now.describe(), "before": before.describe(), "beginsLate": begins_late}
+    periods = {"grain": grain, "now": now.describe(), "before": before.describe(), "beginsLate": begins_late}
+    if gap := describe_gap(gaps, [now, before]):
+        missing = sum(own.intersect(now).length for own in gaps)
+        return {**periods, "gap": gap, "isMissing": missing >= MISSING_SHARE * now.length}
+    return periods

@@ -117,7 +117,8 @@ const barTrace = (series, panel, isStacked, room) => {
   const { values, exact, field, color, path } = series;
   const texts = !isStacked && values.length * panel.length <= LABELS_MAX ? exact.map(writerOf(field)) : [];
   const fits = texts.length && texts.every(({ length }) => (length + (panel.length > 1 ? 1 : 0)) * LETTER_PX <= room);
-  const colors = panel.length === 1 && !path.length && values.some((value) => value < 0) ? values.map((value) => (value < 0 ? LOSS : color)) : color;
+  const isLoss = (value) => (field.isChange && field.better === "lower" ? value > 0 : value < 0);
+  const colors = panel.length === 1 && !path.length && values.some(isLoss) ? values.map((value) => (isLoss(value) ? LOSS : color)) : color;
   const hatched = series.incomplete.includes(true) ? { pattern: { shape: series.incomplete.map((each) => (each ? "/" : "")), solidity: 0.45, size: 7 } } : {};
   return { type: "bar", marker: { color: colors, ...hatched, opacity: isEarlier(series) ? 0.35 : 1 }, ...(fits ? { text: texts.map(escapeText), textposition: "outside", textfont: { size: 11 }, constraintext: "none", cliponaxis: false } : {}) };
 };

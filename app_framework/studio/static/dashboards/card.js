@@ -113,7 +113,7 @@ export class Card {
     if (!measure) throw new Error("A key figure needs a number among the values.");
     const compare = layout.period?.compare ?? this.shared.period.compare;
     const period = this.cube.dates.length || layout.period?.date ? { ...layout.period, ...(compare ? { compare } : {}) } : {};
-    const plan = await askForTrend(this.cube, layout, period, signal);
+    const plan = await askForTrend(this.cube, { ...layout, values: [measure] }, period, signal);
     const { queries, read } = planFigures(this.cube, { ...layout, values: [measure] }, period, plan);
     const answers = await askAll(queries, signal);
     signal.throwIfAborted();

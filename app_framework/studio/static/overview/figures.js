@@ -6,7 +6,7 @@ import { cubeFor } from "../pivot/model/fields.js";
 import { writeDays, writerOf } from "../pivot/model/format.js";
 import { earlierLayoutOf } from "../pivot/period/comparison.js";
 import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
-import { FUTURE_NOTE, askForPlan, describeEnd } from "../pivot/period/plan.js";
+import { FUTURE_NOTE, askForPlan, describeEnd, describeGap } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
 
 // Returns the plan of the key figures of a layout in a period; null without a date.
@@ -27,8 +27,26 @@ const split = ({ rows, grouping }, hasTrend) => {
 };
 
 // Returns {queries, read} for the values of a layout in a period. `read` takes the answers, and returns {figures, days, earlierDays, notes}.
-// A figure is {field, total, grain, periods, values, earlierValues, change, latest}. The last two are null, {now, before, name, earlierName, note} or {reason}.
+// A figure is {field, total, grain, periods, values, earlierValues, change, latest, end}. `change` and `latest` are null, {now, before, name, earlierName, note} or {reason}.
 export const planFigures = (model, wanted, period, plan) => {
+  const own = Object.entries(plan?.ofMeasures ?? {}).filter(([name]) => wanted.values.includes(name));
+  const first = planAlike(model, { ...wanted, values: wanted.values.filter((name) => !own.some(([other]) => other === name)) }, period, plan);
+  const others = own.map(([name, ownPlan]) => planAlike(model, { ...wanted, values: [name] }, period, ownPlan));
+  const read = (answers) => {
+    const rest = [...answers];
+    const [found, ...further] = [first, ...others].map((part) => part.read(rest.splice(0, part.queries.length)));
+    // The days above the figures are those of the first, so each other one names its own end.
+    const figures = [...found.figures, ...further.map(({ figures: [figure], end }) => ({ ...figure, end }))];
+    return { ...found, figures: wanted.values.map((name) => figures.find(({ field }) => field.name === name)) };
+  };
+  return { queries: [first, ...others].flatMap(({ queries }) => queries), read };
+};
+
+// Returns the reason against a comparison, or the note beside it, if files are missing.
+const explainGap = (gap) => (!gap ? {} : gap.isCompared ? { note: describeGap(gap) } : { reason: `Not compared. ${describeGap(gap)}` });
+
+// Returns the same for measures whose data ends on one day.
+const planAlike = (model, wanted, period, plan) => {
   const cube = cubeFor(model, wanted);
   const { days, data, earlierTotal, trend: { grain, points = [] } = {}, lastPeriods } = plan ?? {};
   const layout = withTrend(cube, wanted, period, grain);
@@ -49,7 +67,7 @@ export const planFigures = (model, wanted, period, plan) => {
     const [now, before, whole = before] = earlier ? results : results.slice(0, 1);
     const write = grain && writerOf(cube.fields.get(layout.rows[0]));
     const periods = points.map((point) => ({ ...point, day: point.from, name: write(point.from) }));
-    const lacking = new Set(earlier && [...earlier.uncovered, ...earlier.unpaired].map(({ trend }) => trend));
+    const lacking = new Set(earlier && [...earlier.uncovered, ...earlier.unpaired, ...(earlier.gapped ?? [])].map(({ trend }) => trend));
     const [first, last] = data ? [data.from, data.to].map((day) => writeDays({ from: day, to: day })) : [];
     const begins = `Data begins on ${first}`;
     const reason = before && (!earlierTotal.hasData ? "No data for this period" : earlierTotal.running.length ? "Not compared. The period is not over" : earlierTotal.uncovered.length > 0 && `Not compared. ${begins}`);
@@ -59,13 +77,13 @@ export const planFigures = (model, wanted, period, plan) => {
       // A sum without rows is 0. A mean has no value there, and a closing balance has one that the answer lacks.
       const empty = (field.additive && !field.formula && !field.except?.some((level) => cube.fields.get(level).date)) || /count/.test(field.kind) ? 0 : null;
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
-      const [total, values] = [now.total[at] ?? empty, valuesOf(now)];
-      const change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}` } : null;
+      const [total, values] = [now.total[at] ?? empty, valuesOf(now).map((value, place) => (periods[place].isMissing ? null : value))];
+      const change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}`, ...(reason ? {} : explainGap(earlierTotal.gap)) } : null;
       const readValue = ({ from }) => results.at(-1).byDay.get(from)?.[at] ?? empty;
-      const latest = lastPeriods ? { now: readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}` } : null;
+      const latest = lastPeriods ? { now: lastPeriods.isMissing ? null : readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}`, ...explainGap(lastPeriods.gap) } : null;
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
-    return { figures, days, earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...moved] };
+    return { figures, days, end: data && describeEnd(plan, last), earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...moved] };
   };
   return { queries, read };
 };

@@ -15,7 +15,7 @@ const describeChange = ({ now, before, name, earlierName, reason, note }, field)
   // Sums of floats differ in their last digits.
   const sign = write(now) === write(before) && Math.abs(difference) < Math.abs(before) * 1e-12 ? 0 : Math.sign(difference);
   const text = field.format?.includes("%") ? `${POINTS.format(difference * 100)} pp` : Number(before) ? PERCENT.format(difference / Math.abs(before)) : `${sign > 0 ? "+" : ""}${write(difference)}`;
-  const chip = el("strong", { class: ["down", "flat", "up"][sign + 1] }, sign ? text : "No change");
+  const chip = el("strong", { class: `${["down", "flat", "up"][sign + 1]} ${["worse", "", "better"][(field.better === "lower" ? -sign : sign) + 1]}`.trim() }, sign ? text : "No change");
   const compared = name ? el("span", {}, `vs. ${write(before)} (${earlierName})`) : el("span", { title: `In ${earlierName}` }, `vs. ${write(before)}`);
   return [chip, " ", compared, ...(note ? [" ", el("span", { class: "caveat" }, note)] : [])];
 };
@@ -38,10 +38,10 @@ export class KeyFigure {
 
   // Shows a figure of `planFigures`.
   show(figure) {
-    const { field, total, change, latest, periods } = figure;
+    const { field, total, change, latest, periods, end } = figure;
     this.number.textContent = writerOf(field)(total) || "\u2013";
     this.number.style.setProperty("--letters", Math.max(8, this.number.textContent.length));
-    this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? ["Overall"] : []));
+    this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? ["Overall"] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []));
     this.latest.replaceChildren(...(latest ? describeLatest(latest, field) : []));
     this.trend.hidden = periods.length < 2;
     if (this.trend.hidden) return;

@@ -75,9 +75,9 @@ const showFigures = (found) => {
 
 const load = async (signal, hasNewData) => {
   if (hasNewData) known.clear();
-  const key = JSON.stringify([state.period, Object.entries(state.where).filter(([level]) => cube.fields.get(level)?.date)]);
+  const key = JSON.stringify([state.period, state.where, state.measures, state.define]);
   if (hasNewData || key !== planned) {
-    const found = await askForTrend(cube, layoutOf([]), state.period, signal);
+    const found = await askForTrend(cube, layoutOf(state.measures), state.period, signal);
     signal.throwIfAborted();
     [plan, planned] = [found, key];
     showLinks();

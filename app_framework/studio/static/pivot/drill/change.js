@@ -12,7 +12,7 @@ const signed = (write) => (value) => `${Number(value) > 0 ? "+" : ""}${write(val
 // Explains the number of a `Cell`. The question has the filters of the periods, `from` and `to`, their names, and the scope of both.
 export const explainChange = async (cell, { names: [from, to], ...question }) => {
   const { cube, measure: field, versions } = cell;
-  const [write, change] = [writerOf(field), signed(writerOf(field))];
+  const [write, change] = [writerOf(field), signed(writerOf({ ...field, isDifference: true }))];
   const closed = new AbortController();
   const note = el("p", { role: "status" }, "Running query\u2026");
   const place = el("div", { class: "scroll rows", tabindex: 0, role: "region", "aria-label": "Reasons" });

@@ -71,9 +71,9 @@ const derivedField = (name, fields) => {
   if (kind === "rank") return named("rank", { type: "int64", format: "#,##0" });
   if (OF_ARRAYS[kind]) return named(OF_ARRAYS[kind][0], { type: "double" });
   if (kind === "before") return named(COMPARISONS[compare], { comparison: kind });
-  if (compare) return named(kind === "delta" ? "change" : "% change", { comparison: kind, isChange: true, ...(kind === "growth" ? PERCENT : {}) });
-  if (members) return named(`${VERSUS[kind]} ${nameOfLast(fields, members)}`, { isChange: true, ...(kind === "change" ? PERCENT : {}) });
-  if (kind === "previous") return named(`change since previous ${fields.get(level).caption}`, { isChange: true });
+  if (compare) return named(kind === "delta" ? "change" : "% change", { comparison: kind, isChange: true, ...(kind === "growth" ? PERCENT : { isDifference: true }) });
+  if (members) return named(`${VERSUS[kind]} ${nameOfLast(fields, members)}`, { isChange: true, ...(kind === "change" ? PERCENT : { isDifference: true }) });
+  if (kind === "previous") return named(`change since previous ${fields.get(level).caption}`, { isChange: true, isDifference: true });
   if (!ALONG[kind]) return named(SHARES[kind], PERCENT);
   const dates = new Set([...fields.values()].map(({ date }) => date).filter(Boolean));
   return named(ALONG[kind][0] + (dates.size > 1 ? ` (${fields.get(level).caption})` : ""));

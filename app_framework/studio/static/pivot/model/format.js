@@ -142,6 +142,8 @@ export const writerOf = (field) => {
   if (/^(date|time)/.test(type) && !type.endsWith("[]")) return over(format ? timeFormat(format) : date);
   if (!isNumeric(type)) return over(plain);
   const options = format ? numberFormat(format) : null;
+  // The difference of two percentages is in points.
+  if (options?.percent && field.isDifference) Object.assign(options, { before: options.before.replace("%", ""), after: `${options.after.replace(/ ?%/, "")} pp` });
   if (options) return over((value) => (isNumber(value) ? write(value, options) : plain(value)));
   if (isMember) return over(plain);
   if (/^(double|float)/.test(type)) return over((value) => (isNumber(value) ? writeDouble(value) : plain(value)));

@@ -12,13 +12,16 @@
 //                 `beginsLate`: one partner is compared although the data begins a few days into it.
 //                 `running` members are not over, in a cube without days at which their partners could end
 //                 `hasFuture`: rows after today are selected, so periods that are not over count as complete
+//                 `gap`: {from, to, isCompared}, days of either period whose files are missing. `gapped` members are not compared
+//   ofMeasures    by name, the plans of those key figures whose data ends on another day than that of the first
 //   trend         {grain, points} for key figures, whose totals are compared as `earlierTotal` says
-//   lastPeriods   {grain, now, before, beginsLate}: the two periods that key figures of all time compare; null if there are none
+//   lastPeriods   {grain, now, before, beginsLate, gap, isMissing}: the two periods that key figures of all time compare; null if there are none
 //   partners      the times with which a reader is likely to compare some members
 //   versions      those of the data that was read. `isPartial`: a node was away, or the days could not be read
-import { nameOfMembers } from "../model/format.js";
+import { baseOf } from "../model/derived.js";
+import { nameOfMembers, writeDays } from "../model/format.js";
 import { post } from "../query/queries.js";
-import { levelsIn, sharedBy } from "../query/scope.js";
+import { levelsIn, scopeOf, sharedBy } from "../query/scope.js";
 import { COMPARISONS, PeriodError, dateOf, wordsOf } from "./period.js";
 
 // `more` has the grain of a `trend`, which may be "auto", or the `members` of a time.
@@ -33,8 +36,12 @@ export const askForPlan = async (cube, layout, signal, more) => {
   const unknown = levelsIn(layout).filter((level) => !fields.hasPlain(level));
   const where = Object.fromEntries(Object.entries(layout.where).filter(([level]) => isOwn(level)));
   const scope = sharedBy({ where, zone: layout.zone, branch: layout.branch, partial: layout.partial }, cube);
+  // The data ends where the values do, with the other filters.
+  const measures = [...new Set((layout.values ?? []).map(baseOf))].filter((value) => fields.hasPlain(value));
+  const others = Object.fromEntries(Object.entries(layout.where).filter(([level]) => !isOwn(level)));
+  const selection = measures.length && (compare || more?.trend) ? { selection: { measures, ...scopeOf({ values: measures, where: others }, cube) } } : {};
   const options = { signal, below: "/studio", accept: "application/json" };
-  return (await post(cube, "period", { date, range: range ? wordsOf(range) : null, compare, levels, unknown, scope, ...more }, options)).json();
+  return (await post(cube, "period", { date, range: range ? wordsOf(range) : null, compare, levels, unknown, scope, ...selection, ...more }, options)).json();
 };
 
 // Returns the plans of a table: that of its period first, then those of the other dates that it shows.
@@ -57,6 +64,7 @@ export const findOldestVersions = (answer, ...plans) => {
 };
 
 export const describeEnd = ({ hasLaterRows }, day) => `Data ends on ${day}${hasLaterRows ? ", apart from rows after today" : ""}`;
+export const describeGap = (gap) => `Files are missing for ${writeDays(gap)}`;
 export const FUTURE_NOTE = "Some rows are dated after today, so the comparison includes days that are still to come";
 
 export const nameOfEarlier = ({ weeks }, compare) => (weeks ? `${weeks} weeks earlier` : COMPARISONS[compare]);
@@ -86,7 +94,7 @@ export class PeriodMarks {
     const { earlier } = plans[0];
     this.grid = grid;
     this.plans = plans.map((plan) => ({ ...plan, incomplete: plan.incomplete.map((cut) => ({ ...cut, matches: matcherOf([cut.members], grid.fields) })) }));
-    this.isUncovered = matcherOf(earlier ? [...earlier.uncovered, ...earlier.running] : [], grid.fields);
+    this.isUncovered = matcherOf(earlier ? [...earlier.uncovered, ...earlier.running, ...(earlier.gapped ?? [])] : [], grid.fields);
     this.isUnpaired = matcherOf(earlier?.unpaired ?? [], grid.fields);
   }
 
@@ -134,6 +142,7 @@ export class PeriodMarks {
       hasToday && "Today is not over.",
       isShortened && "The earlier period ends at the same point.",
       earlier?.running.length && "The latest period is not over, so its change is left out.",
+      earlier?.gap && `${describeGap(earlier.gap)}${earlier.gapped.length ? ", so some changes are left out" : ""}.`,
       earlier?.hasFuture && `${FUTURE_NOTE}.`,
       earlier?.beginsLate && `Data begins on ${data.from}, so the first change is since an incomplete period.`,
       days && earlier?.uncovered.length && `Data begins on ${data.from}, so changes since earlier days are left out.`,

@@ -5,6 +5,8 @@ import { entryOf } from "../model/entries.js";
 export const stylersOf = ({ layout, grid, rows, columns, numeric }) => layout.values.map((name, measure) => {
   const style = entryOf(layout.styles, name);
   if (!style || !numeric[measure]) return null;
+  const { isChange, better } = grid.fields.get(name);
+  const isReversed = isChange && better === "lower";
   const depth = rows.reduce((most, { row, isMore }) => (isMore ? most : Math.max(most, row.depth)), 0);
   const own = columns.filter((column) => column.measure === measure && column.member.depth === layout.columns.length);
   let [least, most] = [Infinity, -Infinity];
@@ -16,7 +18,7 @@ export const stylersOf = ({ layout, grid, rows, columns, numeric }) => layout.va
   }
   return (cell, row, column, number) => {
     if (row.depth !== depth || row.parent?.others === row || column.member.depth !== layout.columns.length || !Number.isFinite(number)) return;
-    cell.classList.add(style, number < 0 ? "loss" : "gain");
+    cell.classList.add(style, (isReversed ? -number : number) < 0 ? "loss" : "gain");
     const set = (property, part) => cell.style.setProperty(property, `${(100 * (part || 0)).toFixed(1)}%`);
     // A scale with losses has zero as its palest number. Bars always begin at zero.
     if (style === "scale") return set("--part", least < 0 ? Math.abs(number) / Math.max(most, -least) : (number - least) / (most - least));

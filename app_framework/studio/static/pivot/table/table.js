@@ -71,6 +71,7 @@ export class Table {
     this.splitName = null; // until a long name is drawn
     this.stylers = stylersOf(this);
     this.changes = layout.values.map((name) => fields.get(name).isChange);
+    this.isLowerBetter = layout.values.map((name) => fields.get(name).better === "lower");
     const cells = this.rows.length * Math.max(1, this.columns.length);
     this.isWide = this.columns.length > COLUMNS_WHOLE && cells > CELLS_AT_ONCE;
     this.isWhole = cells <= CELLS_WHOLE && !this.isWide;
@@ -310,7 +311,7 @@ export class Table {
     if (drawVector && value) cell.append(drawVector(value));
     else if (value !== undefined && value !== null) {
       cell.textContent = this.write[column.measure](value);
-      if (this.changes[column.measure] && /[1-9]/.test(cell.textContent)) cell.className = Number(value) > 0 ? "rise" : "fall";
+      if (this.changes[column.measure] && /[1-9]/.test(cell.textContent)) cell.className = `${Number(value) > 0 ? "rise" : "fall"}${Number(value) > 0 === this.isLowerBetter[column.measure] ? " worse" : ""}`;
       this.stylers[column.measure]?.(cell, row, column, Number(value));
     }
     if (column.member.depth < this.layout.columns.length) cell.classList.add("total");
