@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing_extensions import override
 
-from app_framework.security.access_rules import WEBSOCKET, Needs
+from app_framework.security.access_rules import ANYONE, WEBSOCKET, Needs
 from app_framework.security.authorization import Authorization
+from app_framework.security.principal import Principal
 
 VIEWER_ROUTES = frozenset(
     {
@@ -17,14 +18,30 @@ VIEWER_ROUTES = frozenset(
         ("GET", "/cubes/{cube}/query"),
         ("POST", "/cubes/{cube}/query"),
         (WEBSOCKET, "/cubes/{cube}/stream"),
+        ("GET", "/embed/assets/{path:path}"),
         ("GET", "/embed/client.d.ts"),
         ("GET", "/embed/client.js"),
+        ("GET", "/embed/cubes/{cube}/overview"),
+        ("POST", "/embed/cubes/{cube}/period"),
+        ("GET", "/embed/dashboard"),
+        ("GET", "/embed/frame"),
     }
 )
+_FILES = ("/embed/assets/", "/embed/client.", "/embed/frame")
+"""A browser loads these with the password of the page's own login, which means nothing to the node."""
 
 
 class NodeAuthorization(Authorization):
     """Admits the HTTP requests and WebSockets that the node owns."""
+
+    @override
+    async def admit(
+        self, method: str, path: str, authorization: bytes | None, known: Principal | None = None
+    ) -> Principal | None:
+        is_file = path.startswith(_FILES)
+        if is_file and self.doors.needs(method, path) is ANYONE and not self.doors.missing_groups((), method, path):
+            authorization = None
+        return await super().admit(method, path, authorization, known)
 
     @override
     def _find_viewer_needs(self, method: str, path: str) -> Needs | None:

@@ -15,6 +15,7 @@ from app_framework.boot import (
     Outcome,
     auto_configuration,
     bean,
+    configuration_check,
     on_component,
     on_condition,
     on_missing_component,
@@ -22,9 +23,10 @@ from app_framework.boot import (
 )
 from app_framework.documents.properties import DocumentsProperties
 from app_framework.olap.http.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, cube_url, overview_url
-from app_framework.security import ANYONE, AccessRule, DataUse, Role
+from app_framework.security import ANYONE, AccessRule, CubeRules, DataUse, Role
 from app_framework.studio.properties import OpenedProperties, StudioProperties
 from app_framework.web.app import Later, Routes, import_later
+from app_framework.web.properties import ServerProperties
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
@@ -77,6 +79,14 @@ DATA_USE = {
     ],
     DataUse.READS_EVERYTHING: ["GET,PATCH,POST /studio/cubes/{cube}/application"],
 }
+
+
+def has_embedded_dashboards(context: ConditionContext) -> Outcome:
+    """Match when dashboards may be embedded."""
+    key = "studio.embed.dashboards"
+    if context.environment.get(key):
+        return Outcome(True, f"found {key}", context.environment.origin(key))
+    return Outcome(False, f"found no {key}")
 
 
 def has_opened_files(context: ConditionContext) -> Outcome:
@@ -136,6 +146,38 @@ class StudioAutoConfiguration:
             access_rules=[AccessRule(path, ANYONE, frozenset({"GET"})) for path in paths],
             data_use={DataUse.NOTHING: [f"GET {path}" for path in paths]},
         )
+
+    @bean(on_condition(has_embedded_dashboards))
+    def frame_routes(
+        self, properties: StudioProperties, server: ServerProperties, rules: CubeRules, manager: Manager
+    ) -> Routes:
+        """The routes of embedded dashboards. The manager comes first, because parts then have inherited their rules."""
+        from app_framework.studio.embed.dashboards import check_dashboards
+
+        check_dashboards(properties, rules)
+        public = ("/embed/frame", "/embed/assets/**")
+        below = ("/embed/frame", "/embed/assets", "/embed/dashboard", "/embed/cubes")
+        return Routes(
+            import_later("app_framework.studio.embed.frame_routes:frame_router", below, properties, not server.enabled),
+            access_rules=[
+                *(AccessRule(path, ANYONE, frozenset({"GET"})) for path in public),
+                AccessRule("/embed/cubes/*/period", Role.READER, frozenset({"POST"})),
+            ],
+            data_use={
+                DataUse.NOTHING: ["GET /embed/frame", "GET /embed/assets/{path:path}"],
+                DataUse.READS_NAMES: ["GET /embed/dashboard"],
+                DataUse.READS_CUBES: ["GET /embed/cubes/{cube}/overview", "POST /embed/cubes/{cube}/period"],
+            },
+        )
+
+    @configuration_check
+    def check_embedded_dashboards(self, environment: Environment) -> None:
+        """Refuse an embedded dashboard that the views file does not have."""
+        properties = environment.bind(StudioProperties)
+        if properties.embed.dashboards:
+            from app_framework.studio.embed.dashboards import check_dashboards
+
+            check_dashboards(properties)
 
     @bean(on_condition(has_opened_files))
     async def saved_files(

@@ -2,13 +2,45 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated
+
+from pydantic import AfterValidator
 
 from app_framework.boot import ConfigGlob, ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import Deprecated
+from app_framework.security.cube_rules import EVERYBODY
+from app_framework.security.properties import Names
 
 _SHARED = "open pages are followers of queries like all others"
 _GONE = "the browser itself lays tables out"
+_PARENT = re.compile(r"https?://((\*\.[a-z0-9-]+\.)?[a-z0-9-]+(\.[a-z0-9-]+)*)(:(\d+|\*))?")
+
+
+def _check_parent(origin: str) -> str:
+    if not _PARENT.fullmatch(origin.lower()):
+        raise ValueError(
+            "must name your site, because a page that shows the frame can put its own content over it. Write scheme, "
+            "host and port, such as https://shop.example, https://*.shop.example or http://localhost:*"
+        )
+    return origin.lower()
+
+
+def _check_groups(groups: tuple[str, ...]) -> tuple[str, ...]:
+    if not groups or EVERYBODY in groups:
+        raise ValueError("must name the groups that see this dashboard; `*` is no group of viewers")
+    return groups
+
+
+class EmbedProperties(ConfigProperties):
+    """Dashboards in the pages of your product."""
+
+    parents: tuple[Annotated[str, AfterValidator(_check_parent)], ...] = Field(
+        default=(), description="Origins of the pages that may show a dashboard, beside the node's own."
+    )
+    dashboards: dict[str, Annotated[Names, AfterValidator(_check_groups)]] = Field(
+        default={}, description="Groups that may see a dashboard of `studio.views-file`, by its name."
+    )
 
 
 class StudioProperties(ConfigProperties, prefix="studio"):
@@ -26,6 +58,7 @@ class StudioProperties(ConfigProperties, prefix="studio"):
     views_file: ConfigPath | None = Field(
         default=None, description="JSON file that keeps saved views and dashboards, instead of the database `Studio`."
     )
+    embed: EmbedProperties = Field(default=EmbedProperties(), description="Dashboards in the pages of your product.")
     max_connections: Annotated[int | None, Deprecated("server.streams.max-connections", "0.1", reason=_SHARED)] = Field(
         default=None, ge=1, description="Most browser windows with a pivot at a time."
     )

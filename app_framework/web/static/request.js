@@ -4,7 +4,7 @@ const CHANNEL = "login";
 // The path prefix of a proxy, such as "/shop". This file is always at PREFIX/assets/request.js.
 const ROOT = new URL("..", import.meta.url).pathname.slice(0, -1);
 // Returns the address of a path of this node. Any other address is returned as it is.
-export const addressOfPath = (path) => (/^\/(?!\/)/.test(path) ? ROOT + path : path);
+export const addressOfPath = (path) => (/^\/(?!\/)/.test(path) ? transport.findAddress(path) : path);
 
 let waiting;
 const loggedIn = () => (waiting ??= new Promise((resolve) => {
@@ -32,10 +32,19 @@ export const announceLogin = () => {
   window.close();
 };
 
-export const request = async (path, options) => {
-  const address = addressOfPath(path);
+const sendWithSession = async (address, options) => {
   const answer = await fetch(address, options);
   if (answer.status !== 401) return answer;
   await loggedIn();
   return fetch(address, options);
 };
+
+let transport = { findAddress: (path) => ROOT + path, send: sendWithSession, openSocket: (address) => new WebSocket(address) };
+
+// An embedded dashboard has no session, and other routes.
+export const replaceTransport = (other) => {
+  transport = other;
+};
+
+export const request = (path, options) => transport.send(addressOfPath(path), options);
+export const openSocket = (address) => transport.openSocket(address);

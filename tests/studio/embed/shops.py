@@ -57,6 +57,7 @@ schemas:
             measures: {{revenue: {{sum: total, format: "#,##0"}}, orders: {{count: "*"}}}}
           seen: {{base: visits, dimensions: {{Shop: [shop]}}, measures: {{visitors: {{sum: visitors}}}}}}
   Staff: {{base: staff, cubes: {{people: {{dimensions: {{Person: [person]}}, measures: {{heads: {{count: "*"}}}}}}}}}}
+studio: {{views-file: views.json, embed.dashboards: {{Sales: customer}}}}
 security:
   viewers: {{secret: {SECRET}, timeout: 2m}}
   tokens: {{staff: {{token: {STAFF}, roles: admin, groups: staff}}}}
@@ -64,6 +65,31 @@ security:
     - {{cube: whole, groups: customer, where: {{shop: {{user: shop}}}}}}
     - {{cube: sales, groups: customer, where: {{shop: {{user: shop}}}}, columns: [id, created, product, total]}}
 """
+CARDS = [
+    {"cube": "sales", "as": "figure", "title": "Revenue", "layout": "#values=revenue"},
+    {"cube": "whole", "as": "figure", "title": "Orders", "layout": "#values=orders"},
+    {
+        "cube": "sales",
+        "as": "chart",
+        "title": "By day",
+        "layout": "#rows=date&columns=product&values=revenue&chart=stacked",
+    },
+    {"cube": "whole", "as": "table", "view": "Products"},
+]
+VIEWS = [
+    {
+        "cube": "*",
+        "name": "Sales",
+        "layout": {"period": {"range": "last 30 days", "compare": "previous"}, "cards": CARDS},
+    },
+    {
+        "cube": "*",
+        "name": "Internal",
+        "layout": {"cards": [{"cube": "people", "title": "Heads", "layout": "#values=heads"}]},
+    },
+    {"cube": "whole", "name": "Products", "layout": '#rows=product&values=revenue&styles={"revenue":"bars"}'},
+    {"cube": "whole", "name": "Shops at risk", "layout": "#rows=shop&values=revenue"},
+]
 PAGE = """<!doctype html><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <link rel="icon" href="data:,"><div id="board"></div><p>The page goes on.</p>
 <script type="module">
@@ -122,10 +148,11 @@ def run_site() -> Iterator[Site]:
             thread.join()
 
 
-def prepare(folder: Path, **settings: object) -> ContextRunner:
+def prepare(folder: Path, views: object = VIEWS, **settings: object) -> ContextRunner:
     lines = [",".join(ORDERS[0]), *(",".join(map(str, order.values())) for order in ORDERS)]
     (folder / "orders.csv").write_text("\n".join(lines))
     (folder / "visits.csv").write_text("shop,visitors\nalp,5\nbay,70\n")
+    (folder / "views.json").write_text(json.dumps(views))
     (folder / "application.yml").write_text(MODEL)
     return ContextRunner(AUTO).directory(folder).properties({"server.port": 0, **settings})
 

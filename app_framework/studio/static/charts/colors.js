@@ -5,14 +5,25 @@ import { request } from "../request.js";
 
 const PALETTE = ["#3b7dd8", "#e07b1a", "#2a9d6f", "#c653a8", "#8a6fdf", "#1a9fb5", "#b08f12", "#d9556b", "#6b8e23", "#a9714b", "#5c7f99", "#5f6fe8"];
 const MEMBERS_MAX = 1_000;
-export const [GAIN, LOSS, NEUTRAL] = [PALETTE[0], "#d64545", "#8b96a5"];
+export const [LOSS, NEUTRAL] = ["#d64545", "#8b96a5"];
+export let GAIN = PALETTE[0];
+
+const partsOf = (color) => [1, 3, 5].map((at) => parseInt(color.slice(at, at + 2), 16));
+
+// Makes a colour such as "#1b6b3a" the first one. Of the first four, the nearest hue leaves the palette, so that neighbours differ.
+export const useAccent = (accent) => {
+  const hueOf = (color) => (([red, green, blue]) => Math.atan2(Math.sqrt(3) * (green - blue), 2 * red - green - blue))(partsOf(color));
+  const nearness = PALETTE.slice(0, 4).map((color) => Math.cos(hueOf(color) - hueOf(accent)));
+  PALETTE[nearness.indexOf(Math.max(...nearness))] = PALETTE[0];
+  PALETTE[0] = GAIN = accent;
+};
 
 // Beyond the palette, hues follow each other by the golden angle, so that neighbours differ most.
 export const colorAt = (position) => PALETTE[position] ?? `hsl(${Math.floor(position * 137.508) % 360},58%,${42 + (position % 3) * 9}%)`;
 
 export const withAlpha = (color, alpha) => {
   if (!color.startsWith("#")) return color.replace("hsl", "hsla").replace(")", `,${alpha})`);
-  return `rgba(${[1, 3, 5].map((at) => parseInt(color.slice(at, at + 2), 16))},${alpha})`;
+  return `rgba(${partsOf(color)},${alpha})`;
 };
 
 const positions = new Map(); // of members, by the name of their level; the cubes of a dashboard share them

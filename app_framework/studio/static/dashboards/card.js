@@ -22,10 +22,22 @@ import { fingerprintOf } from "../pivot/views/views.js";
 const isSame = (one, other) => JSON.stringify([one].flat().sort()) === JSON.stringify([other].flat().sort());
 const writeRange = (range) => (typeof range === "string" ? range : writeDays(range));
 
+// Returns the dates that some cards share. Cubes may end on different days, from which a period as of the latest data counts;
+// then each card shows its own.
+export const describeDates = (cards, period) => {
+  const listDates = (some) => ["days", "earlierDays"].map((part) => [...new Set(some.map((card) => card[part]).filter(Boolean).map(writeDays))]);
+  const writeDates = (some) => listDates(some).flat().join(" vs. ");
+  const isShared = listDates(cards).every(({ length }) => length <= 1);
+  for (const card of cards) card.dates.textContent = isShared ? "" : writeDates([card]);
+  return !period.range ? "" : isShared ? writeDates(cards) : "The dates differ between cards.";
+};
+
 export class Card {
-  // `source` is the promise of {cube, view}, and `openMenu(button)` shows what can be done with the card.
+  // `source` is the promise of {cube, view}, and `openMenu(button)` shows what can be done with the card. Without
+  // it, the card is embedded in another site, and leads nowhere.
   constructor(title, source, { openMenu, tellAway }) {
-    this.link = el("a", { title }, title);
+    Object.assign(this, { scope: [], notes: [] }); // the words about its filters, and about its period
+    this.link = el(openMenu ? "a" : "span", { title }, title);
     this.about = el("p", { class: "small" });
     this.dates = el("p", { class: "small", "data-testid": "days" });
     this.note = el("p", { class: "small problem", role: "status" });
@@ -34,8 +46,8 @@ export class Card {
     this.sheet = el("div", { class: "sheet" });
     this.stage = el("div", { class: "card-stage", hidden: true }, this.chart, this.sheet);
     this.button = el("button", { type: "button", class: "card-menu", "aria-haspopup": "menu", "aria-label": `Options of ${title}`, onclick: () => openMenu(this.button) }, "\u22ef");
-    this.element = el("article", { class: "tile", "aria-label": title, "aria-busy": true }, el("header", {}, el("h2", {}, this.link), this.button), this.dates, this.about, this.note, this.figure.element, this.stage);
-    const open = () => location.assign(this.link.href);
+    this.element = el("article", { class: "tile", "aria-label": title, "aria-busy": true }, el("header", {}, el("h2", {}, this.link), openMenu && this.button), this.dates, this.about, this.note, this.figure.element, this.stage);
+    const open = () => openMenu && location.assign(this.link.href);
     this.table = new Table(this.sheet, { sort: open, toggle: open, more: open, cell: open, member: open });
     printWhole(this.table, this.stage.appendChild(el("div", { class: "printed" })));
     new ResizeObserver(() => this.#drawChart()).observe(this.chart);
@@ -102,6 +114,8 @@ export class Card {
     this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), ...notes].filter(Boolean).join(" \u00b7 ");
     this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
+    this.scope = [...filters, ...(hasOwnPeriod ? describePeriods(answer) : [])];
+    this.notes = shown.notes ?? shown.grid.marks?.notes ?? [];
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
     this.element.dispatchEvent(new Event("loaded", { bubbles: true }));
     return { layout: shown.layout, versions: shown.versions };
@@ -147,7 +161,7 @@ export class Card {
   }
 
   #fail(error) {
-    Object.assign(this, { shown: null, days: null, earlierDays: null });
+    Object.assign(this, { shown: null, days: null, earlierDays: null, scope: [], notes: [] });
     this.table.clear();
     this.figure.clear();
     this.chart.hidden = true;

@@ -2,7 +2,7 @@
 import { isHistoric, readCube } from "../overview/cubes.js";
 import { FilterBar } from "../overview/filter_bar.js";
 import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.js";
-import { isNumeric, writeDays } from "../pivot/model/format.js";
+import { isNumeric } from "../pivot/model/format.js";
 import { makeSplitter } from "../pivot/model/labels.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
 import { PeriodControl } from "../pivot/period/control.js";
@@ -10,7 +10,7 @@ import { OpenView } from "../pivot/views/open_view.js";
 import { DASHBOARDS, fingerprintOf, listViews } from "../pivot/views/views.js";
 import { addressOfPath } from "../request.js";
 import { drawSeriousWarnings } from "../warnings/serious.js";
-import { Card } from "./card.js";
+import { Card, describeDates } from "./card.js";
 import { BLANK, CARDS_MAX, DISPLAYS, describeCards, readDashboard, writeDashboard } from "./state.js";
 
 const root = document.querySelector("[data-board]");
@@ -131,15 +131,7 @@ const showPeriod = async () => {
   control?.update(state.period);
 };
 
-// Cubes may end on different days, from which a period as of the latest data counts.
-const showDates = () => {
-  const shown = cards.map(([, card]) => card);
-  const listDates = (some) => ["days", "earlierDays"].map((part) => [...new Set(some.map((card) => card[part]).filter(Boolean).map(writeDays))]);
-  const writeDates = (some) => listDates(some).flat().join(" vs. ");
-  const isShared = listDates(shown).every(({ length }) => length <= 1);
-  for (const card of shown) card.dates.textContent = isShared ? "" : writeDates([card]);
-  one("dates").textContent = !state.period.range ? "" : isShared ? writeDates(shown) : "The dates differ between cards.";
-};
+const showDates = () => (one("dates").textContent = describeDates(cards.map(([, card]) => card), state.period));
 one("cards").addEventListener("loaded", showDates);
 
 // ---- the warnings ---------------------------------------------------------------------------------------------------------

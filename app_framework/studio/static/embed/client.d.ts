@@ -112,6 +112,9 @@ export interface Client<T extends Record<keyof T, CubeFields> = AnyModel> {
     onResult: (result: QueryResult<RowOf<T[C], M | L>>) => void,
     options?: Options & { onError?: (error: Error) => void },
   ): () => void;
+
+  /** Shows a dashboard of `studio.embed.dashboards` in the place of an element's content. `accent` is a colour of CSS. */
+  embed(element: Element, options: { dashboard: string; accent?: string }): Promise<{ close(): void }>;
 }
 
 export interface Settings {

@@ -6,6 +6,9 @@ const CSV = "text/csv; formulas=text";
 const XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const PAGE_ROWS = 100;
 const BUSY_RETRIES = 4;
+const FRAME_TIMEOUT_MS = 10_000;
+// Each worker of a server loads the data by itself. The one that tells of a change may not be the one that is queried next.
+const CATCH_UP_MS = [1_000, 4_000, 16_000, 64_000, 256_000];
 
 export class ProblemError extends Error {
   code = "";
@@ -62,6 +65,33 @@ const saveFile = (content, name) => {
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 };
 
+// The frame gets a port, over which it reports its height and requests tokens. No other page can read it.
+const embedDashboard = (element, { dashboard, accent = "" }, root, readToken) => new Promise((resolve, reject) => {
+  if (accent && !CSS.supports("color", accent)) throw new TypeError(`The accent ${accent} is no colour of CSS.`);
+  const frame = Object.assign(document.createElement("iframe"), { src: new URL("embed/frame", root).href, title: dashboard });
+  frame.setAttribute("sandbox", "allow-scripts allow-same-origin allow-forms");
+  frame.style.cssText = "display: block; width: 100%; height: 240px; border: 0";
+  if (getComputedStyle(element).colorScheme === "normal") frame.style.colorScheme = "light"; // as the page, whatever the reader prefers
+  frame.onload = () => {
+    const { port1, port2 } = new MessageChannel();
+    const silence = setTimeout(() => {
+      frame.remove();
+      reject(new ProblemError({ code: "NOT_EMBEDDED", detail: `The frame does not respond. Does the node have studio.embed.dashboards, and is ${location.origin} in studio.embed.parents?` }));
+    }, FRAME_TIMEOUT_MS);
+    port1.onmessage = async ({ data, ports: [reply] }) => {
+      clearTimeout(silence);
+      if (data.type === "height" && data.height) frame.style.height = `${data.height}px`;
+      if (data.type === "ready") resolve({ close: () => frame.remove() });
+      if (data.type === "error") reject(new ProblemError(data.problem));
+      if (data.type === "token") reply.postMessage(await readToken(data.refused).then((token) => ({ token }), (error) => ({ error: String(error?.message ?? error) })));
+    };
+    // A variable of the page has no value in the frame, so the colour is resolved here.
+    frame.style.color = accent;
+    frame.contentWindow?.postMessage({ dashboard, accent: accent && getComputedStyle(frame).color }, root.origin, [port2]);
+  };
+  element.replaceChildren(frame);
+});
+
 /** @type {typeof import("./client.js").connect} */
 export const connect = ({ token, url = new URL("..", import.meta.url).href }) => {
   const readToken = cacheToken(token);
@@ -97,6 +127,8 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
     const { signal } = stopping;
     let socket = null;
     let shown = "";
+    let content = "";
+    let catching = 0;
     let tries = 0;
     let isLoading = false;
     let isStale = false;
@@ -112,7 +144,9 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
           isStale = false;
           const result = await read(cube, "query", query, { allowPartial: options?.allowPartial, signal });
           shown = describeState(result);
-          queueMicrotask(() => signal.aborted || onResult(result)); // an error of the page is no reason to reconnect
+          const before = content;
+          content = JSON.stringify([result.rows, result.grouping, result.periods, result.missing]);
+          if (content !== before) queueMicrotask(() => signal.aborted || onResult(result)); // an error of the page is no reason to reconnect
         }
         return true;
       } catch (error) {
@@ -123,7 +157,13 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
       }
     };
 
+    const catchUp = (step) => {
+      clearTimeout(catching);
+      if (step < CATCH_UP_MS.length && !signal.aborted) catching = setTimeout(() => load().then(() => catchUp(step + 1)), CATCH_UP_MS[step]);
+    };
+
     const fail = (error) => {
+      content = ""; // the page may have replaced the result with the error
       if (error instanceof ProblemError && !error.retryable && error.status < 500) stopping.abort();
       queueMicrotask(() => onError(error));
     };
@@ -131,6 +171,7 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
     const receive = async ({ data }) => {
       const message = JSON.parse(data);
       if (message.type === "problem") return fail(new ProblemError(message.problem));
+      if (message.type !== "seen") catchUp(0);
       const isKnown = message.type === "seen" || describeState(message) === shown;
       if (isKnown || (await load())) tries = 0;
       else socket.close();
@@ -149,7 +190,10 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
       socket.onclose = reopen;
     };
 
-    signal.addEventListener("abort", () => socket?.close());
+    signal.addEventListener("abort", () => {
+      clearTimeout(catching);
+      socket?.close();
+    });
     options?.signal?.addEventListener("abort", () => stopping.abort());
     if (!options?.signal?.aborted) open();
     return () => stopping.abort();
@@ -159,6 +203,7 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
     query: (cube, query, options) => read(cube, "query", query, options),
     rows: (cube, request, options) => read(cube, "drillthrough", { ...request, limit: request?.limit ?? PAGE_ROWS, offset: request?.offset ?? 0 }, options),
     follow,
+    embed: (element, options) => embedDashboard(element, options, root, readToken),
 
     async batch(queries, options) {
       const results = await (await send(new URL("cubes/query", root), queries, options?.signal)).json();

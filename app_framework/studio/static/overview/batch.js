@@ -33,7 +33,7 @@ export const askAll = async (queries, signal, known = new Map()) => {
       answers.forEach((answer, at) => answer.rows && !answer.periods && known.set(keys[at], answer));
       return answers;
     }
-    texts = found[0].partial || kept.some(Boolean) ? keys : write({ version: found[0].versions });
+    texts = found[0].partial || kept.some(Boolean) || queries[0].cube.has_workers ? keys : write({ version: found[0].versions });
   }
   throw new RefusedError({ detail: "The data changes faster than it can be read.", retryable: true }, 0);
 };

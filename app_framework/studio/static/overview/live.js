@@ -4,6 +4,9 @@ import { Follower } from "../pivot/query/follow.js";
 
 const PACE_MS = 250; // the least time between two reads of new data
 const RETRY_MS = 2_000; // until a query is tried again that a node could not answer
+// Each worker of a server loads the data by itself, and counts its own versions. The one that tells of a change may not
+// be the one that is queried next, so the data is read again after these pauses.
+const CATCH_UP_MS = [1_000, 4_000, 16_000, 64_000, 256_000];
 
 // A node has a limit of connections, so the cards that read the same rows share one.
 const streams = new Set(); // {cube, key, follower, loaders}
@@ -74,7 +77,18 @@ export class LiveLoader {
     this.tellAway(Boolean(away) && !this.stream.follower.isOpen);
     if (away) return;
     this.stream.versions = versions;
+    if (this.cube.has_workers && this.step !== 0) this.#catchUp(0);
     if (isBack || !versions || Object.entries(versions).some(([node, version]) => !(this.#versions?.[node] >= version))) this.#refresh();
+  }
+
+  #catchUp(step) {
+    clearTimeout(this.catching);
+    this.step = step;
+    if (step === CATCH_UP_MS.length) return;
+    this.catching = setTimeout(() => {
+      this.#refresh();
+      this.#catchUp(step + 1);
+    }, CATCH_UP_MS[step]);
   }
 
   #refresh() {
@@ -83,6 +97,7 @@ export class LiveLoader {
   }
 
   close() {
+    clearTimeout(this.catching);
     clearTimeout(this.later);
     this.#running?.abort();
     this.#running = null;

@@ -4,7 +4,7 @@
 // ask for the whole table again.
 
 import { listBranchLevels } from "../model/branches.js";
-import { addressOfPath } from "../../request.js";
+import { addressOfPath, openSocket } from "../../request.js";
 import { cubeFor } from "../model/fields.js";
 import { toJson } from "./queries.js";
 import { scopeOf } from "./scope.js";
@@ -53,7 +53,7 @@ export class Follower {
   #connect() {
     clearTimeout(this.retry);
     const address = new URL(addressOfPath(`/cubes/${encodeURIComponent(this.cube.name)}/stream`), location.href.replace(/^http/, "ws"));
-    const socket = (this.socket = new WebSocket(address));
+    const socket = (this.socket = openSocket(address));
     socket.onopen = () => {
       this.isOpen = true;
       this.id = 0;

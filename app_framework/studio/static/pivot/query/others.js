@@ -30,7 +30,7 @@ const askForOthers = async (cube, grid, members, answer, signal) => {
     if (!own.length || own.length * (layout.only.length || 1) >= GROUPS_MAX || !measures.length) return;
     const levels = rows.slice(0, depth);
     const alternatives = own.map((group) => ({ ...Object.fromEntries(group.path.map((member, at) => [levels[at], member])), [rows[depth]]: { not: members.get(group) } }));
-    const query = { measures: [...new Set(measures)], levels: [...levels, ...columns], ...sharedBy(layout, cube, { define, alternatives }), ...(columns.length ? { totals: "all" } : {}), ...(partial ? {} : { version: answer.versions }) };
+    const query = { measures: [...new Set(measures)], levels: [...levels, ...columns], ...sharedBy(layout, cube, { define, alternatives }), ...(columns.length ? { totals: "all" } : {}), ...(partial || cube.has_workers ? {} : { version: answer.versions }) };
     const found = await (await post(cube, "query", query, { signal })).json();
     const index = names.map((name) => (name === null ? -1 : query.levels.length + query.measures.indexOf(name)));
     found.rows.forEach((row, at) => {

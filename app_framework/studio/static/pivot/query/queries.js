@@ -90,6 +90,7 @@ export const keyOf = (layout) => JSON.stringify([layout.values, layout.where, la
 
 // Returns the answers to all queries, of the same version of the data. A query may bring the cube with its fields.
 export const ask = async (cube, queries, signal) => {
+  if (cube.has_workers && queries.length > 1) return askOneWorker(cube, queries, signal);
   const answers = (more) => Promise.all(queries.map(async (each) => (await post(each.cube ?? cube, "query", { ...each.query, ...more }, { signal })).json()));
   let found = await answers({});
   for (let tries = 1; !areOfOneVersion(found); tries += 1) {
@@ -97,6 +98,15 @@ export const ask = async (cube, queries, signal) => {
     found = await answers(found[0].partial ? {} : { version: found[0].versions });
   }
   return found;
+};
+
+// Versions of different workers cannot be compared, and one request reaches one worker.
+const askOneWorker = async (cube, queries, signal) => {
+  const { askAll } = await import("../../overview/batch.js");
+  const answers = await askAll(queries.map((each) => ({ cube: each.cube ?? cube, query: each.query })), signal);
+  const refusal = answers.find((answer) => answer instanceof RefusedError);
+  if (refusal) throw refusal;
+  return answers;
 };
 
 const areOfOneVersion = (answers) => new Set(answers.map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing ?? null]))).size === 1;

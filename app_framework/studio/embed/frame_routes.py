@@ -1,0 +1,110 @@
+"""The routes of an embedded dashboard. Its page and scripts have no data, and all other requests carry a token."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING
+
+from fastapi import APIRouter
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+
+from app_framework.errors import ServiceUnavailableError
+from app_framework.olap import Manager
+from app_framework.studio.embed.dashboards import list_cards
+from app_framework.studio.field_traits import find_traits
+from app_framework.studio.overview import find_spans
+from app_framework.studio.pages import STATIC, TEMPLATES, describe_fields
+from app_framework.studio.periods.plan import PeriodRequest, plan_period
+from app_framework.studio.views_file import DASHBOARDS, ViewsFile
+from app_framework.web.access import access_of, principal_of
+from app_framework.web.autowired import Autowired
+from app_framework.web.content.request_body import JsonBody
+from app_framework.web.pages import CONTENT_SECURITY_POLICY, json_page, render_page
+from app_framework.web.serving.disconnect import while_connected
+from app_framework.web.studio.assets import Assets, list_modules
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from app_framework.studio.properties import StudioProperties
+
+_logger = logging.getLogger(__name__)
+
+
+def frame_router(properties: StudioProperties, has_workers: bool) -> APIRouter:
+    """Return the routes. Under another server, several workers may serve them, each with its own versions."""
+    router = APIRouter(prefix="/embed", include_in_schema=False)
+    assets = Assets((STATIC,))
+    ancestors = " ".join(["frame-ancestors 'self'", *properties.embed.parents])
+
+    @router.get("/frame")
+    async def show_frame() -> Response:
+        """Return the only page of the node that other sites may put into a frame."""
+        page = render_page(TEMPLATES / "embed.html", node={}, modules=list_modules(STATIC, "embed/frame.js"))
+        page.headers["Content-Security-Policy"] = CONTENT_SECURITY_POLICY.replace("frame-ancestors 'none'", ancestors)
+        return page
+
+    @router.get("/assets/{path:path}")
+    async def send_asset(path: str, request: Request) -> Response:
+        """Return a script or a style sheet of the Studio. Below `/assets`, they need a login."""
+        return await assets.get_response(path, request.scope)
+
+    @router.get("/dashboard")
+    async def read_dashboard(name: str, request: Request) -> Response:
+        """Return one dashboard with the views of its cards, and no other view of the file."""
+        user = principal_of(request)
+        views = []
+        if properties.views_file and user and not user.groups.isdisjoint(properties.embed.dashboards.get(name, ())):
+            try:
+                views = await asyncio.to_thread(ViewsFile(properties.views_file).read)
+            except HTTPException as error:  # its text names a path, and may quote other views
+                _logger.warning("%s", error.detail)
+                raise ServiceUnavailableError("the dashboard cannot be read; the log of the node says why") from None
+        by_name = {(view.cube, view.name): view for view in views}
+        dashboard = by_name.get((DASHBOARDS, name))
+        cards = list_cards(dashboard) if dashboard else []
+        # The file may have changed since the start has checked it.
+        if dashboard is None or not cards or not all(access_of(request).sees_cube(cube) for cube, _ in cards):
+            raise HTTPException(404, f"There is no dashboard {name!r} for you (studio.embed.dashboards).")
+        shown = [
+            {"cube": view.cube, "name": view.name, "layout": view.address}
+            for key, view in by_name.items()
+            if key in cards
+        ]
+        return json_page({"layout": dashboard.address, "views": shown})
+
+    @router.get("/cubes/{cube}/overview")
+    async def describe_cube(cube: str, request: Request, manager: Autowired[Manager]) -> Response:
+        """Return the fields of a cube with the days on which it has data, and nothing about the node."""
+        access = access_of(request)
+        access.check("GET", f"/cubes/{cube}")
+        fields = describe_fields(manager.describe(cube), find_traits(manager, cube))
+        fields |= {"cells_max": properties.max_cells, "columns_max": properties.max_columns, "own": {}}
+        fields["has_workers"] = has_workers
+        fields["limits"] = _admit_scope(manager, cube, {})
+        return json_page({**fields, "spans": await while_connected(request, find_spans(manager, fields, access))})
+
+    @router.post("/cubes/{cube}/period")
+    async def show_period(
+        cube: str, wanted: JsonBody[PeriodRequest], request: Request, manager: Autowired[Manager]
+    ) -> Response:
+        """Return the days of a period, those that it is compared with, and its incomplete members."""
+        access = access_of(request)
+        access.check("POST", f"/cubes/{cube}/query")
+        wanted = wanted.model_copy(update={"scope": _admit_scope(manager, cube, wanted.scope)})
+        return json_page(await while_connected(request, plan_period(manager, cube, wanted, access)))
+
+    return router
+
+
+def _admit_scope(manager: Manager, cube: str, scope: Mapping[str, object]) -> dict[str, object]:
+    """Return some fields of a query with the time zone and the timeout of a viewer, or refuse them.
+
+    The planner of periods also finds days without querying the cube, which would check them.
+    """
+    query = manager.read(cube, {**scope, "measures": ["-"]})
+    own = {"timeout": query.timeout, "time-zone": query.time_zone}
+    return {**scope, **{name: value for name, value in own.items() if value is not None}}
