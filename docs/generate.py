@@ -48,7 +48,7 @@ STARTERS = {
     "mcp": "studio",
     "security": "web",
     "verify": "olap` and `web",
-    "engines": "clickhouse` or `spark",
+    "engines": "olap` with `sql`, `clickhouse` or `spark",
     "outbox": "messaging` and `sql",
     "sql_endpoint": "sql-endpoint",
     "tables": "documents",

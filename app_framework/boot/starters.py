@@ -28,6 +28,7 @@ _FEATURES = frozenset(
         "company-login",
         "database",
         "distribution",
+        "engines",
         "feeds",
         "login",
         "mcp",

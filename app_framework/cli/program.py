@@ -37,7 +37,7 @@ COMMANDS = {
     "tasks": LazyCommand(".commands.tasks", "Manage tasks that send documents to other systems and tables."),
     "messages": LazyCommand(".commands.messages", "List waiting events, and retry or discard dead letters."),
     "migrate": LazyCommand(".commands.migrate", "Apply, create and check relational database migrations."),
-    "engines": LazyCommand(".commands.engines", "Check external query engines, such as ClickHouse."),
+    "engines": LazyCommand(".commands.engines", "Check external query engines, such as PostgreSQL."),
     "login": LazyCommand(".commands.login", "Log in to NODE with your browser."),
     "logout": LazyCommand(".commands.logout", "Log out of NODE."),
     "security": LazyCommand(".commands.security", "Generate password hashes and secrets, and explain access rules."),

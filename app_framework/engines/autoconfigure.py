@@ -38,7 +38,7 @@ def engine_names(environment: Environment) -> Iterable[str]:
     before=["database", "olap"],
 )
 class EnginesAutoConfiguration:
-    """Lets cubes read tables of ClickHouse and Spark."""
+    """Lets cubes read tables of PostgreSQL, ClickHouse and Spark."""
 
     @bean(each=engine_names)
     async def engine(self, name: str, properties: EnginesProperties) -> AsyncIterator[CellEngine]:

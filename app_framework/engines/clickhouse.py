@@ -24,13 +24,15 @@ from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.clickhouse_sql import TRANSLATOR, ZONE
 from app_framework.engines.clickhouse_tables import BY_PARTITION, Definition, find_definitions, merges_across_partitions
 from app_framework.engines.clickhouse_values import split_values
+from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, RowsReadError
+from app_framework.engines.number_types import DIGITS_MAX
 from app_framework.engines.sent_tables import ZONED, SentTable
 from app_framework.engines.translation import (
-    ENCODED,
     EngineQuery,
     EngineTable,
+    parse_table_name,
 )
 
 logging.getLogger("clickhouse_connect").addHandler(logging.NullHandler())  # commands print what it raises
@@ -72,7 +74,6 @@ TIME_IS_OVER = {159, 160}
 TOO_MANY_ROWS = 158
 VALUE_DOES_NOT_FIT = {69, 70, 321, 395, 407}
 """Codes of errors in ClickHouse."""
-DIGITS_MAX = 38  # of decimals in DuckDB
 _TYPES = {
     "Int8": "TINYINT", "Int16": "SMALLINT", "Int32": "INTEGER", "Int64": "BIGINT", "UInt8": "UTINYINT",
     "UInt16": "USMALLINT", "UInt32": "UINTEGER", "UInt64": "UBIGINT", "Float32": "FLOAT", "Float64": "DOUBLE",
@@ -138,7 +139,7 @@ class ClickHouse(CellEngine):
             def ask(sql: str, values: Mapping[str, str]) -> Any:
                 return client.query(sql, parameters=values, settings=self._fixed).result_rows
 
-            return [*find_definitions(exp.to_table(table, dialect="clickhouse"), ask)]
+            return [*find_definitions(parse_table_name(table, "clickhouse"), ask)]
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         lists = []
@@ -217,7 +218,7 @@ def _create_pool(url: str) -> Any:
 
 
 def _quote_table(name: str) -> str:
-    return exp.to_table(name, dialect="clickhouse").sql("clickhouse", identify=True)
+    return parse_table_name(name, "clickhouse").sql("clickhouse", identify=True)
 
 
 def _check_texts(rows: pa.Table) -> None:

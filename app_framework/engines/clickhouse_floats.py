@@ -12,9 +12,9 @@ from collections.abc import Callable
 from sqlglot import exp
 
 from app_framework.engines.errors import UntranslatableError
-from app_framework.engines.translation import Rule, call, has_type, of_several
+from app_framework.engines.number_types import FLOATS, has_type
+from app_framework.engines.translation import Rule, call, of_several
 
-FLOATS = {"FLOAT", "DOUBLE"}
 _ARITHMETIC = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Neg, exp.Abs, exp.Cast)
 
 

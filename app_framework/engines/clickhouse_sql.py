@@ -10,11 +10,11 @@ from typing import Any
 from sqlglot import exp
 
 from app_framework.engines import clickhouse_floats as floats
-from app_framework.engines.errors import UntranslatableError
+from app_framework.engines.conversions import TEXTS, TIMES
+from app_framework.engines.errors import InexactError, UntranslatableError
+from app_framework.engines.number_types import FLOATS, INTEGERS, NUMBERS, has_type, list_operands, read_scale
 from app_framework.engines.translation import (
     KEY,
-    TEXTS,
-    TIMES,
     Rule,
     Translator,
     as_it_is,
@@ -22,14 +22,12 @@ from app_framework.engines.translation import (
     common_rules,
     discrete_quantile,
     filtered,
-    has_type,
     is_day_enough,
     named,
     of_several,
     shown_in_utc,
 )
 
-INTEGERS = {"TINYINT", "SMALLINT", "INT", "BIGINT", "UTINYINT", "USMALLINT", "UINT", "UBIGINT", "INT128", "UINT128"}
 EXACT = "DECIMAL(38, 0)"
 """The type in which whole numbers are calculated, because ClickHouse does not notice that an integer overflows."""
 PARTS = {
@@ -186,21 +184,50 @@ def _cast(node: exp.Cast) -> exp.Expr:
             # Through its text, because two hours become one when the clocks go back.
             return _read_time(call("toString", node.this))
         return call("toDateTime64", node.this, 6, _zone())
-    if kind == "DECIMAL" and _is_decimal(node.this) and node.find(exp.Column) and len(node.to.expressions) > 1:
-        return exp.Cast(this=call("round", node.this, int(node.to.expressions[1].name)), to=node.to)  # a cast truncates
+    if kind == "DECIMAL" and _is_decimal(node.this):  # a cast truncates
+        return exp.Cast(this=call("round", node.this, read_scale(node.to)), to=node.to)
+    if kind == "DECIMAL" and has_type(node.this, FLOATS):
+        return exp.Cast(this=_round_double(node.this, read_scale(node.to)), to=node.to)
     if kind in INTEGERS:
         if node.this.is_int and node.find_ancestor(exp.In):  # integers are not looked up among decimals
             return call("toInt128", node.this)
         if has_type(node.this, {"BOOLEAN"}):
             return call("toInt64", node.this)
+        if has_type(node.this, FLOATS):  # both round halves to even numbers
+            return _convert_whole(call("round", node.this))
+        if _is_decimal(node.this):  # both round halves away from zero
+            return exp.cast(call("round", node.this), EXACT)
         if not _is_whole(node.this):
-            raise UntranslatableError("cast to a whole number")
+            raise InexactError("a cast to a whole number")
         return exp.cast(node.this, EXACT)  # the node casts it to the narrower type, and notices an overflow
     if kind in ("TEXT", "VARCHAR") and not has_type(node.this, TEXTS):
         if not has_type(node.this, WRITTEN_ALIKE) and not _is_whole(node.this):
-            raise UntranslatableError("cast to text")
+            raise InexactError("a cast to text")
         return call("toString", node.this)
     return node
+
+
+def _round_double(value: exp.Expr, scale: int) -> exp.Expr:
+    """Return a double as a decimal. DuckDB rounds its product with a power of ten, halves away from zero."""
+    scaled = call("multiply", value, call("toFloat64", f"1e{scale}"))
+    whole = call("trunc", scaled.copy())
+    rounded = call("plus", whole, call("trunc", call("multiply", call("minus", scaled, whole.copy()), 2)))
+    return call("multiply", _convert_whole(rounded), call("toDecimal128", f"{Decimal(1).scaleb(-scale):f}", scale))
+
+
+def _convert_whole(value: exp.Expr) -> exp.Expr:
+    """Return a double without a fraction as an integer, and an error for NaN and beyond 64 bits."""
+    is_too_large = call("ifNull", call("not", call("less", call("abs", value.copy()), float(2**63))), 0)
+    whole = call("accurateCastOrNull", value, "Int64")  # the other casts also fail for a NaN behind a null
+    return call("plus", call("throwIf", is_too_large, "a number does not fit its type"), whole)
+
+
+def _constant(node: exp.Literal) -> exp.Expr:
+    """Return a constant. ClickHouse would read a decimal fraction as a double."""
+    if not _is_decimal(node) or isinstance(node.parent, exp.PercentileCont | exp.PercentileDisc):
+        return node
+    assert node.type is not None, "it is a decimal"
+    return call("toDecimal128", f"{Decimal(node.name):f}", read_scale(node.type))
 
 
 def _begin_of_period(node: exp.TimestampTrunc | exp.DateTrunc) -> exp.Expr:
@@ -252,6 +279,15 @@ def _never_null(node: exp.Expr, translated: exp.Expr | None = None) -> exp.Expr:
     return call("toNullable", found.copy()) if _is_shown(node) else found
 
 
+def _align_decimals(node: exp.Expr) -> exp.Expr:
+    """Return a choice whose decimals have one type. ClickHouse refuses some with different scales."""
+    values = [value for value in list_operands(node) if not isinstance(value, exp.Null)]
+    if _is_decimal(node) and node.type is not None and all(has_type(value, NUMBERS) for value in values):
+        for value in values:
+            value.replace(exp.Cast(this=value.copy(), to=node.type.copy()))
+    return node
+
+
 def _calculated(node: exp.Binary) -> exp.Expr:
     """Return a sum, difference or product that is right, or an error if it does not fit.
 
@@ -268,7 +304,12 @@ def _calculated(node: exp.Binary) -> exp.Expr:
         return call("toInt64", type(node)(this=exp.cast(sides[0], EXACT), expression=exp.cast(sides[1], EXACT)))
     if any(map(_is_large_decimal, sides)) and all(_is_whole(side) or _is_decimal(side) for side in sides):
         return type(node)(this=_widen_decimal(sides[0]), expression=sides[1])
-    return node
+    return _keep_float(node, node)
+
+
+def _keep_float(node: exp.Expr, result: exp.Expr) -> exp.Expr:
+    """Return the result of a calculation. Of two floats with 32 bits, ClickHouse makes a double."""
+    return call("toFloat32", result.copy()) if has_type(node, {"FLOAT"}) else result
 
 
 def _negative(node: exp.Neg) -> exp.Expr:
@@ -295,18 +336,22 @@ def _average(node: exp.Avg) -> exp.Expr:
 
 
 def _included(node: exp.In) -> exp.Expr:
-    """Return whether a list has a value. ClickHouse ignores nulls in it, so whatever may be null is compared alone."""
-    values = [item for item in node.expressions if not item.find(exp.Null, exp.Nullif, exp.Column)]
+    """Return whether a list has a value. ClickHouse ignores its nulls and cuts its fractions, so these stand alone."""
+
+    def is_plain(item: exp.Expr) -> bool:
+        return not item.find(exp.Null, exp.Nullif, exp.Column) and not (_is_decimal(item) and not item.find(exp.Cast))
+
+    values = [*filter(is_plain, node.expressions)]
     if len(values) == len(node.expressions):
         return node
-    others = [item for item in node.expressions if item.find(exp.Null, exp.Nullif, exp.Column)]
+    others = [item for item in node.expressions if not is_plain(item)]
     tests = [floats.compare(node.this.eq(item)) for item in others]
     return exp.paren(exp.or_(*tests, *([exp.In(this=node.this, expressions=values)] if values else [])))
 
 
 def _quotient(node: exp.Div) -> exp.Expr:
     divisor = call("nullIf", call("toFloat64", node.expression), 0)
-    return exp.Div(this=call("toFloat64", node.this), expression=divisor)
+    return _keep_float(node, exp.Div(this=call("toFloat64", node.this), expression=divisor))
 
 
 def _remainder(node: exp.Mod) -> exp.Expr:
@@ -393,6 +438,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Variance: _build_spread_rule("varSampStable", None),
     exp.StddevPop: _build_spread_rule("stddevPopStable", 0),
     exp.VariancePop: _build_spread_rule("varPopStable", 0),
+    exp.Literal: _constant,
     exp.Cast: _number(_cast),
     exp.Column: _number(_column),
     exp.Filter: filtered,
@@ -404,12 +450,14 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Div: _number(_quotient),
     exp.Mod: _remainder,
     exp.Abs: _number(as_it_is),
-    **dict.fromkeys((exp.Coalesce, exp.Is), _never_null),
-    exp.Case: lambda node: _never_null(floats.check_case(node)),
+    exp.Is: _never_null,
+    exp.Coalesce: lambda node: _never_null(_align_decimals(node)),
+    exp.Case: lambda node: _never_null(_align_decimals(floats.check_case(node))),
     **dict.fromkeys((exp.NullSafeEQ, exp.NullSafeNEQ), _is_same),
     exp.DateFromParts: _date,
     exp.Monthname: lambda node: call("dateName", "month", node.this),
     exp.Dayname: lambda node: call("dateName", "weekday", node.this),
+    exp.Contains: lambda node: call("greater", call("position", node.this, node.expression), 0),
     exp.Explode: _unnested,
 }
 FUNCTIONS: Mapping[str, Any] = {

@@ -1,18 +1,23 @@
 """Comparison of an engine with DuckDB: the same expressions over the same few rows."""
 
+# ruff: noqa: S608 - nothing is from users
+
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from operator import itemgetter
 
-from app_framework.database.engine.duckdb import MEMORY, Engine
-from app_framework.engines.engine import CellEngine
-from app_framework.engines.errors import UntranslatableError
-from app_framework.engines.translation import EngineQuery
+from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
+from app_framework.database.errors import EngineError
+from app_framework.engines.engine import CellEngine, NativeValue
+from app_framework.engines.errors import InexactError, UntranslatableError
+from app_framework.engines.translation import EngineQuery, EngineTable
 from app_framework.errors import FrameworkError, UserError
 
 TIMEOUT_S = 30.0
@@ -63,6 +68,49 @@ AGGREGATES = (
     *("sum(k) FILTER (WHERE k > 100)", "count(*) FILTER (WHERE k > 100)", "avg(f) FILTER (WHERE b)"),
 )
 
+TRAP_COLUMNS = {"s": "VARCHAR", "x": "DOUBLE", "r": "FLOAT", "m": "DECIMAL(8,2)", "d": "DATE", "z": "TIMESTAMPTZ"}
+TRAP_ROWS = (
+    ("'a'", "'nan'", "0.1", "1.25", "'2018-11-04'", "'2024-04-01 01:30:00+00:00'"),
+    ("'B'", "'inf'", "16777216", "2.35", "'2024-12-30'", "'2018-11-04 02:30:00+00:00'"),
+    ("'ß'", "1.005", "1", "0.10", "'2021-01-03'", "'2025-01-01 00:00:00+00:00'"),
+    ("'a\\b'", "2.5", "1", "-2.50", "NULL", "'1999-12-31 23:59:59+00:00'"),
+    ("'a '", "'-inf'", "NULL", "NULL", "'2000-02-29'", "NULL"),
+    ("NULL", "NULL", "NULL", "0.29", "NULL", "NULL"),
+)
+_FINITE = "CASE WHEN x BETWEEN 0 AND 9 THEN x END"
+TRAP_VALUES = (
+    *("s < 'a'", "s = 'a'", "s = 'a\\b'", "s = NULL", "upper(s)", "CAST(s AS VARCHAR(1))", "'a' < 'B'"),
+    *("x", "x > 100", "x = x", "x BETWEEN 1 AND 3", "x * 0", "x + 0.30000000000000004", "n / 4", "n / 0", "n % 0"),
+    *("r = 0.1", "r * 3", "m * 3e0 = 0.3", "m * 3 = 0.3", "m * 0.1", "m IN (0.29, 1.25)", "coalesce(m, 0.29)"),
+    *(f"CAST({_FINITE} AS DECIMAL(8,2))", f"CAST({_FINITE} AS INTEGER)", "CAST(m AS DECIMAL(8,1))"),
+    *("CAST(m AS INTEGER)", "hour(z)", "minute(z)", "month(z)", "CAST(z AS DATE)", "hour(date_trunc('day', z))"),
+    *("CAST(date_trunc('month', d) AS DATE)", "isoyear(d)"),
+)
+TRAP_AGGREGATES = (
+    *("min(s)", "max(s)", "count(DISTINCT s)", "quantile_disc(s, 0.2)", "min(x)", "max(x)", "sum(x)", "avg(x)"),
+    *("count(DISTINCT x * 0)", "median(x)", "quantile_cont(x, 0.1)", "quantile_cont(x, 0.6)", "quantile_cont(x, 0.9)"),
+    *("quantile_disc(x, 1)", "sum(r)", "avg(m)", "sum(m * 0.1)", "min(n > 0)", "max(n > 0)"),
+    "arg_min(n, row(s, n)) FILTER (WHERE s IS NOT NULL)",
+)
+TRAP_ZONES = ("-03:30", "America/Sao_Paulo")
+"""An offset, which some engines read with the other sign, and a zone in which a day had no midnight."""
+_REFUSED = "a refusal"
+
+
+@dataclass(frozen=True, slots=True)
+class _Suite:
+    """Expressions over some rows."""
+
+    rows: str  # the query for the rows in DuckDB's SQL. They are numbered in the column `n`
+    expressions: Sequence[str]
+    is_aggregated: bool
+    time_zone: str = "UTC"
+    may_refuse: bool = False  # whether an engine may leave an expression to the node, as it does for a query
+
+    def write_query(self, expressions: Sequence[str]) -> str:
+        listed = ", ".join(f"{expression} AS v{place}" for place, expression in enumerate(expressions))
+        return f"SELECT {'0' if self.is_aggregated else 'n'} AS place, {listed} FROM ({self.rows}) AS t"
+
 
 @dataclass(frozen=True, slots=True)
 class Compared:
@@ -86,37 +134,60 @@ def compare(engine: CellEngine) -> Iterator[Compared]:
         EngineUnavailableError: the engine does not respond.
     """
     engine.ping()
-    duckdb = Engine(MEMORY, threads=1)
-    try:
-        cursor = duckdb.cursor()
-        for expressions in (VALUES, AGGREGATES):
-            expected = _columns(cursor.rows(_query(expressions)))
-            yield from _compare_expressions(engine, dict(zip(expressions, expected, strict=True)))
-    finally:
-        duckdb.close()
+    rows = _write_rows(COLUMNS, ROWS)
+    traps = _write_rows(TRAP_COLUMNS, TRAP_ROWS)
+    of_times = [expression for expression in TRAP_VALUES if re.search(r"\b[dz]\b", expression)]
+    suites = [
+        _Suite(rows, VALUES, is_aggregated=False),
+        _Suite(rows, AGGREGATES, is_aggregated=True),
+        _Suite(traps, TRAP_VALUES, is_aggregated=False, may_refuse=True),
+        _Suite(traps, TRAP_AGGREGATES, is_aggregated=True, may_refuse=True),
+        *(_Suite(traps, of_times, is_aggregated=False, time_zone=zone, may_refuse=True) for zone in TRAP_ZONES),
+    ]
+    with closing(Engine(MEMORY, threads=1)) as duckdb, closing(duckdb.cursor()) as cursor:
+        for suite in suites:
+            with cursor.in_time_zone(suite.time_zone):
+                expected = _columns(cursor.rows(_divide_like_cubes(suite.write_query(suite.expressions))))
+            yield from _compare_expressions(engine, suite, dict(zip(suite.expressions, expected, strict=True)))
+        for value in engine._native_values:
+            yield from (_compare_native(engine, cursor, value, form) for form in value.expressions)
 
 
-def _compare_expressions(engine: CellEngine, expected: Mapping[str, object]) -> Iterator[Compared]:
+def _divide_like_cubes(sql: str) -> str:
+    """Return a query in which a division by zero is null, as in all expressions of cubes."""
+    return sql.replace(" / 0", " / NULL").replace(" % 0", " % NULL")
+
+
+def _compare_expressions(engine: CellEngine, suite: _Suite, expected: Mapping[str, object]) -> Iterator[Compared]:
     """Compare many expressions with one query. If the engine refuses it, compare each half of them."""
     expressions = [*expected]
+    zone = "" if suite.time_zone == "UTC" else f" in time zone {suite.time_zone}"
     try:
-        query = EngineQuery(engine.translator.translate(_query(expressions), (), {}), {})
-        found = _columns([tuple(row.values()) for row in engine.run(query, TIMEOUT_S, "UTC").to_pylist()])
+        query = EngineQuery(engine.translator.translate(suite.write_query(expressions), (), {}), {})
+        found = _columns([tuple(row.values()) for row in engine.run(query, TIMEOUT_S, suite.time_zone).to_pylist()])
     except (UntranslatableError, FrameworkError, UserError) as error:
-        middle = len(expressions) // 2
-        if not middle:
-            yield Compared(expressions[0], expected[expressions[0]], None, str(error))
-        if middle:
+        if middle := len(expressions) // 2:
             for half in (expressions[:middle], expressions[middle:]):
-                yield from _compare_expressions(engine, {expression: expected[expression] for expression in half})
+                yield from _compare_expressions(engine, suite, {name: expected[name] for name in half})
+        elif not (suite.may_refuse and isinstance(error, InexactError)):
+            yield Compared(expressions[0] + zone, expected[expressions[0]], None, str(error))
     else:
-        yield from (Compared(name, expected[name], values) for name, values in zip(expressions, found, strict=True))
+        for name, values in zip(expressions, found, strict=True):
+            yield Compared(name + zone, expected[name], values)
 
 
-def _query(expressions: Sequence[str]) -> str:
-    listed = ", ".join(f"{expression} AS v{place}" for place, expression in enumerate(expressions))
-    number = "0" if expressions[0] in AGGREGATES else "n"
-    return f"SELECT {number} AS place, {listed} FROM ({_rows()}) AS x"  # noqa: S608 - nothing is from users
+def _compare_native(engine: CellEngine, cursor: Cursor, value: NativeValue, form: str) -> Compared:
+    """Compare an expression over a value of the engine's own. Without an equal in DuckDB, it has to be refused."""
+    table = EngineTable("t", {"v": value.type}, f"SELECT {value.sql} AS v")
+    name = form.format(value.sql.strip())
+    expected = _REFUSED if value.in_duckdb is None else cursor.rows(f"SELECT {form.format(value.in_duckdb)}")[0][0]
+    try:
+        query = engine.translator.translate(f"SELECT {form.format('v')} AS result FROM t", (), {"t": table})
+        return Compared(name, expected, engine.run(EngineQuery(query, {}), TIMEOUT_S, "UTC")[0][0].as_py())
+    except EngineError:
+        return Compared(name, expected, _REFUSED)
+    except (UntranslatableError, FrameworkError, UserError) as error:
+        return Compared(name, expected, None, str(error))
 
 
 def _columns(rows: Sequence[Sequence[object]]) -> list[list[object]]:
@@ -129,7 +200,7 @@ def are_equal(one: object, other: object) -> bool:
     if isinstance(one, list | tuple) and isinstance(other, list | tuple):
         return len(one) == len(other) and all(map(are_equal, one, other))
     if isinstance(one, int | float | Decimal) and isinstance(other, int | float | Decimal):
-        return math.isclose(one, other, rel_tol=1e-12)
+        return math.isclose(one, other, rel_tol=1e-12) or (math.isnan(one) and math.isnan(other))
     return _plain(one) == _plain(other)
 
 
@@ -138,12 +209,12 @@ def _plain(value: object) -> object:
     return datetime(value.year, value.month, value.day, tzinfo=UTC) if isinstance(value, date) else value
 
 
-def _rows() -> str:
+def _write_rows(columns: Mapping[str, str], rows: Sequence[Sequence[str]]) -> str:
     """Return the query with the rows."""
     lines = []
-    for number, row in enumerate(ROWS):
+    for number, row in enumerate(rows):
         values = [
-            f"CAST({value} AS {kind}) AS {name}" for (name, kind), value in zip(COLUMNS.items(), row, strict=True)
+            f"CAST({value} AS {kind}) AS {name}" for (name, kind), value in zip(columns.items(), row, strict=True)
         ]
         lines.append(f"SELECT {number} AS n, {', '.join(values)}")
     return " UNION ALL ".join(lines)

@@ -7,6 +7,10 @@ from app_framework.engines.engine import CellEngine, EngineSettings
 
 def open_engine(settings: EngineSettings) -> CellEngine:
     """Return an engine, which connects when it is first used."""
+    if settings.url.startswith("postgres"):
+        from app_framework.engines.postgresql.server import PostgreSQL
+
+        return PostgreSQL(settings)
     if settings.url.startswith("spark:"):
         from app_framework.engines.spark import Spark
 

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from sqlglot import exp
 
 from app_framework._internal.text.time_zones import read_duckdb_zone
+from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.model.quoting import quote
 from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
 from app_framework.engines.lacking_levels import LackingLevel, replace_parts
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.engines.catalog import KnownTables
+    from app_framework.engines.engine import Reading
     from app_framework.engines.rows import EngineRows
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.dimension import Join
@@ -37,6 +40,16 @@ ATTEMPTS_MAX = 3
 """The number of times that a query is asked while new values keep arriving in the engine."""
 _GROUPING = (exp.Alias, exp.Select, exp.Group, exp.Grouping, exp.GroupingSets, exp.Rollup, exp.Is)
 """The places in which any text can stand for a value."""
+
+
+@dataclass(slots=True)
+class Snapshot:
+    """The state of an engine that one result reads."""
+
+    reading: Reading
+    tables: KnownTables
+    checked: set[str] = field(default_factory=set)  # the tables whose keys are known to be unique in it
+    trees: dict[str, SentTable] = field(default_factory=dict)  # the flattened trees, by their queries
 
 
 @dataclass(slots=True)
@@ -53,18 +66,22 @@ class Conversation:
 
     Args:
         rows: the rows of the cube.
+        snapshot: runs the queries.
         model: its model, with the levels that the query defines.
         cursor: computes the node's parts, and has the time zone of the query.
         timeout_s: the time for all queries together.
     """
 
-    def __init__(self, rows: EngineRows, model: CubeModel, cursor: Cursor, timeout_s: float) -> None:
+    def __init__(
+        self, rows: EngineRows, snapshot: Snapshot, model: CubeModel, cursor: Cursor, timeout_s: float
+    ) -> None:
         self._rows = rows
+        self._snapshot = snapshot
+        self._timeout_s = timeout_s
         self._model = model
         self._cursor = cursor
         self._until_s = time.monotonic() + timeout_s
         self._zone = read_duckdb_zone(str(cursor.rows("SELECT current_setting('TimeZone')")[0][0]))
-        self._trees: dict[str, SentTable] = {}
 
     def execute(self, sql: str, values: Sequence[object]) -> pa.Table:
         """Return the engine's result for a query in DuckDB's SQL.
@@ -74,15 +91,21 @@ class Conversation:
             QueryError: neither the engine nor the node can compute a part of it.
         """
         try:
+            self._snapshot.tables.refuse_changed(sql)
+            left_s = self._until_s - time.monotonic()
+            self._rows.check_keys(self._snapshot, sql, left_s, shows_key=self._model.joins.rule is None)
             sql, trees = self._with_trees(sql)
             if levels := self._rows.lacking.find(self._model, sql):
                 return self._execute_with_members(sql, values, trees, levels)
             return self._ask(sql, _Attempt(values, trees))
         except UntranslatableError as error:
             raise _build_refusal("measures", f"it uses {error} in engine {self._rows.engine!r}.") from None
+        except QueryTimeoutError as error:  # which has only the time that was left for the last query
+            raise QueryTimeoutError(round(self._timeout_s, 1)) from error
 
     def _ask(self, query: str | exp.Expr, attempt: _Attempt) -> pa.Table:
-        return self._rows.run(query, attempt.values, attempt.tables, self._until_s - time.monotonic(), self._zone)
+        left_s = self._until_s - time.monotonic()
+        return self._rows.run(self._snapshot, query, attempt.values, attempt.tables, left_s, self._zone)
 
     @contextmanager
     def _received(self, rows: pa.Table, types: Mapping[str, str]) -> Iterator[str]:
@@ -100,22 +123,26 @@ class Conversation:
             if join.flat and (recursion := self._model.joins.flatten(join).write_rows(quote(join.table.name))) in sql:
                 name = f"#tree {number}"
                 sql = sql.replace(recursion, quote(name))
-                if name not in self._trees:
-                    self._trees[name] = self._read_tree(join, recursion)
-                tables[name] = {column: values for column, values in self._trees[name].items() if quote(column) in sql}
+                if recursion not in self._snapshot.trees:
+                    self._snapshot.trees[recursion] = self._read_tree(join, recursion)
+                flat = self._snapshot.trees[recursion]
+                tables[name] = {column: values for column, values in flat.items() if quote(column) in sql}
         return sql, tables
 
     def _read_tree(self, join: Join, recursion: str) -> SentTable:
-        """Return the flattened rows of a tree. They are read and checked once for each version."""
+        """Return the flattened rows of a tree. They are read once for each version, or else for each snapshot."""
         assert join.flat is not None, "the join of a tree"
         key = (recursion, self._zone, self._rows.version)
         table = join.table.name
         engine = self._rows.engine
-        if (known := self._rows.trees.get(key)) is not None:
-            return known
+        known = self._rows.trees.get(key)
+        if known is not None and not self._rows.has_snapshots:
+            return known[1]
         types = {name: column.type.sql for name, column in join.table.columns.items() if quote(name)[1:-1] in recursion}
         select = f"SELECT {', '.join(map(quote, types))} FROM {quote(table)} LIMIT {SENT_ROWS_MAX + 1}"
         nodes = self._ask(select, _Attempt((), {}))
+        if known is not None and nodes.equals(known[0]):
+            return known[1]
         if nodes.num_rows > SENT_ROWS_MAX:
             raise _build_refusal(
                 "levels", f"a tree in engine {engine!r} has at most {SENT_ROWS_MAX:,} nodes: {table!r}."
@@ -127,7 +154,8 @@ class Conversation:
                 shown = violations if self._model.joins.rule is None else ["Users without rules see the reason."]
                 raise EngineUnavailableError(f"engine {engine!r}: {constraint.sentence(shown)}")
             flat = read_sent_table(self._cursor, f"{over_rows} {recursion}", self._rows.sent_types)
-        return self._rows.trees.keep(key, flat)
+        self._rows.trees.keep(key, (nodes, flat))
+        return flat
 
     # Levels
 
@@ -148,8 +176,8 @@ class Conversation:
                     for placeholder in dict.fromkeys(column.name for column in _find_placeholders(part, placeholders)):
                         self._join_members(select, placeholder, placeholders, attempt)
             found = self._ask(query, attempt)
-            # Engines have no transactions. A row with a value that came in between has found no member.
-            if all(
+            # Without a snapshot, a row with a value that came in between has found no member.
+            if self._rows.has_snapshots or all(
                 {*self._ask(keys, attempt).column(0).to_pylist()} <= {*attempt.tables[name]["#key"].texts}
                 for name, keys in attempt.inputs.items()
             ):

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from app_framework.engines.errors import EngineUnavailableError, UntranslatableError
 from app_framework.engines.sent_tables import SentTable
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from app_framework.engines.translation import EngineQuery, EngineTable, Translator
 
 REFRESH_S = 60.0
+CONNECTIONS_MAX = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +29,25 @@ class EngineSettings:
     password: str = ""
     refresh_s: float = REFRESH_S  # the age of a result after which it is computed again
     rows_read_max: int = 0  # the largest number of rows that one query may read; 0 for any
+    connections_max: int = CONNECTIONS_MAX  # the number of results that PostgreSQL computes at the same time
+    applies_policies: bool = False  # whether PostgreSQL's row-level security may leave out rows
+
+
+class Reading(Protocol):
+    """Runs the statements for one result. If the engine has snapshots, they read the same one."""
+
+    def run(self, query: EngineQuery, timeout_s: float, time_zone: str) -> pa.Table:
+        """Return the rows of a query, like `CellEngine.run`."""
+
+
+@dataclass(frozen=True, slots=True)
+class NativeValue:
+    """A value that only one engine has, for `af engines check`."""
+
+    sql: str  # in the engine's SQL
+    type: str  # the type of a column with it
+    in_duckdb: str | None  # the same value in DuckDB's SQL; None if there is none, so that queries must be refused
+    expressions: Sequence[str]  # with `{}` in its place
 
 
 class CellEngine(ABC):
@@ -34,6 +55,9 @@ class CellEngine(ABC):
 
     translator: ClassVar[Translator]
     _sent_types: ClassVar[Collection[str]] = ()  # the types of DuckDB that `_write_table` knows, beside decimals
+    _has_snapshots: ClassVar[bool] = False  # whether the statements of `_begin_reading` see the same rows
+    _reads_bridges: ClassVar[bool] = False  # whether it computes hierarchies with `through`
+    _native_values: ClassVar[Sequence[NativeValue]] = ()
 
     def __init__(self, settings: EngineSettings) -> None:
         self.settings = settings
@@ -55,6 +79,10 @@ class CellEngine(ABC):
         from app_framework.engines.translation import EngineTable
 
         return EngineTable(name, {column: kind for column, kind in self.columns(name).items() if kind})
+
+    def _begin_reading(self, check_wanted: Callable[[], None]) -> AbstractContextManager[Reading]:
+        """Return what runs the statements for one result. `check_wanted` raises an error when nobody waits for it."""
+        return nullcontext(self)
 
     def _open_table(self, name: str, across_partitions: bool | None) -> EngineTable:
         """Return a table as queries read it, for a value of `merge-across-partitions`."""

@@ -17,6 +17,10 @@ class UntranslatableError(Exception):
         self.part = part
 
 
+class InexactError(UntranslatableError):
+    """Raised when an engine would convert some values in another way. A model with such a measure still starts."""
+
+
 class EngineUnavailableError(ServiceUnavailableError):
     """Raised when an engine refuses a query, or does not respond."""
 

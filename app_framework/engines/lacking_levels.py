@@ -15,16 +15,15 @@ from sqlglot import exp
 from sqlglot.tokenizer_core import TokenType
 
 from app_framework.database.model.quoting import quote
+from app_framework.engines.conversions import check_constant
 from app_framework.engines.errors import UntranslatableError
-from app_framework.engines.translation import TEXTS, EngineTable, Translator, has_type
+from app_framework.engines.translation import EngineTable, Translator
 from app_framework.olap.model.tree import name_member
 
 if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel
 
 LEVELS_CACHED = 500
-_ODD_TIME = re.compile(r"(infinity|[ T]0[123]:[0-9:.]+)$", re.IGNORECASE)
-"""Infinity, or a local time in the hours that clocks skip or repeat."""
 _QUOTED = r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 
 
@@ -82,37 +81,11 @@ class LackingLevels:
 
 
 def _check_part(node: exp.Expr) -> None:
-    """Refuse what engines compute alike for most values only. For a level, the node can do it."""
-    if isinstance(node, exp.Cast) and not isinstance(node.this, exp.Null):
-        _check_cast(node)
+    """Refuse what engines compute alike only where the planner writes it. For a level, the node can do it."""
+    if isinstance(node, exp.Cast):
+        check_constant(node)
     elif isinstance(node, exp.Anonymous) and node.name.lower() == "timezone":
         raise UntranslatableError("timezone")
-    elif isinstance(node, exp.Add | exp.Sub | exp.Mul | exp.Coalesce | exp.Case):
-        values = [
-            (child.args["true"] if isinstance(child, exp.If) else child).unnest() for child in node.iter_expressions()
-        ]
-        has_fraction = any(
-            value.is_number and not value.is_int for value in values
-        )  # which ClickHouse reads as a double
-        if has_fraction and not all(
-            value.is_number or has_type(value, {"DOUBLE", "FLOAT", "NULL"}) for value in values
-        ):
-            raise UntranslatableError("a decimal fraction")
-
-
-def _check_cast(node: exp.Cast) -> None:
-    kind = node.to.this.name
-    value = node.this.unnest()
-    if isinstance(value, exp.Literal):
-        is_doubtful = kind in ("INTERVAL", "TIME") or (kind not in TEXTS and bool(_ODD_TIME.search(value.name)))
-    elif has_type(value, TEXTS):
-        is_doubtful = kind not in TEXTS  # they accept other notations
-    elif kind == "DECIMAL":
-        is_doubtful = has_type(value, {"DOUBLE", "FLOAT"})  # they round the binary or the decimal digits
-    else:
-        is_doubtful = kind in ("BOOLEAN", "FLOAT", "TIME") and not has_type(value, {kind})
-    if is_doubtful or isinstance(node, exp.TryCast):
-        raise UntranslatableError(f"cast to {kind.lower()}")
 
 
 def replace_parts(sql: str, parts: Mapping[str, str]) -> str:

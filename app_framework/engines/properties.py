@@ -4,24 +4,33 @@ from __future__ import annotations
 
 import importlib.util
 from datetime import timedelta
+from typing import Literal
 
 from pydantic import field_validator, model_validator
 
 from app_framework._internal.installation import install_command
 from app_framework.boot import ConfigProperties, Duration, Field, SecretStr
-from app_framework.engines.engine import REFRESH_S, EngineSettings
+from app_framework.engines.engine import CONNECTIONS_MAX, REFRESH_S, EngineSettings
 
 SECTION = "engines"
+_CLIENTS = {
+    "postgres": ("PostgreSQL", "sql", ("psycopg", "sqlalchemy", "sqlglot")),
+    "spark": ("Spark", "spark", ("pyspark",)),
+    "": ("ClickHouse", "clickhouse", ("clickhouse_connect",)),
+}
+"""The name, starter and libraries of each engine, by the beginning of its address."""
+_OWN_SETTINGS = {"max_rows_read": "ClickHouse", "connections": "PostgreSQL", "row_security": "PostgreSQL"}
 
 
 class EngineProperties(ConfigProperties):
     """An engine that has the rows of tables."""
 
     url: str = Field(
-        pattern="^(clickhouses?|chdb|spark)://",
-        description="Address of ClickHouse: `clickhouses://reader@ch.example.com:8443/ops` with TLS, `clickhouse://` "
-        "without, or `chdb:///FOLDER` for its library in this process. `spark://spark.example.com:15002` is a Connect "
-        "server of Spark.",
+        pattern=r"^(postgres|postgresql(\+psycopg)?|clickhouses?|chdb|spark)://",
+        description="Address of PostgreSQL, written like `sql.url`: `postgresql://reader@replica.example.com/shop`. "
+        "ClickHouse has `clickhouses://reader@ch.example.com:8443/ops` with TLS, `clickhouse://` without, or "
+        "`chdb:///FOLDER` for its library in this process. `spark://spark.example.com:15002` is a Connect server of "
+        "Spark.",
     )
     password: SecretStr | None = Field(
         default=None, description="Password of the user in `url`, or the token of the Connect server."
@@ -34,28 +43,58 @@ class EngineProperties(ConfigProperties):
     max_rows_read: int | None = Field(
         default=None,
         ge=1,
-        description="Maximum number of rows that one query may read in the engine. Larger queries are rejected.",
+        description="Maximum number of rows that one query may read in ClickHouse. Larger queries are rejected.",
+    )
+    connections: int = Field(
+        default=CONNECTIONS_MAX,
+        ge=1,
+        le=1_000,
+        description="Maximum number of queries that run in PostgreSQL at the same time. Further ones wait. The health "
+        "check may open one more connection.",
+    )
+    row_security: Literal["refuse", "apply"] = Field(
+        default="refuse",
+        description="What happens if row-level security of PostgreSQL restricts the user in `url`: `refuse` makes it "
+        "an error, and with `apply`, cubes have only the rows that the policies admit.",
     )
 
     @field_validator("url")
     @classmethod
     def _is_installed(cls, url: str) -> str:
-        client, starter = ("pyspark", "spark") if url.startswith("spark:") else ("clickhouse_connect", "clickhouse")
-        if importlib.util.find_spec(client) is None:
-            command = install_command(f"app-framework-starter-{starter}")
-            raise ValueError(f"needs {client}, which is not installed: {command}")
+        _, starter, libraries = _find_client(url)
+        for library in libraries:
+            if importlib.util.find_spec(library) is None:
+                command = install_command(f"app-framework-starter-{starter}")
+                raise ValueError(f"needs {library}, which is not installed: {command}")
+        if starter == "sql":
+            from app_framework.sql.database import read_address
+
+            read_address(url)
         return url
 
     @model_validator(mode="after")
-    def _has_limit(self) -> EngineProperties:
-        if self.url.startswith("spark:") and self.max_rows_read is not None:
-            raise ValueError("has `max-rows-read`, which Spark does not know. Leave it out")
+    def _has_own_settings(self) -> EngineProperties:
+        engine = _find_client(self.url)[0]
+        for name, owner in _OWN_SETTINGS.items():
+            if owner != engine and getattr(self, name) != type(self).model_fields[name].default:
+                raise ValueError(f"has `{name.replace('_', '-')}`, which {engine} does not know. Leave it out")
         return self
 
     def settings(self, name: str) -> EngineSettings:
         """Return the settings of the engine under its name."""
-        password = self.password.get_secret_value() if self.password is not None else ""
-        return EngineSettings(name, self.url, password, self.refresh.total_seconds(), self.max_rows_read or 0)
+        return EngineSettings(
+            name,
+            self.url,
+            self.password.get_secret_value() if self.password is not None else "",
+            self.refresh.total_seconds(),
+            self.max_rows_read or 0,
+            self.connections,
+            applies_policies=self.row_security == "apply",
+        )
+
+
+def _find_client(url: str) -> tuple[str, str, tuple[str, ...]]:
+    return next(client for beginning, client in _CLIENTS.items() if url.startswith(beginning))
 
 
 class EnginesProperties(ConfigProperties, prefix=""):

@@ -7,7 +7,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from functools import cached_property, lru_cache
 from threading import Lock
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +16,8 @@ from app_framework._internal.recent import RecentValues
 from app_framework.database.errors import EngineError
 from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.version_columns import ID
-from app_framework.engines.conversation import Conversation
+from app_framework.engines.catalog import Catalog
+from app_framework.engines.conversation import Conversation, Snapshot
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineUnavailableError
 from app_framework.engines.lacking_levels import LackingLevels
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     from app_framework.olap.planner.stages import AggregateRows
 
 
-TEXTS_CACHED = 500
-"""The number of translated queries that a cube remembers."""
 TREES_CACHED = 8
 
 
@@ -60,21 +58,18 @@ class EngineRows(OutsideRows):
         model: CubeModel,
     ) -> None:
         self.lacking = LackingLevels(model, engine.translator)
-        self.trees = RecentValues[object, SentTable](TREES_CACHED)
+        self.trees = RecentValues[object, "tuple[pa.Table, SentTable]"](TREES_CACHED)
         self.sent_types = engine._sent_types
+        self.has_snapshots = engine._has_snapshots
+        self.reads_bridges = engine._reads_bridges
+        self.engine = engine.settings.name
         self._keys = keys
         self._checking = Lock()
         self._checked: int | None = None  # the version whose keys are known to be unique
-        self.engine = engine.settings.name
         self._engine = engine
         self._openers = tables
-        # The values of filters are bound, so dashboards ask with few texts.
-        self._text = lru_cache(TEXTS_CACHED)(lambda sql, kinds: engine.translator.translate(sql, kinds, self._tables))
-
-    @cached_property
-    def _tables(self) -> Mapping[str, EngineTable]:
-        """The tables, after the engine has responded once."""
-        return {name: open_table() for name, open_table in self._openers.items()}
+        self._catalog = Catalog(engine, tables)
+        self._snapshots: dict[Cursor, Snapshot] = {}
 
     @property
     def version(self) -> int:
@@ -82,11 +77,26 @@ class EngineRows(OutsideRows):
         return int(time.time() // self._engine.settings.refresh_s)
 
     @contextmanager
+    def sharing_snapshot(self, cursor: Cursor) -> Iterator[Snapshot]:
+        """Yield what runs all statements for a cursor, until the outermost of these blocks ends."""
+        if cursor in self._snapshots:
+            yield self._snapshots[cursor]
+            return
+        # Before the snapshot takes a connection, because this may need one.
+        tables = self._catalog.read(self.version)
+        with self._engine._begin_reading(cursor.check_wanted) as reading:
+            self._snapshots[cursor] = Snapshot(reading, tables)
+            try:
+                yield self._snapshots[cursor]
+            finally:
+                del self._snapshots[cursor]
+
+    @contextmanager
     def aggregating(self, cursor: Cursor, timeout_s: float, model: CubeModel) -> Iterator[AggregateRows]:
         """Yield a function that aggregates rows for one result."""
-        conversation = Conversation(self, model, cursor, timeout_s)
-        self._check_keys(timeout_s)
         with ExitStack() as registered:
+            snapshot = registered.enter_context(self.sharing_snapshot(cursor))
+            conversation = Conversation(self, snapshot, model, cursor, timeout_s)
             number = 0
 
             def aggregate(sql: str, values: Sequence[object]) -> str:
@@ -110,34 +120,46 @@ class EngineRows(OutsideRows):
         """Return what reads the rows of a cell."""
         return _CellRows(self, stream, model)
 
-    def _check_keys(self, timeout_s: float) -> None:
-        """Refuse queries while a key is there twice, because rows that refer to it would be counted twice.
+    def check_keys(self, snapshot: Snapshot, sql: str, timeout_s: float, *, shows_key: bool) -> None:
+        """Refuse a query while a key is there twice, because rows that refer to it would be counted twice.
 
-        The engine is asked once for each version, for all tables together.
+        In a snapshot, the tables of the query are checked, unless the engine keeps their keys unique. Other engines are
+        asked once for each version, for all tables together. Users under a rule must not learn the key.
         """
+        if self.has_snapshots:
+            read = {table for table in self._keys if quote(table) in sql} - snapshot.checked
+            doubtful = [table for table in sorted(read) if not snapshot.tables.is_unique(table, self._keys[table])]
+            self._refuse_repeated_keys(snapshot, doubtful, timeout_s, shows_key)
+            snapshot.checked |= read
+            return
         with self._checking:
             version = self.version
-            if version == self._checked or not self._keys:
-                return
-            count = quote(ID)  # no column has this name
-            groups = {
-                table: f"SELECT {names(columns)}, count(*) AS {count} FROM {quote(table)} GROUP BY {names(columns)}"
-                for table, columns in self._keys.items()
-            }
-            counts = [
-                f"SELECT {literal(table)} AS t, max({count}) AS n FROM ({sql}) AS g" for table, sql in groups.items()
-            ]
-            for table, largest in self._rows(" UNION ALL ".join(counts), timeout_s):
-                if largest is not None and largest > 1:
-                    repeated = f"SELECT * FROM ({groups[table]}) AS g WHERE {count} > 1 LIMIT 1"
-                    *key, _ = self._rows(repeated, timeout_s)[0]
-                    row = ", ".join(f"{name} {value!r}" for name, value in zip(self._keys[table], key, strict=True))
-                    text = f"table {table!r} in engine {self.engine!r} has {row} twice, so rows would be counted twice"
-                    raise EngineUnavailableError(text)
-            self._checked = version
+            if version != self._checked:
+                self._refuse_repeated_keys(snapshot, [*self._keys], timeout_s, shows_key)
+                self._checked = version
 
-    def _rows(self, sql: str, timeout_s: float) -> list[tuple[Any, ...]]:
-        return [tuple(row.values()) for row in self.run(sql, (), {}, timeout_s, "UTC").to_pylist()]
+    def _refuse_repeated_keys(
+        self, snapshot: Snapshot, tables: Sequence[str], timeout_s: float, shows_key: bool
+    ) -> None:
+        def ask(sql: str) -> list[tuple[Any, ...]]:
+            return [tuple(row.values()) for row in self.run(snapshot, sql, (), {}, timeout_s, "UTC").to_pylist()]
+
+        if not tables:
+            return
+        count = quote(ID)  # no column has this name
+        keys = {table: names(self._keys[table]) for table in tables}
+        groups = {
+            table: f"SELECT {key}, count(*) AS {count} FROM {quote(table)} GROUP BY {key}"
+            for table, key in keys.items()
+        }
+        counts = [f"SELECT {literal(table)} AS t, max({count}) AS n FROM ({sql}) AS g" for table, sql in groups.items()]
+        for table, largest in ask(" UNION ALL ".join(counts)):
+            if largest is not None and largest > 1:
+                *key, _ = ask(f"SELECT * FROM ({groups[table]}) AS g WHERE {count} > 1 LIMIT 1")[0]
+                row = ", ".join(f"{name} {value!r}" for name, value in zip(self._keys[table], key, strict=True))
+                row = row if shows_key else "a key"
+                text = f"table {table!r} in engine {self.engine!r} has {row} twice, so rows would be counted twice"
+                raise EngineUnavailableError(text)
 
     def translated(self, model: CubeModel, sql: str, values: Sequence[object]) -> str:
         """Return a query, after a check that the engine computes it like DuckDB, unless the node has a part in it.
@@ -147,11 +169,12 @@ class EngineRows(OutsideRows):
         """
         has_tree = any(join.flat and quote(join.alias) in sql for join in model.joins.joins.values())
         if not has_tree and not self.lacking.find(model, sql):
-            self._text(sql, tuple(map(self._engine.translator.kind, values)))
+            self._catalog.read(self.version).translate(sql, tuple(map(self._engine.translator.kind, values)))
         return sql
 
     def run(
         self,
+        snapshot: Snapshot,
         query: str | exp.Expr,
         values: Sequence[object],
         sent: Mapping[str, SentTable],
@@ -165,7 +188,7 @@ class EngineRows(OutsideRows):
             UntranslatableError: the engine does not compute a part of it like DuckDB.
         """
         translator = self._engine.translator
-        tables = {**self._tables}
+        tables = {**snapshot.tables.tables}
         kinds = tuple(map(translator.kind, values))
         bound = {f"p{place}": value for place, value in enumerate(values)}
 
@@ -179,9 +202,11 @@ class EngineRows(OutsideRows):
         for name in table_names:
             types = {column: sent_column.type for column, sent_column in sent[name].items()}
             tables[name] = EngineTable(name, types, self._engine._write_table(sent[name], bind))
-        is_plain = isinstance(query, str) and not sent
-        text = self._text(query, kinds) if is_plain else translator.translate(query, kinds, tables)
-        return _number_columns(self._engine.run(EngineQuery(text, bound), max(timeout_s, 0.1), zone))
+        if isinstance(query, str) and not sent:
+            text = snapshot.tables.translate(query, kinds)
+        else:
+            text = translator.translate(query, kinds, tables)
+        return _number_columns(snapshot.reading.run(EngineQuery(text, bound), max(timeout_s, 0.1), zone))
 
 
 class _CellRows:
@@ -195,12 +220,7 @@ class _CellRows:
         self._prefetched: dict[str, pa.Table] = {}
 
     def prefetch(self, sql: str, parameters: Sequence[object]) -> None:
-        try:
-            self._prefetched[sql] = self._fetch(sql, parameters)
-        except EngineError as error:
-            if error.kind != "value":
-                raise
-            raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", error.reason)]) from error
+        self._prefetched[sql] = self._fetch(sql, parameters)
 
     def query(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
         with self._register_result(sql, parameters) as read:
@@ -222,8 +242,15 @@ class _CellRows:
         self._stream.close()
 
     def _fetch(self, sql: str, parameters: Sequence[object]) -> pa.Table:
-        with self._stream._borrow_cursor() as own:
-            return Conversation(self._rows, self._model, own, self._until_s - time.monotonic()).execute(sql, parameters)
+        with self._stream._borrow_cursor() as own, self._rows.sharing_snapshot(own) as snapshot:
+            conversation = Conversation(self._rows, snapshot, self._model, own, self._until_s - time.monotonic())
+            try:
+                return conversation.execute(sql, parameters)
+            except EngineError as error:
+                if error.kind != "value":
+                    raise
+                reason = error.reason if self._model.joins.rule is None else "a value does not fit its type"
+                raise QueryError.of([QueryProblem(INVALID_QUERY, "columns", reason)]) from error
 
     def _register_result(self, sql: str, parameters: Sequence[object]) -> AbstractContextManager[str]:
         found = self._prefetched.pop(sql) if sql in self._prefetched else self._fetch(sql, parameters)

@@ -16,13 +16,13 @@ from uuid import uuid4
 from sqlglot import exp
 
 from app_framework.database.errors import EngineError, QueryTimeoutError
+from app_framework.engines.conversions import TEXTS
 from app_framework.engines.engine import CellEngine, EngineSettings
-from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, UntranslatableError
+from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, InexactError, UntranslatableError
+from app_framework.engines.number_types import FLOATS, WHOLE, has_type
 from app_framework.engines.sent_tables import ZONED, SentTable
 from app_framework.engines.translation import (
     KEY,
-    TEXTS,
-    WHOLE,
     EngineQuery,
     Translator,
     as_it_is,
@@ -30,8 +30,8 @@ from app_framework.engines.translation import (
     common_rules,
     discrete_quantile,
     filtered,
-    has_type,
     named,
+    parse_table_name,
     shown_in_utc,
 )
 
@@ -95,9 +95,11 @@ def _cast(node: exp.Cast) -> exp.Expr:
     if isinstance(node.this, exp.Null):
         return node
     if kind in WHOLE and not has_type(node.this, WHOLE | {"BOOLEAN"}):
-        raise UntranslatableError("cast to a whole number")
+        raise InexactError("a cast to a whole number")
+    if kind == "DECIMAL" and has_type(node.this, FLOATS):  # Spark rounds its shortest text: 1.005 becomes 1.01
+        raise InexactError("a cast of a double to decimal")
     if kind in ("TEXT", "VARCHAR") and not has_type(node.this, TEXTS | WHOLE | {"DATE", "BOOLEAN"}):
-        raise UntranslatableError("cast to text")
+        raise InexactError("a cast to text")
     return node
 
 
@@ -208,6 +210,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.DayOfWeekIso: lambda node: exp.Add(this=call("weekday", node.this), expression=exp.convert(1)),
     exp.Monthname: lambda node: call("date_format", node.this, "MMMM"),
     exp.Dayname: lambda node: call("date_format", node.this, "EEEE"),
+    exp.Contains: named("contains"),
     exp.Explode: named("explode"),
 }
 FUNCTIONS: Mapping[str, Any] = {
@@ -239,7 +242,7 @@ class Spark(CellEngine):
         return {name: duckdb_type(kind) for name, kind in self._read_types(table).items()}
 
     def _read_types(self, table: str) -> Mapping[str, str]:
-        return dict(self._ask(lambda session: session.table(table).dtypes))
+        return dict(self._ask(lambda session: session.table(parse_table_name(table, "spark").sql("spark")).dtypes))
 
     def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         rows = bind(json.dumps([*zip(*(column.texts for column in table.values()), strict=True)]))

@@ -12,10 +12,11 @@ from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.database.model.quoting import literal, quote
 from app_framework.engines.comparison import TIMEOUT_S, Compared
+from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import EngineAwayError, RowsReadError, UntranslatableError
 from app_framework.engines.sent_tables import ZONED
-from app_framework.engines.translation import ENCODED, EngineQuery, EngineTable
+from app_framework.engines.translation import EngineQuery, EngineTable
 from app_framework.errors import FrameworkError, UserError
 
 ROWS_MAX = 1_000

@@ -13,10 +13,11 @@ from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.table_queries import TableQueries
+from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine
-from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, UntranslatableError
+from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, InexactError, UntranslatableError
 from app_framework.engines.rows import EngineRows
-from app_framework.engines.translation import ENCODED, EngineTable
+from app_framework.engines.translation import EngineTable
 from app_framework.errors import near_matches
 from app_framework.olap.execution.external_engine import OutsideTables
 from app_framework.olap.planner.plan import plan_members, plan_query
@@ -111,17 +112,31 @@ class EngineTables(TableQueries, OutsideTables):
             text = f"cube {model.name!r} reads {read}. Put all its tables into one of them."
             raise ModelError([ModelProblem(("database", "tables", min(places[max(places)])), "SEVERAL_PLACES", text)])
         ((engine, tables),) = places.items()
-        keys = {
-            join.table.name: join.table.key for join in model.joins.joins.values() if join.table != model.joins.base
-        }
+        _refuse_parts(model, engine)
+        referenced = [join for join in model.joins.joins.values() if join.path and not join.is_bridge]
+        keys = {join.table.name: join.table.key for join in referenced if join.table != model.joins.base}
         rows = EngineRows(self.engines[engine], {name: partial(self._open_table, name) for name in tables}, keys, model)
         if problems := [*_find_problems(model, rows)]:
             raise ModelError(problems)
+        if model.keeping.levels:
+            text = "cube %r: `aggregates` has no effect, because its rows are in engine %r. Remove it, or copy the rows"
+            _log.warning(text, model.name, engine)
         return rows
 
 
+def _refuse_parts(model: CubeModel, engine: str) -> None:
+    definition = model.definition
+    if definition is not None and (part_of := definition._part_of) is not None:
+        text = (
+            f"cube {part_of.whole!r} has `parts`, and table {definition.base!r} is in engine {engine!r}. Parts are"
+            " merged from partial results, and an engine returns only finished cells. Copy the tables, or make a cube"
+            " of each part."
+        )
+        raise ModelError([ModelProblem(definition.path, "NO_ROWS", text, of_key=True)])
+
+
 def _find_problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]:
-    """Yield a problem for each level and measure that the engine does not compute like DuckDB."""
+    """Yield a problem for each level and measure that the engine cannot compute, and warn of inexact ones."""
     definition = model.definition
     assert definition is not None, "it has tables"
     paths = {level.name: level.path for level in definition.levels}
@@ -133,6 +148,9 @@ def _find_problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]
             write_sql(planned(), aggregate=partial(rows.translated, model))
         except EngineAwayError:
             return  # queries are refused instead
+        except InexactError as error:
+            text = "cube %r: %s %r uses %s in engine %r. Queries with it are refused. Add a column to its table instead"
+            _log.warning(text, model.name, kind, name, error, rows.engine)
         except UntranslatableError as error:
             text = f"{kind} {name!r} uses {error} in engine {rows.engine!r}. Add a column to its table instead."
             yield ModelProblem(paths.get(name, definition.path), "NOT_COMPUTED", text)

@@ -5,19 +5,23 @@ Only functions and operators that both engines compute alike are translated. Eve
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any, cast
 
 import sqlglot
 from sqlglot import exp
+from sqlglot.dialects.duckdb import DuckDB
 from sqlglot.errors import ParseError
 from sqlglot.optimizer.annotate_types import annotate_types
 from sqlglot.optimizer.qualify_columns import qualify_columns
 from sqlglot.schema import MappingSchema
 from sqlglot.tokenizer_core import TokenType
 
+from app_framework.engines.conversions import TEXTS, check_cast
 from app_framework.engines.errors import UntranslatableError
+from app_framework.engines.number_types import has_type, write_out_numbers
 
 Rule = Callable[[Any], exp.Expr]
 """Returns the expression that the engine computes like DuckDB."""
@@ -26,8 +30,8 @@ ALIKE = (
     exp.Alias, exp.And, exp.Between, exp.Boolean, exp.Case, exp.Coalesce, exp.Column, exp.DataType, exp.DataTypeParam,
     exp.Distinct, exp.EQ, exp.From, exp.GT, exp.GTE, exp.Group, exp.GroupingSets, exp.Identifier, exp.If,
     exp.In, exp.Is, exp.Join, exp.LT, exp.LTE, exp.Limit, exp.Literal, exp.NEQ, exp.Neg, exp.Not, exp.Null,
-    exp.NullSafeEQ, exp.NullSafeNEQ, exp.Nullif, exp.Or, exp.Paren, exp.Rollup, exp.Select, exp.Star, exp.Subquery,
-    exp.TableAlias, exp.Tuple, exp.Union, exp.Var, exp.Where,
+    exp.NullSafeEQ, exp.NullSafeNEQ, exp.Nullif, exp.Offset, exp.Or, exp.Paren, exp.Rollup, exp.Select, exp.Star,
+    exp.Subquery, exp.TableAlias, exp.Tuple, exp.Union, exp.Var, exp.Where,
 )  # fmt: skip
 """The parts of a query that mean the same in every engine."""
 
@@ -37,8 +41,22 @@ _WINDOW_OF_STATES = "a window over median, quantile, variance, stddev or approx_
 KEY = "key_of_values"
 """The function for a text that is equal for equal arguments only, and never null."""
 
-ENCODED = "ENUM"
-"""The type of texts that an engine keeps in another form. Rules convert them."""
+_NAME_PART = re.compile(r""""((?:[^"]|"")+)"|`([^`]+)`|([^.]+)""")
+_TEXT_RESULTS = (exp.Upper, exp.Lower, exp.Left, exp.Right, exp.Monthname, exp.Dayname)
+_RESULTS_BY_NAME = {"isoyear": "BIGINT", KEY: "TEXT"}
+
+
+def _type_by_name(_: object, function: exp.Anonymous) -> None:
+    function.type = exp.DataType.build(_RESULTS_BY_NAME.get(function.name.lower(), "UNKNOWN"))
+
+
+_RESULT_TYPES: Any = {
+    **DuckDB.EXPRESSION_METADATA,
+    **{function: {"returns": exp.DataType.Type.TEXT} for function in _TEXT_RESULTS},
+    **{function: {"returns": exp.DataType.Type.BIGINT} for function in (exp.DayOfWeekIso, exp.WeekOfYear, exp.Week)},
+    exp.Anonymous: {"annotator": _type_by_name},
+}
+"""The types of functions, some of which sqlglot does not know."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +66,8 @@ class EngineTable:
     name: str  # its name in the engine, perhaps with a database: ``ops.flights``
     columns: Mapping[str, str]  # its columns with DuckDB's types
     query: str = ""  # the engine's query for its rows, if they are sent to it
+    forms: Mapping[str, object] = field(default_factory=dict)  # the engine's own notes on `ENCODED` columns
+    unique: Sequence[frozenset[str]] = ()  # the sets of columns whose values the engine keeps unique
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +86,7 @@ class Translator:
         rules: the translation of the functions that it computes, after their arguments were translated.
         kind: returns the engine's type for a bound value, which a placeholder names. "" for none.
         functions: the same as `rules` for functions that have only a name.
+        prepare: may change the whole query, with its types, before any rule is applied.
     """
 
     def __init__(
@@ -74,7 +95,9 @@ class Translator:
         rules: Mapping[type[exp.Expr], Rule],
         kind: Callable[[object], str],
         functions: Mapping[str, Rule],
+        prepare: Callable[[exp.Expr, Mapping[str, EngineTable]], None] = lambda tree, tables: None,
     ) -> None:
+        self._prepare = prepare
         self._dialect = dialect
         self._rules = rules
         self.kind = kind
@@ -103,13 +126,20 @@ class Translator:
         for original in reversed([*tree.find_all(exp.Anonymous, exp.Sub)]):
             if (part := _rewrite_date_part(original) or _rewrite_hour_start(original)) is not None:
                 original.replace(part)
+        for number, inner in enumerate(tree.find_all(exp.Subquery)):
+            if isinstance(inner.parent, exp.From) and not inner.alias:  # PostgreSQL 15 needs a name
+                inner.set("alias", exp.TableAlias(this=exp.to_identifier(f"#rows {number}", quoted=True)))
         types: dict[str, object] = {name: dict(table.columns) for name, table in tables.items()}
         schema = MappingSchema(types, dialect="duckdb", normalize=False)  # engines distinguish capital letters
         tree = qualify_columns(tree, schema, expand_alias_refs=False, dialect="duckdb")
-        tree = annotate_types(tree, schema=schema, dialect="duckdb")
+        tree = annotate_types(tree, schema=schema, dialect="duckdb", expression_metadata=_RESULT_TYPES)
         if check is not None:
             for node in tree.walk():
                 check(node)
+        for conversion in tree.find_all(exp.Cast):
+            check_cast(conversion)
+        write_out_numbers(tree)
+        self._prepare(tree, tables)
         for node in reversed([*tree.dfs()]):  # the arguments of a function before the function
             found = self._translated(node, bound, tables)
             if found is not node:
@@ -126,16 +156,45 @@ class Translator:
         if isinstance(node, exp.Table):
             if node.name not in tables:
                 raise UntranslatableError(node.name)
-            if query := tables[node.name].query:
-                return exp.alias_(exp.Subquery(this=exp.Var(this=query)), node.alias_or_name, table=True, quoted=True)
-            return exp.to_table(tables[node.name].name, dialect=self._dialect, alias=node.alias_or_name)
-        name = node.name.lower() if isinstance(node, exp.Anonymous) else node.key
-        rule = self._functions.get(name) if isinstance(node, exp.Anonymous) else self._rules.get(type(node))
+            alias = self._rules.get(exp.Identifier, as_it_is)(exp.to_identifier(node.alias_or_name, quoted=True))
+            return exp.alias_(self._write_source(tables[node.name]), alias.name, table=True, quoted=True)
+        name = _name_function(node)
+        rule = self._rules.get(type(node)) or self._functions.get(name)
         if rule is not None:
             return rule(node)
         if type(node) in ALIKE:
             return node
         raise UntranslatableError(name)
+
+    def _write_source(self, table: EngineTable) -> exp.Expr:
+        if table.query:
+            return exp.Subquery(this=exp.Var(this=table.query))
+        return parse_table_name(table.name, self._dialect)
+
+
+def _name_function(node: exp.Expr) -> str:
+    if isinstance(node, exp.Anonymous):
+        return node.name.lower()
+    return "from_json" if node.key == "fromjson" else node.key  # older versions of sqlglot have no class for it
+
+
+def split_table_name(name: str) -> list[str]:
+    """Return the parts of the name of a table in an engine. Only a part with a dot needs quotes.
+
+    >>> split_table_name('sales.order lines'), split_table_name('"v1.2".Orders')
+    (['sales', 'order lines'], ['v1.2', 'Orders'])
+    """
+    return [double.replace('""', '"') or back or plain for double, back, plain in _NAME_PART.findall(name)]
+
+
+def parse_table_name(name: str, dialect: str) -> exp.Table:
+    """Return a table whose names are quoted, or the call of a table function of ClickHouse."""
+    if dialect == "clickhouse" and re.fullmatch(r"\w+\(.*\)", name):
+        return exp.to_table(name, dialect=dialect)
+    parts = [exp.to_identifier(part, quoted=True) for part in split_table_name(name)] or [exp.to_identifier(name, True)]
+    if len(parts) > 3:  # the namespaces of Spark's catalogs may be nested
+        return exp.Table(catalog=parts[0], db=parts[1], this=exp.Dot.build(parts[2:]))
+    return exp.Table(**dict(zip(("this", "db", "catalog"), reversed(parts), strict=False)))
 
 
 _DATE_PARTS: Mapping[str, type[exp.Func]] = {
@@ -163,16 +222,6 @@ def _rewrite_hour_start(node: exp.Expr) -> exp.Expr | None:
     rest = f"to_microseconds((epoch_us({local}) - epoch_us(date_trunc('{unit}', {local}))))"
     is_same = sqlglot.parse_one(rest, read="duckdb") == node.expression
     return exp.TimestampTrunc(this=node.this, unit=found.args["unit"]) if is_same else None
-
-
-TIMES = {"TIMESTAMP", "TIMESTAMPNTZ", "TIMESTAMPTZ"}
-WHOLE = {"TINYINT", "SMALLINT", "INT", "BIGINT"}
-TEXTS = {kind.name for kind in exp.DataType.TEXT_TYPES}
-
-
-def has_type(node: exp.Expr, names: Collection[str]) -> bool:
-    """Return whether the type of an expression is known, and one of these."""
-    return node.type is not None and node.type.this.name in names
 
 
 def is_day_enough(node: exp.Expr) -> bool:
@@ -238,7 +287,8 @@ def shown_in_utc(convert: Rule) -> Rule:
 
     def rule(node: exp.Anonymous) -> exp.Expr:
         column = node.parent if isinstance(node.parent, exp.Alias) else node
-        if column.parent is not node.root() or node.expressions[0] != exp.convert("UTC") or not node.find(exp.Column):
+        is_constant = not node.find(exp.Column, exp.Var)  # finished SQL may have columns
+        if column.parent is not node.root() or node.expressions[0] != exp.convert("UTC") or is_constant:
             raise UntranslatableError("timezone")
         return convert(node.expressions[1])
 

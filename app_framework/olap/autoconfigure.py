@@ -266,6 +266,7 @@ def _section(environment: Environment, key: str) -> Mapping[str, object]:
         "app_framework.database.autoconfigure:DatabaseAutoConfiguration",
         "app_framework.distribution.autoconfigure:DistributionAutoConfiguration",
         "app_framework.distribution.autoconfigure:UnplacedTablesAutoConfiguration",
+        "app_framework.engines.autoconfigure:EnginesAutoConfiguration",
         "app_framework.feeds.autoconfigure:FeedsAutoConfiguration",
         "app_framework.olap.http.autoconfigure:OlapHttpAutoConfiguration",
     ],

@@ -45,7 +45,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "distribution": ("backup", "client", "cluster", "database", "messaging", "olap", "security"),
     "sql": ("backup", "database"),
     "outbox": ("messaging", "sql"),
-    "engines": ("database", "olap"),
+    "engines": ("database", "olap", "sql"),
     "verify": ("database", "distribution", "olap", "security"),
     "backup": (),
     "client": (),
@@ -159,6 +159,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "packaging": ("boot", "cli"),
     "pandas": ("client.frames",),
     "polars": ("client.frames",),
+    "psycopg": ("engines.postgresql", "sql.dialects.postgresql_address"),
     "pyarrow": (
         "notebook",
         "backup.storage",

@@ -1,4 +1,4 @@
-"""An application with a cube over one table, which is in ClickHouse or on the node."""
+"""An application with a cube over one table, which is in an engine or on the node."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ ADDRESS = "chdb://memory"
 runner = ContextRunner(auto=[DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration])
 
 
-def over(source: Mapping[str, str], dimensions: object = None, **engine: object) -> ContextRunner:
+def over(source: Mapping[str, str], dimensions: object = None, table: str = "facts", **engine: object) -> ContextRunner:
     """Return an application with a cube over a table with the columns `id` and `v`."""
     cube = {"dimensions": dimensions or {"Id": ["id"]}, "measures": {"n": {"count": "*"}, "total": {"sum": "v"}}}
     settings = {
-        "database": {"tables": {"facts": {"source": dict(source)}}},
-        "schemas": {"S": {"base": "facts", "cubes": {"c": cube}}},
+        "database": {"tables": {table: {"source": dict(source)}}},
+        "schemas": {"S": {"base": table, "cubes": {"c": cube}}},
         **({"engines": {"w": {"url": ADDRESS, **engine}}} if "engine" in source else {}),
     }
     return runner.yaml(yaml.safe_dump(settings))

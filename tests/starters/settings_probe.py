@@ -125,7 +125,7 @@ SAMPLES = {
         lambda node: eventually(lambda: "Shop" in node.get("/databases")[1]),
     ),
     "engines": Sample(
-        "engines.warehouse.url: ${engine}", "clickhouse|spark", lambda node: node["engines.engine:CellEngine"]
+        "engines.warehouse.url: ${engine}", "olap clickhouse|spark", lambda node: node["engines.engine:CellEngine"]
     ),
     "feeds": Sample(
         "database.tables.fed.columns: {country: text, amount: bigint}\n"

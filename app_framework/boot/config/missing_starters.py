@@ -21,7 +21,7 @@ _STARTER_OF_SECTION = {
     "database": "database",
     "distribution": "olap",
     "documents": "documents",
-    "engines": "clickhouse",
+    "engines": "olap",
     "feeds": "olap",
     "manager": "olap",
     "messaging": "messaging",
@@ -60,7 +60,7 @@ _SHARED_SETTINGS = (
     # The key, its distribution, and the auto-configurations, extras or components of which one acts on it.
     ("backup", f"{STARTER}database", ["database-http", "documents", "app_framework.backup.source:BackupSource"]),
     ("database.tables.*.source.documents", f"{STARTER}documents", ["documents"]),
-    ("database.tables.*.source.engine", f"{STARTER}clickhouse", ["engines"]),
+    ("database.tables.*.source.engine", f"{STARTER}olap", ["engines"]),
     ("database.tables.*.source.sql", f"{STARTER}sql", ["sql"]),
     ("database.tables.*.source.table", f"{STARTER}documents", ["tables"]),
     ("documents", f"{STARTER}documents", ["documents"]),
@@ -75,7 +75,7 @@ _SHARED_SETTINGS = (
 )
 """The settings that one starter accepts, and another one acts on."""
 
-_ALTERNATIVES = {"backup": "documents", "engine": "spark", "engines": "spark", "streams": "documents"}
+_ALTERNATIVES = {"backup": "documents", "streams": "documents"}
 """A second starter that would do, by the last part of the key."""
 
 _SECURITY_VARIABLE = re.compile(r"_SECURITY_+(USERS|TOKENS|OIDC|ROLES|ACCESS_?RULES|CUBE_?RULES)(_|$)", re.IGNORECASE)

@@ -15,7 +15,7 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 if TYPE_CHECKING:
     from app_framework.engines.comparison import Compared
 
-command = CommandGroup("engines", help="Check external query engines, such as ClickHouse.")
+command = CommandGroup("engines", help="Check external query engines, such as PostgreSQL.")
 
 
 @command.command("check", **TAKES_SETTINGS)

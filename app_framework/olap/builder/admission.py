@@ -58,7 +58,8 @@ def admit_models(
         if problems := [*known, *builder.problems] or [*check_shared_measures(models), *check(models)]:
             raise ModelError(problems)
         admitted = [(model, outside.rows_of(model) if outside is not None else None) for model in models]
-        if problems := [problem for model, rows in admitted if rows is not None for problem in _refuse_bridges(model)]:
+        without_bridges = [model for model, rows in admitted if rows is not None and not rows.reads_bridges]
+        if problems := [problem for model in without_bridges for problem in _refuse_bridges(model)]:
             raise ModelError(problems)
         constraints = frozenset(constraint for model in models for constraint in model.promises)
         if outside is not None:
@@ -68,11 +69,11 @@ def admit_models(
 
 
 def _refuse_bridges(model: CubeModel) -> Iterator[ModelProblem]:
-    """Yield a problem for each hierarchy with `through` in a cube whose rows are in an engine."""
+    """Yield a problem for each hierarchy with `through` in a cube whose rows are in an engine that cannot read it."""
     assert model.definition is not None, "every model that was built has its definition"
     for dimension in model.definition.dimensions:
         for hierarchy in (one for one in dimension.hierarchies if one.through is not None):
-            text = f"cube {model.name!r} has its rows in an engine, which cannot read a bridge table."
+            text = f"cube {model.name!r} has its rows in an engine, which cannot read a bridge table. PostgreSQL can."
             yield ModelProblem((*hierarchy.path, "through"), "INVALID_BRIDGE", text, of_key=True)
 
 

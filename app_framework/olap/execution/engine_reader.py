@@ -1,9 +1,9 @@
-"""The reader of cubes whose rows are in an engine, such as ClickHouse or Spark."""
+"""The reader of cubes whose rows are in an engine, such as PostgreSQL or ClickHouse."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,7 @@ from app_framework.olap.errors import (
     QueryProblem,
 )
 from app_framework.olap.execution.attempt import Attempt
-from app_framework.olap.execution.cube_reader import CubeAttributes, CubeReader, PlanCache
+from app_framework.olap.execution.cube_reader import CubeAttributes, CubeReader, PlanCache, PreparedStatement
 from app_framework.olap.execution.drillthrough import RowPlan, RowSet, open_rows
 from app_framework.olap.planner.statement import Statement
 
@@ -45,6 +45,33 @@ class EngineReader(CubeReader):
         super().__init__(cube, models)
         self._model_for = model_for
         self._rows = rows
+
+    @override
+    @contextmanager
+    def prepare(
+        self,
+        cursor: Cursor,
+        view: DataView,
+        plan: QueryPlan,
+        query: CubeQuery,
+        attempt: Attempt,
+        *,
+        bounded: bool = False,
+        counted: bool = False,
+    ) -> Iterator[PreparedStatement]:
+        with ExitStack() as inputs:
+            # The engine has sent all cells before the block, so a slow reader holds no transaction open.
+            with self._rows.sharing_snapshot(cursor):
+                preparing = super().prepare(cursor, view, plan, query, attempt, bounded=bounded, counted=counted)
+                prepared = inputs.enter_context(preparing)
+            yield prepared
+
+    @override
+    def open_rows(self, stream: RowStream, view: DataView, plan: RowPlan, query: CubeQuery) -> RowSet:
+        with stream._borrow_cursor() as cursor:
+            snapshot = self._rows.sharing_snapshot(cursor)
+        with snapshot:
+            return super().open_rows(stream, view, plan, query)
 
     @override
     def share_memory(self, whole: CubeReader) -> None:

@@ -24,14 +24,20 @@ class OutsideRows(ABC):
 
     Attributes:
         engine: the name of the engine.
+        reads_bridges: whether it computes hierarchies with `through`.
     """
 
     engine: str
+    reads_bridges: bool = False
 
     @property
     @abstractmethod
     def version(self) -> int:
         """A number that changes when results are outdated."""
+
+    @abstractmethod
+    def sharing_snapshot(self, cursor: Cursor) -> AbstractContextManager[object]:
+        """Return a block in which all statements for a cursor see the same rows, if the engine has snapshots."""
 
     @abstractmethod
     def aggregating(self, cursor: Cursor, timeout_s: float, model: CubeModel) -> AbstractContextManager[AggregateRows]:

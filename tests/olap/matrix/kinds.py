@@ -31,9 +31,10 @@ from app_framework.olap.planner.rewrites import REWRITES
 from app_framework.security.principal import Principal, Role
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
-from app_framework.testing import ContextRunner, DistributionTestHelper
+from app_framework.testing import ContextRunner, DistributionTestHelper, postgres
 from app_framework.testing.application.client import Client
 from tests.engines import spark_server
+from tests.engines.postgresql.databases import create_foreign_database
 from tests.olap.matrix.questions import NEWEST, OLD
 from tests.olap.matrix.shop import REGIONS, SHOPS, list_items
 
@@ -415,6 +416,21 @@ def clickhouse(shop, *, has_rule=False):
 @kind(family="engine", marks=None)
 def restricted_clickhouse(shop):
     yield from clickhouse(shop, has_rule=True)
+
+
+@kind("PostgreSQL", family="engine")
+def postgresql(shop, *, has_rule=False):
+    with (
+        postgres() as server,
+        create_foreign_database(server) as database,
+        start_over_engine(shop, {"url": database.address}, database.load, has_rule=has_rule) as subject,
+    ):
+        yield subject
+
+
+@kind(family="engine", marks=None)
+def restricted_postgresql(shop):
+    yield from postgresql(shop, has_rule=True)
 
 
 @kind("Spark", family="engine", marks=None)

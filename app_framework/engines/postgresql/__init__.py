@@ -1,0 +1,1 @@
+"""PostgreSQL as an engine: its catalog, its transactions, and its SQL for what DuckDB computes."""
