@@ -36,6 +36,7 @@ from benchmarks.messages import messenger_request
 from benchmarks.periods import along_time
 from benchmarks.pivot import pivot_changes
 from benchmarks.placement import copied_nodes, placed_dashboard, placed_nodes, whole_copies
+from benchmarks.postgresql_engine import query_in_place
 from benchmarks.query_cubes import processor_time
 from benchmarks.readers import readers_and_writer
 from benchmarks.relational import relational_copy
@@ -227,6 +228,7 @@ Java 17.""",
             "answers": Comparison(large_answers, 20),
             "sql": Comparison(sql_over_the_wire),
             "clickhouse": Comparison(lambda _: engine_queries()),
+            "postgresql": Comparison(lambda _: query_in_place()),
             "pivot": Comparison(pivot_changes),
             "rows-memory": Experiment(drillthrough_memory),
             "node-memory": Experiment(memory_after_the_suite, 1),
