@@ -11,12 +11,14 @@ from math import isfinite
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.text.relative_period import span_of
+from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import PARTS, STANDARD, read_part
-from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure
+from app_framework.olap.model.time_levels import is_above
 from app_framework.olap.query import AtPath, Between
 
 if TYPE_CHECKING:
-    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.cube_model import CubeModel, Measure
     from app_framework.olap.model.dimension import Hierarchy, Level
 
 _MONTH_NAMES = PARTS["month_name"].members
@@ -80,6 +82,21 @@ class DayLevels:
         """The names under which a filter applies to these levels."""
         first = self.levels[0]
         return (f"{first.dimension}.{first.hierarchy}", first.hierarchy) if self.parts else first.names[::-1]
+
+    def serves_better(self, finest: DayLevels, measures: Sequence[Measure]) -> bool:
+        """Return whether a filter on these levels, instead of finer ones, gives a measure values and changes no other.
+
+        A measure tells the two apart if it ignores only one of them, or looks back along a level above these.
+        """
+        day = finest.levels[-1].full_name
+        for measure in measures:
+            step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+            ignored: frozenset[str] = getattr(step, "ignored", frozenset())
+            if len({level.full_name in ignored for level in (*self.levels, *finest.levels)}) > 1:
+                return False
+            if isinstance(step, Closing | Cumulative | DateShift | Shift) and is_above(step.level, self.levels[-1]):
+                return False
+        return any(isinstance(measure, AggregateMeasure) and day in measure.lacks for measure in measures)
 
     def filter_days(self, first: date, last: date) -> Between | AtPath:
         """Return the filter that keeps the days from `first` to `last`, which are whole units."""

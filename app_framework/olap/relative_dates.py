@@ -26,13 +26,14 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.fiscal_periods import FiscalCalendar, Span
 from app_framework.olap.freshness import is_cacheable
 from app_framework.olap.long_queries import is_long, run_off_loop
+from app_framework.olap.model.cube_model import built_on
 from app_framework.olap.query import CubeQuery, FilterShapeError, In, is_period, read_period
 
 if TYPE_CHECKING:
     from app_framework._internal.clock import Clock
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.interfaces import Queryable
-    from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.cube_model import CubeModel, Measure
 
 Filters = Mapping[str, object]
 
@@ -129,8 +130,14 @@ class RelativeDates:
         """Replace the relative periods of a query. Those without a date count from today, which suffices for checks."""
         if not has_periods(query):
             return Expansion(query)
-        expander = _Expander(self._date_levels(query), self.today(query))
+        dates, today = self._date_levels(query), self.today(query)
+        expander = _Expander(dates, today)
         expanded = _replace_filters(query, expander.expand)
+        if expander.has_coarser:  # which filter serves depends on the measures, and those of `define` need plain ones
+            model = self._model_for(expanded)
+            names = [name for name in (*query.measures, *query.having) if name in model.measures]
+            expander = _Expander(dates, today, [*built_on(names or model.measures, model.measures)])
+            expanded = _replace_filters(query, expander.expand)
         return Expansion(expanded, tuple(expander.periods), tuple(expander.problems))
 
     def read_levels(self) -> DateLevels:
@@ -253,9 +260,11 @@ class RelativeDates:
 
 
 class _Expander:
-    """Replaces the relative periods in the filters of one query."""
+    """Replaces the relative periods in the filters of one query. With its measures, they may become coarser."""
 
-    def __init__(self, dates: DateLevels, today: date) -> None:
+    def __init__(self, dates: DateLevels, today: date, measures: Sequence[Measure] = ()) -> None:
+        self.has_coarser = False
+        self._measures = measures
         self.periods: list[Mapping[str, str]] = []
         self.problems: list[QueryProblem] = []
         self._dates = dates
@@ -299,7 +308,9 @@ class _Expander:
         try:
             first, last = period.days(day)
             first, last = span_of(first, levels.unit)[0], span_of(last, levels.unit)[1]
-            levels = self._dates.find_coarsest(levels, first, last)
+            coarsest = self._dates.find_coarsest(levels, first, last)
+            self.has_coarser |= coarsest != levels
+            levels = coarsest if coarsest.serves_better(levels, self._measures) else levels
             plain = levels.filter_days(first, last)
         except (ValueError, OverflowError):
             raise FilterShapeError(f"{period.words!r} as of {day} is not within the years 1 to 9998.") from None

@@ -1,5 +1,6 @@
 """The Studio over a monthly budget beside daily sales, in a real Chromium."""
 
+import json
 import zipfile
 
 import pytest
@@ -64,3 +65,23 @@ def test_a_number_shows_the_rows_of_its_part(page, url, value, choice, rows):
     pivot.choose(choice)
     expect(page.get_by_test_id("rows").get_by_role("status")).to_have_text(f"{rows} rows")
     expect(page.get_by_test_id("rows").locator("thead")).to_contain_text("target" if value == "target" else "amount")
+
+
+def test_whole_months_are_compared_with_their_budget(page, url):
+    period = {"range": "2025-02-01 to 2025-02-28", "compare": "previous"}
+    pivot = Pivot(page, url, "shop").open(rows=["year", "month"], values=["target", "variance"], period=period)
+    assert pivot.rows[-1] == ["February", "25", "85", "-60", "-70.6%", "0", "-15", "15", "100.0%"]
+
+
+def test_a_comparison_with_some_days_leaves_the_budget_out(page, url):
+    period = {"range": "this month as of latest data", "compare": "previous"}
+    pivot = Pivot(page, url, "shop").open(rows=["family"], values=["variance"], period=period)
+    assert pivot.rows[-1] == ["food", "-5", "", "", ""]
+    expect(page.get_by_test_id("hints")).to_contain_text("has no level 'date'")
+
+
+def test_the_overview_of_some_days_shows_the_sales(page, url):
+    page.goto(f"{url}/studio/cubes/shop/overview#period=" + json.dumps({"range": "last 10 days as of latest data"}))
+    expect(page.get_by_role("region", name="sold")).to_contain_text("25")
+    expect(page.get_by_role("region", name="target")).not_to_contain_text("110")
+    expect(page.get_by_text("changes faster")).to_have_count(0)

@@ -10,14 +10,15 @@ from dataclasses import dataclass, field, replace
 from datetime import date
 from typing import Literal
 
+from app_framework._internal.text.relative_period import span_of
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import is_checked
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.calendars.table import Calendar
 from app_framework.olap.model.calculation import AtEnd, Closing, Cumulative, DateShift, LastMember, Rivals, Shift
-from app_framework.olap.model.calendar import TimeWindow
+from app_framework.olap.model.calendar import PARTS, TimeWindow
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, applications_of, built_on
-from app_framework.olap.model.dimension import NATURAL, Condition, Level, Predicate, place_of, read_by
+from app_framework.olap.model.dimension import NATURAL, AnyPath, Condition, Level, Predicate, place_of, read_by
 from app_framework.olap.model.time_levels import (
     determines_time,
     filters_calendar,
@@ -32,6 +33,8 @@ from app_framework.olap.model.time_levels import (
 )
 from app_framework.olap.planner.cuboids import Cuboid, CuboidView, Key, is_among
 from app_framework.olap.query import Between, In
+
+_MONTHS = PARTS["month_name"].members
 
 
 @dataclass(frozen=True, slots=True)
@@ -316,6 +319,9 @@ def _find_asked_days(filters: Iterable[Condition], way: Level) -> tuple[date | N
     firsts = list[date]()
     lasts = list[date]()
     for condition in filters:
+        if isinstance(condition, AnyPath) and (spans := _list_path_days(condition, way)):
+            firsts.append(min(first for first, _ in spans))
+            lasts.append(max(last for _, last in spans))
         if not isinstance(condition, Predicate) or condition.level.date != way.date:
             continue
         low, high = _find_ends(condition)
@@ -325,6 +331,25 @@ def _find_asked_days(filters: Iterable[Condition], way: Level) -> tuple[date | N
         elif condition.level.part is not None and condition.level.part[0] == "year" and isinstance(high, int):
             lasts.append(date(max(FIRST_DAY.year, min(high, LAST_DAY.year)), 12, 31))
     return max(firsts, default=None), min(lasts, default=None)
+
+
+def _list_path_days(condition: AnyPath, way: Level) -> list[tuple[date, date]]:
+    """Return the first and the last day of each path; nothing unless all are years, quarters or months."""
+    spans = []
+    for path in condition.paths:
+        steps = list(zip(condition.levels, path, strict=False))
+        parts = {level.part[0]: member for level, member in steps if level.part and level.date == way.date}
+        year, month, quarter = (parts.get(unit) for unit in ("year", "month", "quarter"))
+        month = _MONTHS.index(parts["monthname"]) + 1 if parts.get("monthname") in _MONTHS else month
+        if not isinstance(year, int) or not FIRST_DAY.year <= year <= LAST_DAY.year:
+            return []
+        if isinstance(month, int) and 1 <= month <= len(_MONTHS):
+            spans.append(span_of(date(year, month, 1), "month"))
+        elif isinstance(quarter, int) and 1 <= 3 * quarter <= len(_MONTHS):
+            spans.append(span_of(date(year, 3 * quarter, 1), "quarter"))
+        else:
+            spans.append(span_of(date(year, 1, 1), "year"))
+    return spans
 
 
 def _find_ends(predicate: Predicate) -> tuple[object, object]:

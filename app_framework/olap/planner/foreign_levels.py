@@ -46,17 +46,23 @@ class ForeignLevels:
 
     def find(self, name: str, levels: Iterable[Level], conditions: Iterable[Condition]) -> list[Level]:
         """Return the levels that leave any aggregate of a measure without rows, in cells with these levels."""
-        return [*dict.fromkeys(filter(None, self._check_aggregates(name, levels, conditions)))]
+        aggregates = self._check_aggregates(name, levels, conditions)
+        return [*dict.fromkeys(found[0] for found in aggregates if found and found[0] and all(found))]
+
+    def find_in_any_table(self, name: str, levels: Iterable[Level], conditions: Iterable[Condition]) -> list[Level]:
+        """Return the levels like `find`, and those that take only some fact tables from a measure of several."""
+        aggregates = self._check_aggregates(name, levels, conditions)
+        return [*dict.fromkeys(level for found in aggregates for level in found if level)]
 
     def excludes(self, name: str, levels: Iterable[Level], conditions: Iterable[Condition]) -> bool:
         """Return whether all aggregates of a measure are left without rows, in cells with these levels."""
-        obstacles = [*self._check_aggregates(name, levels, conditions)]
-        return bool(obstacles) and all(obstacles)
+        aggregates = [*self._check_aggregates(name, levels, conditions)]
+        return bool(aggregates) and all(found and all(found) for found in aggregates)
 
     def _check_aggregates(
         self, name: str, levels: Iterable[Level], conditions: Iterable[Condition]
-    ) -> Iterator[Level | None]:
-        """Yield for each aggregate that a measure reads the level that leaves it without rows, None if none does."""
+    ) -> Iterator[list[Level | None]]:
+        """Yield for each aggregate of a measure the level that leaves each of its fact tables without rows, or None."""
         if not self or name not in self.known:
             return
         left = [(name, _Place(tuple(levels), tuple(conditions)))]
@@ -66,8 +72,7 @@ class ForeignLevels:
             measure = self.known[name]
             if isinstance(measure, AggregateMeasure):
                 lacked = (self.by_application.get(one, frozenset()) for one in sorted(measure.applications))
-                obstacles = [_find_obstacle(place, names) for names in lacked]
-                yield obstacles[0] if obstacles and all(obstacles) else None
+                yield [_find_obstacle(place, names) for names in lacked]
             if isinstance(measure, CalculatedMeasure):
                 place = _move(place, measure.calculation)
             more = [(used, place) for used in uses_of(measure) if (used, place) not in seen]

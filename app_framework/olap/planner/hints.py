@@ -39,7 +39,7 @@ def _describe_foreign_levels(
     foreign = ForeignLevels(model._foreign_levels, model.measures)
     by_level: dict[Level, list[str]] = {}
     for name in measures:
-        for level in foreign.find(name, shown, conditions):
+        for level in foreign.find_in_any_table(name, shown, conditions):
             by_level.setdefault(level, []).append(name)
     for level, names in by_level.items():
         yield (

@@ -13,6 +13,7 @@ from app_framework.sql_endpoint.errors import TOO_LARGE, UNSUPPORTED, SqlError
 from app_framework.sql_endpoint.syntax import syntax_tree as tree
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, key_of, locate, name_of, nodes
 from app_framework.sql_endpoint.translation.aggregates import AggregateWriter
+from app_framework.sql_endpoint.translation.bridged_levels import list_added_levels, list_null_levels
 from app_framework.sql_endpoint.translation.constants import reads_columns
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_query_builder import is_beyond_cubes
@@ -70,7 +71,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
         for query in queries_of(root):
             query["cte_map"]["map"] = [entry for entry in query["cte_map"]["map"] if entry["key"] in used]
     reads: list[CubeRead] = []
-    outermost = root["statements"][0]["node"]
+    translated_selects: list[tuple[Node, CubeRead]] = []
     for select in _list_selects(root):
         source = select["from_table"]
         if CUBE in source and select.get(HAS_INTERVALS) and rebuild_rows(select, cubes, reads):
@@ -80,34 +81,21 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
                 read = CubeRead(f"result {len(reads) + 1}", cubes[source[CUBE]], ())
                 translated = dict(select)
                 _CubeSelect(translated, read, named, statement.budget, is_lenient=is_lenient).translate()
-                if select is outermost:
-                    read.null_levels = _list_null_levels(translated, read)
                 select.update(translated)
                 reads.append(read)
+                translated_selects.append((select, read))
             elif joined := next((node for node in own_nodes(source) if CUBE in node), None):
                 raise _joined(joined)
         except RowsNeededError:
             if not rebuild_rows(select, cubes, reads):
                 raise
+    of_cubes = {id(select) for select, _ in translated_selects}
+    others = [query for query in queries_of(root) if id(query) not in of_cubes]
+    for select, read in translated_selects:
+        if len(reads) == 1:  # the rows of one cube could filter another
+            read.null_levels = list_null_levels(select, read, others)
+        read.added_levels = list_added_levels(select, read, others)
     return reads
-
-
-def _list_null_levels(select: Node, read: CubeRead) -> list[str]:
-    """Return the levels without one member in each row that a `SELECT` of rows only shows, beside other columns.
-
-    A preview of all columns should work, so these are null there. Any other use of them is refused by the cube.
-    """
-    unshown = [name for name in read.columns if name in read.cube.unshown]
-    if read.is_grouped or len(unshown) == len(read.columns):
-        return []
-    items = select["select_list"]
-    terms = [order["expression"] for modifier in select["modifiers"] for order in modifier.get("orders", ())]
-    terms += [term for modifier in select["modifiers"] for term in modifier.get("distinct_on_targets", ())]
-    places = {tree.integer_of(term) for term in terms}
-    computed = [item for place, item in enumerate(items, 1) if place in places or not table_of(tree.uncast(item))]
-    parts = [computed, select["qualify"], select["modifiers"]]
-    used = {node["column_names"][-1] for node in nodes(parts) if table_of(node)}
-    return [name for name in unshown if name not in used]
 
 
 def _list_selects(root: Node) -> list[Node]:

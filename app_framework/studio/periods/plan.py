@@ -316,7 +316,10 @@ class _PeriodPlanner:
         inside = covered.intersect(self.days)
         end = self._find_end(self.coverage) if self.coverage else covered.last
         earlier = self._move(shift, self.days or DayRange(covered.first, end), end, None if is_rounded else self.fiscal)
-        moved = {level.name: write_moved(level, day, shift, inside) for level in (*self.shown, *self.filtered)}
+        moved = {
+            level.name: write_moved(level, self._choose_day(level, shift), shift, inside)
+            for level in (*self.shown, *self.filtered)
+        }
         if long := [name for name, text in moved.items() if len(text) > TEXT_MAX]:
             raise refuse("compare", f"{long[0]!r} has too many members to compare them. Choose a shorter period.")
         days = self.kept or (self.coverage.days if self.coverage else ())
@@ -359,6 +362,14 @@ class _PeriodPlanner:
             if not is_short_gap(len(of_member), length):
                 days.append(of_member[0])
         return {"gap": gap, "gapped": self._list_members(days)}
+
+    def _choose_day(self, level: TimeLevel, shift: Shift) -> str:
+        """Return the coarsest expression of a row's day that decides its moved member: a budget has only months."""
+        months = {"month": 1, "quarter": 3, "year": 12}
+        if not isinstance(level, GregorianLevel) or not isinstance(shift, UnitShift) or shift.unit != "month":
+            return self.reader.day
+        exact = [unit for unit, size in months.items() if size <= months.get(level.unit, 0) and not shift.count % size]
+        return self.reader.date.coarser.get(exact[-1], self.reader.day) if exact else self.reader.day
 
     def _find_end(self, coverage: Coverage) -> date:
         """Return the day on which the data ends within its last member, or else within the range."""

@@ -79,6 +79,40 @@ def test_one_alternative_on_a_lacked_level_leaves_no_budget(http, filters):
     assert "no level 'item'" in answer["hints"][0]
 
 
+DAILY_MEASURES = [
+    {"share": "sold", "ignore": ["date"]},
+    {"share": "sold", "ignore": ["year"]},
+    {"total": "sold", "hierarchy": "Time", "ignore": ["date"]},
+    {"total": "sold", "hierarchy": "Time", "ignore": ["Time"]},
+    *({"cumulative": "sold", "level": level} for level in ("year", "month", "date")),
+    *({"closing": "sold", "level": level} for level in ("month", "date")),
+    *({"date_shift": "sold", "level": "date", "by": by} for by in ("P1M", "P1Y")),
+    *({"shift": "sold", "level": level, "offset": 1} for level in ("year", "month")),
+]
+
+
+@pytest.mark.parametrize("definition", DAILY_MEASURES, ids=str)
+@pytest.mark.parametrize("days", ["2025-02-01 to 2025-04-30", "2026-01-01 to 2026-03-31", "2025-01-01 to 2026-12-31"])
+def test_a_period_of_months_gives_daily_measures_the_values_of_its_days(http, definition, days):
+    def read(measures, filter_, shown):
+        answer = ask(http, measures, where={"date": filter_}, define={"x": definition}, **shown)
+        place = len(shown["levels"])
+        if "needs levels" in answer.get("detail", ""):
+            return None
+        return [row[: place + 1] for row in answer["rows"] if row[place] is not None]
+
+    months = ["year", "month"]
+    for shown in (
+        {"levels": ["family"]},
+        {"levels": ["year"]},
+        {"levels": months},
+        {"levels": months, "all-members": months},
+    ):
+        expected = read(["x"], dict(zip(("from", "to"), days.split(" to "), strict=True)), shown)
+        assert read(["x"], {"relative": days}, shown) == expected, shown
+        assert read(["x", "target"], {"relative": days}, shown) == expected, shown
+
+
 def test_a_level_computed_from_days_has_the_budget_only_in_totals(http):
     define = {"odd": {"expression": "coalesce(day(date) % 2 = 1, false)"}}
     answer = ask(http, ["sold", "target"], ["family", "odd"], define=define, totals="all")
@@ -158,7 +192,25 @@ def test_sql_that_counts_each_fact_once_has_a_result(http, sql, rows):
     assert http.post("/sql", json={"sql": sql}).json()["rows"] == rows
 
 
-@pytest.mark.parametrize("source", ["selling", "shop", "(select * from selling) t"])
+@pytest.mark.parametrize(
+    ("sql", "has_notice"),
+    [
+        ("select sum(own) from (select value, sum(sold) own from selling group by 1) t", True),
+        ("select value, sum(sum(sold)) over () from selling group by 1", True),
+        ("select max(own) from (select value, sum(sold) own from selling group by 1) t", False),
+        ("select sum(own) from (select item, sum(sold) own from selling group by 1) t", False),
+        ("select value, sum(sold) from selling group by rollup (1)", False),
+    ],
+)
+def test_sql_that_adds_up_the_groups_of_labels_has_a_notice(http, sql, has_notice):
+    answer = http.post("/sql", json={"sql": sql}).json()
+    assert answer["rows"]
+    assert ("may count the row again" in str(answer.get("notices"))) == has_notice
+
+
+@pytest.mark.parametrize(
+    "source", ["selling", "shop", "(select * from selling) t", "(select * from selling limit 9) t"]
+)
 def test_a_preview_shows_labels_as_null_with_a_notice(http, source):
     answer = http.post("/sql", json={"sql": f"select * from {source} limit 3"}).json()
     labels = [at for at, column in enumerate(answer["columns"]) if column["name"] in ("name", "value")]
@@ -168,7 +220,13 @@ def test_a_preview_shows_labels_as_null_with_a_notice(http, source):
 
 @pytest.mark.parametrize(
     "sql",
-    ["select value from selling", "select * from selling order by value", "select item, upper(value) from selling"],
+    [
+        "select value from selling",
+        "select * from selling order by value",
+        "select item, upper(value) from selling",
+        "select * from (select * from selling limit 9) t where value = 'fine'",
+        "select count(value) from (select * from selling limit 9) t",
+    ],
 )
 def test_single_rows_cannot_use_a_label(http, sql):
     assert "several members" in http.post("/sql", json={"sql": sql}).json()["detail"]
@@ -190,6 +248,9 @@ def share_a_measure(shop, **more):
 def test_a_measure_of_two_parts_is_added_up_with_a_warning_until_it_is_declared(tmp_path, caplog, declared):
     with serve(tmp_path, lambda shop: share_a_measure(shop, **{"shared-measures": declared})) as http:
         assert ask(http, ["plans"])["rows"] == [[7]]
+        of_sales = ask(http, ["plans"], where={"item": "tea"})
+        assert of_sales["rows"] == [[2]]
+        assert "no level 'item'" in of_sales["hints"][0]
     assert caplog.text.count("cube 'shop', measure 'plans': the parts 'planning' and 'selling'") == (not declared)
 
 

@@ -1,5 +1,5 @@
 // Sends several queries to a cube in one request.
-import { RefusedError, toJson } from "../pivot/query/queries.js";
+import { RefusedError, areOfOneVersion, listVersioned, toJson } from "../pivot/query/queries.js";
 import { request } from "../request.js";
 
 const SAME_VERSION_TRIES = 3;
@@ -14,8 +14,6 @@ const send = async (queries, signal) => {
   return (await answer.json()).map((each) => (each.rows ? each : new RefusedError(each, each.status)));
 };
 
-export const areOfOneVersion = (answers) => new Set(answers.filter(({ rows }) => rows).map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing]))).size <= 1;
-
 // Returns the answer to each {cube, query}, or a `RefusedError` in its place. All answers are of one version of the data.
 // `known` keeps the last answers: a click on a member does not change the list that it is in, so that is not read again.
 export const askAll = async (queries, signal, known = new Map()) => {
@@ -26,7 +24,7 @@ export const askAll = async (queries, signal, known = new Map()) => {
     const kept = keys.map((key) => (tries ? undefined : known.get(key)));
     const fresh = kept.every(Boolean) ? [] : await send(texts.filter((_, at) => !kept[at]), signal);
     const answers = kept.map((answer) => answer ?? fresh.shift());
-    const found = answers.filter(({ rows }) => rows);
+    const found = listVersioned(answers);
     if (areOfOneVersion(found)) {
       known.clear();
       // A relative period moves on at midnight, without a new version.

@@ -2,7 +2,7 @@
 //
 // A period with a range is compared with the earlier range. All time has nothing before it, so its total has no change. Its last complete
 // period is a second figure with a change of its own: half a month against a whole one would look like a collapse.
-import { cubeFor } from "../pivot/model/fields.js";
+import { cubeFor, lacksDays } from "../pivot/model/fields.js";
 import { writeDays, writerOf } from "../pivot/model/format.js";
 import { earlierLayoutOf } from "../pivot/period/comparison.js";
 import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
@@ -75,13 +75,14 @@ const planAlike = (model, wanted, period, plan) => {
     const figures = layout.values.map((name, at) => {
       const field = { ...cube.fields.get(name), type: answers[0].columns[at + (grain ? 1 : 0)].type };
       // A sum without rows is 0. A mean has no value there, and a closing balance has one that the answer lacks.
-      const empty = (field.additive && !field.formula && !field.except?.some((level) => cube.fields.get(level).date)) || /count/.test(field.kind) ? 0 : null;
+      const empty = !lacksDays(field, cube.fields) && ((field.additive && !field.formula && !field.except?.some((level) => cube.fields.get(level).date)) || /count/.test(field.kind)) ? 0 : null;
+      const isCut = lacksDays(field, cube.fields) && answers.some(({ hints = [] }) => hints.some((hint) => !answers[0].hints?.includes(hint)));
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
       const [total, values] = [now.total[at] ?? empty, valuesOf(now).map((value, place) => (periods[place].isMissing ? null : value))];
-      const change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}`, ...(reason ? {} : explainGap(earlierTotal.gap)) } : null;
+      const change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}`, ...(reason ? {} : isCut ? { reason: "Not compared. The earlier period ends on a day, and this figure has no days" } : explainGap(earlierTotal.gap)) } : null;
       const readValue = ({ from }) => results.at(-1).byDay.get(from)?.[at] ?? empty;
       const latest = lastPeriods ? { now: lastPeriods.isMissing ? null : readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}`, ...explainGap(lastPeriods.gap) } : null;
-      return { field, total, grain, periods, values, earlierValues: before?.byDay.size ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
+      return { field, total, grain, periods, values, earlierValues: before?.byDay.size && !isCut ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
     return { figures, days, end: data && describeEnd(plan, last), earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...moved] };
   };

@@ -72,6 +72,9 @@ export const addsUp = (measure, level, fields) => Boolean(measure.additive) && !
 // Whether all fact tables behind a measure have a level.
 export const hasLevel = (measure, level, fields) => !isAmong(level, measure.lacks ?? [], fields);
 
+// Whether a fact table behind a measure lacks a level of time, as a monthly budget lacks days.
+export const lacksDays = (measure, fields) => Boolean(measure.lacks?.some((name) => fields.get(name)?.date));
+
 // Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
 export const fieldsOf = (cube, define = {}) => {
   const { dimensions, measures, branches, own = {}, aggregations } = cube;

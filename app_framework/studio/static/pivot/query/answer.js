@@ -18,6 +18,14 @@ const learnTypes = ({ fields }, { columns }) => {
   for (const { name, type } of columns) if (fields.hasPlain(name) && fields.get(name).isOwn && fields.get(name).formula) fields.get(name).type = type;
 };
 
+// Adds the hints that only the earlier period has to the answers. Returns whether there are any.
+const addEarlierHints = (answers, earlierAnswers) => {
+  const known = new Set(answers.flatMap(({ hints = [] }) => hints));
+  const more = earlierAnswers.flatMap(({ hints = [] }) => hints).filter((hint) => !known.has(hint));
+  if (more.length) answers[0].hints = [...(answers[0].hints ?? []), ...more];
+  return more.length > 0;
+};
+
 // Returns {layout, key, answers, grid, elapsed, days, versions}. The days are those of the period, and the versions the oldest
 // that were read. The grid has the fields of the layout, and its values with those of the comparison.
 export const answerOf = async (model, wanted, signal) => {
@@ -39,7 +47,7 @@ export const answerOf = async (model, wanted, signal) => {
   const grid = new Grid(layout, queries, answers, measuresOf(layout, cube), cube.fields);
   const plans = (await planned) ?? [];
   if (planner) grid.marks = new (await planner).PeriodMarks(plans, grid);
-  if (earlier) grid.compareWith(new Grid(earlier, earlierQueries, earlierAnswers, measuresOf(earlier, earlierCube), earlierCube.fields));
+  if (earlier) grid.compareWith(new Grid(earlier, earlierQueries, earlierAnswers, measuresOf(earlier, earlierCube), earlierCube.fields), addEarlierHints(answers, earlierAnswers));
   check(cube, layout, grid, answers);
   if (layout.top !== null) await (await import("./others.js")).addOthers(cube, grid, answers[0], signal);
   const [{ days, earlier: partner } = {}] = plans;

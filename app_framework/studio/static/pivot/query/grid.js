@@ -2,6 +2,7 @@
 // or the difference of two.
 import { BRANCH, MASTER } from "../model/branches.js";
 import { versusBranchOf, versusOf } from "../model/derived.js";
+import { lacksDays } from "../model/fields.js";
 import { compare, isNumeric, subtract } from "../model/format.js";
 import { markOutline, membersBelow } from "../tree/outline.js";
 import { RefusedError } from "./queries.js";
@@ -86,8 +87,10 @@ export class Grid {
 
   // Links each row and column with its partner in the grid of an earlier period. A period with a range also gets those that
   // have numbers only there, so that a lost customer is seen. Without a range, only times have partners.
-  compareWith(earlier) {
+  // `hasOwnHints` says that the earlier period needs a level that the later one does not, such as days.
+  compareWith(earlier, hasOwnHints) {
     this.earlier = earlier;
+    this.hasEarlierHints = hasOwnHints;
     const [{ period }, { where, only, moved }] = [this.layout, earlier.layout];
     const link = (member, partner, levels, create) => {
       member.partner = partner;
@@ -132,6 +135,7 @@ export class Grid {
     if (!versus) return this.#own(row, column);
     const earlier = this.earlierCell(row, column);
     if (!this.rows.hasTime && !earlier) return undefined;
+    if (this.hasEarlierHints && lacksDays(this.fields.get(versus.base), this.fields)) return null;
     const [now, before] = [this.#own(row, column) ?? null, (earlier && this.earlier.value(...earlier)) ?? null];
     if (versus.kind === "before") return before;
     if (!this.marks.isComparable(row, column.member)) return null;

@@ -95,7 +95,7 @@ export const ask = async (cube, queries, signal) => {
   let found = await answers({});
   for (let tries = 1; !areOfOneVersion(found); tries += 1) {
     if (tries === SAME_VERSION_TRIES) throw new RefusedError({ detail: "The data changes faster than it can be read. Try again, or leave the columns empty." }, 0);
-    found = await answers(found[0].partial ? {} : { version: found[0].versions });
+    found = await answers(found[0].partial ? {} : { version: listVersioned(found)[0].versions });
   }
   return found;
 };
@@ -109,4 +109,7 @@ const askOneWorker = async (cube, queries, signal) => {
   return answers;
 };
 
-const areOfOneVersion = (answers) => new Set(answers.map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing ?? null]))).size === 1;
+// A query that no fact table can answer, such as that of a monthly budget for some days, reads no version.
+export const listVersioned = (answers) => answers.filter(({ rows, versions, missing }) => rows && (missing || Object.keys(versions).length));
+
+export const areOfOneVersion = (answers) => new Set(listVersioned(answers).map(({ versions, missing }) => JSON.stringify([Object.entries(versions).sort(), missing ?? null]))).size <= 1;
