@@ -7,6 +7,7 @@ work can always go on. The depth is a guess, so it only gives rights, and never 
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from bisect import insort
@@ -29,6 +30,7 @@ class Ticket:
     borrower: Borrower
     arrived_s: float
     overtaken_until_s: float  # the end of the time in which second transactions can overtake it
+    renewed_s: float = -math.inf  # the time at which its timeout has last begun again
     outer: tuple[Ticket, ...] = ()  # while it waits: the holders that it may block
     decision: Future[None] | None = None  # done when it is admitted; None without a wait
     is_holding: bool = False
@@ -165,6 +167,20 @@ class Admission:
         self._reserved.pop(ticket.reserve, None)
         ticket.is_holding = False
         ticket.reserve = 0
+        if ticket.borrower.is_after_commit:
+            self._renew_timeouts(ticket)
+
+    def _renew_timeouts(self, returned: Ticket) -> None:
+        """Give calls after a commit their time again when an earlier one returns its connection.
+
+        They cannot be refused like requests, and under an overload they queue behind each other, above all for the
+        reserve. Only so many have come before each of them, so its wait stays bounded.
+        """
+        for waiting in self._queue:
+            if not waiting.borrower.is_after_commit:
+                break
+            if waiting.arrived_s >= returned.arrived_s:
+                waiting.renewed_s = self._clock()
 
     def _admit_one(self) -> bool:
         if self._has_room:

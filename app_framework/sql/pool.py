@@ -66,6 +66,7 @@ class ReservePool(QueuePool):
                     return connect_shielded(partial(self._check_out, ticket))
                 return self._check_out(ticket)
             except Exception as error:
+                until_s = max(until_s, ticket.renewed_s + self.timeout())
                 if ticket.is_beyond_size and time.monotonic() < until_s:
                     self._report_refusal(error)
                 elif isinstance(error, OSError):  # asyncpg raises those of the network
@@ -75,10 +76,9 @@ class ReservePool(QueuePool):
             ticket = self._admission.request_again(ticket)
 
     def _wait_for(self, ticket: Ticket, deadline: Deadline | None, until_s: float, check_s: float) -> None:
-        assert ticket.decision is not None
         try:
             with nullcontext() if self._is_asyncio else spare_thread():
-                self._poll(ticket.decision, deadline, until_s, min(max(check_s, CHECK_S_MIN), CHECK_S_MAX))
+                self._poll(ticket, deadline, until_s, min(max(check_s, CHECK_S_MIN), CHECK_S_MAX))
         except BaseException:
             self._admission.release(ticket)
             raise
@@ -86,15 +86,15 @@ class ReservePool(QueuePool):
             if deadline is not None and not deadline.has_expired:
                 deadline.obstacle = ""
 
-    def _poll(
-        self, decision: concurrent.futures.Future[None], deadline: Deadline | None, until_s: float, check_s: float
-    ) -> None:
+    def _poll(self, ticket: Ticket, deadline: Deadline | None, until_s: float, check_s: float) -> None:
+        decision = ticket.decision
+        assert decision is not None
         on_loop = asyncio.wrap_future(decision) if self._is_asyncio else None
         blocked = 0  # the most so far, because the first timeout ends a deadlock for those that time out next
         while not decision.done():
             blocked = max(blocked, self._admission.count_blocked())
             shortage = partial(NoFreeConnectionError, self._section, self.size(), _blocked=blocked)
-            wait_s = min(until_s - time.monotonic(), check_s)
+            wait_s = min(max(until_s, ticket.renewed_s + self.timeout()) - time.monotonic(), check_s)
             if wait_s <= 0:
                 raise shortage()
             if deadline is not None:

@@ -115,6 +115,21 @@ def test_a_call_after_a_commit_comes_before_requests_and_second_transactions() -
     assert list_states(listener, later, *earlier) == ["holds", "waits", "waits", "waits"]
 
 
+def test_only_earlier_listeners_prolong_the_wait_of_a_listener() -> None:
+    pool = Pool(2)
+    stream = pool.request()
+    earlier = pool.request(describe_listener())
+    waiting = pool.request(describe_listener())
+    plain = pool.request()
+    pool.release(pool.request(stream.borrower))
+    pool.release(pool.request(earlier.borrower))  # a loop of these must not let it wait for ever
+    assert waiting.renewed_s < waiting.arrived_s
+    behind = pool.request(describe_listener())
+    pool.release(earlier)
+    assert behind.renewed_s == pool.now_s
+    assert plain.renewed_s < plain.arrived_s
+
+
 def test_a_task_on_the_reserve_can_nest_after_its_request_has_ended() -> None:
     pool = Pool(1)
     request = pool.request()

@@ -126,8 +126,14 @@ class Simulation:
                 if not woken.done():
                     woken.set_result(None)
 
+            def time_out() -> None:
+                if (left_s := wait.ticket.renewed_s + self.timeout_s - self.now_s) > 1e-9:
+                    self.call_later(left_s, time_out)
+                else:
+                    wake()
+
             wait.ticket.decision.add_done_callback(wake)
-            self.call_later(self.timeout_s, wake)
+            self.call_later(self.timeout_s, time_out)
             yield woken
         if not wait.is_admitted:
             self.failures += 1
@@ -278,6 +284,23 @@ def test_any_number_of_requests_can_nest_one_deeper_than_the_reserve(reserve: in
             holds_s = [choices.random() for _ in range(choices.randint(2, reserve + 1))]
             load.append((choices.random(), partial(nest, holds_s)))
         assert Simulation(size, reserve, timeout_s=1_000).run(load) == 0
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("size", [2, 10, 20])
+def test_an_overload_refuses_requests_and_loses_no_write_of_a_nesting_listener(size: int) -> None:
+    committed = []
+    written = []
+
+    def serve(holds_s: list[float], pool: Simulation) -> Steps:
+        yield from nest(holds_s[:1], pool)
+        committed.append(holds_s)
+        yield from nest(holds_s[1:], pool, describe_task(is_after_commit=True))
+        written.append(holds_s)
+
+    load = [(number / 100_000, partial(serve, [0.3, 0.1, 2.5])) for number in range(120)]
+    Simulation(size, 2, timeout_s=4).run(load)
+    assert size <= len(written) == len(committed) < len(load)
 
 
 @pytest.mark.promise

@@ -7,6 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Annotated, Any
 
 import pytest
@@ -19,6 +20,7 @@ from starlette.middleware.base import BaseHTTPMiddleware
 
 from app_framework import Autowired, after_commit
 from app_framework.boot import ApplicationContext
+from app_framework.boot.deferred_calls import make_deferred
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.sql import SqlDatabase, TransactionError, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
@@ -200,6 +202,41 @@ def test_a_chain_of_listeners_needs_one_connection_and_comes_before_waiting_requ
         assert {response.result().status_code for response in responses} == {200}
     assert steps == ["listener", "request"] * 6 + ["request"] * 2
     assert count_entries(outside) == 6
+
+
+def test_listeners_outwait_the_pool_timeout_behind_other_listeners(postgres_address: str, outside: Engine) -> None:
+    async def write(session: AsyncSession) -> None:
+        async with transaction(new=True):
+            await session.execute(WRITE)
+            async with transaction(new=True):
+                await session.execute(WRITE)
+                await session.execute(text("SELECT pg_sleep(0.25)"))
+
+    async def call_listeners(session: AsyncSession) -> None:
+        await asyncio.gather(*(make_deferred([partial(write, session)]) for _ in range(16)))
+
+    with serve(postgres_address, **{"sql.pool-size": 2, "sql.pool-timeout": "2s"}) as (node, _):
+        node.call(call_listeners(node[AsyncSession]))
+    assert count_entries(outside) == 32
+
+
+def test_a_listener_behind_work_that_stands_still_fails_and_is_logged(
+    postgres_address: str, outside: Engine, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def write(engine: AsyncEngine) -> None:
+        async with engine.begin() as connection:
+            await connection.execute(WRITE)
+
+    async def call_listeners(engine: AsyncEngine) -> None:
+        async with engine.connect():
+            await asyncio.gather(*(make_deferred([partial(write, engine)]) for _ in range(2)))
+
+    settings = {"sql.pool-size": 1, "sql.pool-reserve": 0, "sql.pool-timeout": "100ms"}
+    with serve(postgres_address, **settings) as (node, _):
+        node.call(call_listeners(node[AsyncEngine]))
+    errors = [record for record in caplog.records if record.levelname == "ERROR"]
+    assert ["write failed" in record.message for record in errors] == [True, True]
+    assert "`sql.pool-size`" in caplog.text
 
 
 @pytest.mark.parametrize("path", ["/def", "/async", "/flush"])
