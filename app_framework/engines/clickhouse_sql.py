@@ -376,6 +376,8 @@ def _unnested(node: exp.Explode) -> exp.Expr:
         return call("arrayJoin", node.this)
     (kind,) = node.this.to.expressions
     value = call("arrayJoin", node.this.this)
+    if kind.is_type("decimal"):  # bound as texts
+        return exp.Cast(this=value, to=kind)
     value.type = kind
     return value if _is_whole(value) else _cast(exp.cast(value, kind))
 

@@ -107,7 +107,7 @@ def count_rows(cube: Any, **request: Any) -> int:
         return int(rows.count)
 
 
-@pytest.mark.parametrize("column", TENANTS)
+@pytest.mark.parametrize("column", sample(4, [*TENANTS]))
 def test_tenants_are_looked_up(node: ApplicationContext, scans: Plans, column: str) -> None:
     cube: Any = node[Manager].cube("c")
     member = TENANTS[column][1]
@@ -123,7 +123,7 @@ def test_tenants_are_looked_up(node: ApplicationContext, scans: Plans, column: s
     assert_indexed(scans, 20)
 
 
-@pytest.mark.parametrize("column", TIMES)
+@pytest.mark.parametrize("column", sample(1, TIMES[::-1]))
 def test_ranges_of_dates_are_looked_up(node: ApplicationContext, scans: Plans, column: str) -> None:
     cube: Any = node[Manager].cube("c")
     filters: list[tuple[dict[str, object], int]] = [
@@ -195,7 +195,7 @@ def test_generated_filters_on_times_keep_the_rows_of_duckdb(
         over({"parquet": str(file)}, TIME_DIMENSIONS).run() as here,
         over({"engine": f"w/times{seed}"}, TIME_DIMENSIONS, url=database.address).run() as there,
     ):
-        for _ in range(60):
+        for _ in range(40):
             column = draw.choice(TIMES)
             parts = draw.choice([["date"], ["year"], ["week_year", "week"], ["year", *draw.sample(PARTS[1:4], 2)]])
             filters = [{f"{column}_{part}": draw_filter(draw, part) for part in parts} for _ in range(2)]

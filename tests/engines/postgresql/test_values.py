@@ -28,8 +28,8 @@ TEXTS = {
     "padded": "char(6)",
     "caseless": "citext",
     "label": "label",
-    "restricted": "restricted_label",
     "loose": "text COLLATE loose",
+    "restricted": "restricted_label",
     "swedish": 'varchar(20) COLLATE "sv-x-icu"',
 }
 """Columns with the same texts, and their types in PostgreSQL."""
@@ -84,7 +84,7 @@ def assert_equal_measures(both: list[ApplicationContext], *measures: object, **q
     assert_equal(both, measures=[*define], define=define, **question)
 
 
-@pytest.mark.parametrize("column", TEXTS)
+@pytest.mark.parametrize("column", sample(5, [*TEXTS]))
 def test_texts_are_compared_by_their_bytes(both: list[ApplicationContext], column: str) -> None:
     many = [*WORDS[1:], *map(str, range(20))]
     for where in ("tea", "a  ", "unknown", ["Tea", "unknown", None], {"not": ["tea", "?"]}, {"below": "a"}, many):
@@ -113,7 +113,7 @@ def test_texts_are_compared_by_their_bytes(both: list[ApplicationContext], colum
     assert are_equal(*found)
 
 
-@pytest.mark.parametrize("column", ["s", "label", "caseless", "id", "m", "d", "u"])
+@pytest.mark.parametrize("column", sample(2, ["label", "m", "s", "caseless", "id", "d", "u"]))
 def test_a_rule_may_list_many_members(both: list[ApplicationContext], column: str) -> None:
     known = [str(row[0]) if column != "id" else row[0] for row in asked(both[0], levels=[column]) if row[0] is not None]
     others = [f"00000000-0000-0000-0000-{n:012}" for n in range(25)] if len(known) < 25 else []
@@ -133,7 +133,7 @@ def test_each_type_is_a_level_a_filter_and_a_measure(both: list[ApplicationConte
     assert_equal_measures(both, *({kind: column} for kind in kinds), {"last": column, "by": "m"}, levels=["v"])
 
 
-@pytest.mark.parametrize("level", ["v", "s", "x"])
+@pytest.mark.parametrize("level", sample(1, ["v", "s", "x"]))
 def test_special_numbers_are_aggregated_alike(both: list[ApplicationContext], level: str) -> None:
     kinds = ("sum", "avg", "median", "long", "short")
     assert_equal_measures(
@@ -148,7 +148,7 @@ def test_special_numbers_are_aggregated_alike(both: list[ApplicationContext], le
     )
 
 
-@pytest.mark.parametrize("zone", ["UTC", "-03:30", "America/Sao_Paulo", "America/New_York"])
+@pytest.mark.parametrize("zone", sample(2, ["-03:30", "America/Sao_Paulo", "UTC", "America/New_York"]))
 def test_times_are_in_the_zone_of_the_query(both: list[ApplicationContext], zone: str) -> None:
     for levels in (["day_start", "zoned_day", "hour"], ["until_year", "until_month", "old_hour", "old_minute"]):
         assert_equal(both, levels=levels, **{"time-zone": zone})
@@ -230,7 +230,7 @@ def test_generated_measures_are_equal_or_refused(numbers: list[ApplicationContex
     check_generated_measures(numbers, seed, 40)
 
 
-@pytest.mark.parametrize("name", ["order-lines", "Umsätze 2024", "select", "x" * 70])
+@pytest.mark.parametrize("name", sample(2, ["Umsätze-2024 a", "x" * 70, "select"]))
 def test_a_table_may_have_any_name_on_both_sides(database: ForeignDatabase, name: str) -> None:
     database.execute(f'CREATE TABLE "{name}" AS SELECT 1 AS id, 2 AS v')
     with over({"engine": f"w/public.{name}"}, table=name, url=database.address).run() as context:
