@@ -10,7 +10,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from pathlib import Path
 from typing import Any
 
@@ -178,7 +178,7 @@ async def expire() -> None:
 
 
 def test_a_full_pool_refuses_with_503_and_names_the_setting(impatient: Shop) -> None:
-    with copy_context().run(impatient.node.get(Engine, name="engine").connect):  # as unrelated work
+    with Context().run(impatient.node.get(Engine, name="engine").connect):  # as unrelated work
         response = impatient.request(lambda: impatient.node.get(Session, name="session").execute(text("SELECT 1")))
     assert response.status_code == 503
     assert response.json()["detail"] == "all 1 connections of `sql` are in use (`sql.pool-size`)"
@@ -401,6 +401,17 @@ def test_a_background_task_follows_the_commit_and_cannot_undo_it(shop: Shop) -> 
     assert seen == ["a"]
 
 
+@pytest.mark.parametrize("fails", [False, True])
+def test_the_background_tasks_of_a_stream_are_one_unit_of_work(shop: Shop, fails: bool) -> None:
+    async def work() -> Response:
+        await shop.add("a")
+        shop.tasks.add_task(shop.add, "b")
+        shop.tasks.add_task(shop.add, "a" if fails else "c")
+        return StreamingResponse(iter("ab"))
+
+    assert shop.run(work)[:2] == (200, ["a"] if fails else ["a", "b", "c"])
+
+
 def test_a_second_transaction_stays_committed(shop: Shop) -> None:
     async def work() -> None:
         await shop.add_in_block("audit", new=True)
@@ -480,6 +491,36 @@ def test_a_task_writes_after_a_failed_request_only_in_a_new_transaction(
     shop.request(work)
     assert isinstance(shop.node.call(let_finish()), TransactionError) != is_stored
     assert shop.list_items() == shop.mails == (["later"] if is_stored else [])
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_commit_waits_for_an_open_block_only_if_both_have_used_the_transaction(shop: Shop, is_shared: bool) -> None:
+    has_written = asyncio.Event()
+    may_end = asyncio.Event()
+    tasks = []
+
+    async def write_in_block() -> None:
+        async with transaction():
+            await shop.add("first")
+            has_written.set()
+            await may_end.wait()
+            await shop.add("last")
+
+    async def work() -> None:
+        if is_shared:
+            await shop.add("a")
+        tasks.append(asyncio.create_task(write_in_block()))
+        await has_written.wait()
+        if is_shared:
+            asyncio.get_running_loop().call_later(0.02, may_end.set)
+
+    async def let_finish() -> None:
+        may_end.set()
+        await tasks[0]
+
+    assert shop.run(work)[:2] == (200, ["a", "first", "last"] if is_shared else [])
+    shop.node.call(let_finish())
+    assert shop.list_items()[-2:] == ["first", "last"]
 
 
 def test_a_thread_shares_the_transaction_only_with_the_context_of_the_request(shop: Shop) -> None:
@@ -618,6 +659,16 @@ def test_a_block_stays_atomic_whatever_it_commits_or_rolls_back(shop: Shop) -> N
     assert shop.run(work) == (200, ["a", "d"], ["a", "d"])
 
 
+def test_begin_commits_permanently_at_its_end(shop: Shop) -> None:
+    async def work() -> None:
+        async with shop.session.begin():
+            await shop.add("a")
+        await shop.add("b")
+        raise HTTPException(409)
+
+    assert shop.run(work) == (409, ["a"], ["a"])
+
+
 def test_changes_that_close_discards_fail_the_work(shop: Shop) -> None:
     @transactional
     async def work() -> None:
@@ -657,6 +708,19 @@ def test_no_concurrent_increment_is_lost(shop: Shop, method: str) -> None:
     shop.work = increase
     assert shop.node.call(send_all()) == {200}
     assert shop.list_items() == list("01234")
+
+
+def test_a_get_with_a_body_is_not_retried_after_another_writer(shop: Shop) -> None:
+    async def work() -> None:
+        await shop.session.execute(text("SELECT * FROM items"))
+        with closing(sqlite3.connect(shop.folder / "shop.db")) as connection, connection:
+            connection.execute("INSERT INTO items VALUES ('other')")
+        await shop.add("a")
+
+    shop.work = work
+    with Client(shop.node) as client:
+        assert client.request("GET", "/async", content=b"{}").status_code == 503
+    assert shop.list_items() == ["other"]
 
 
 def test_a_writer_that_waits_for_too_long_gets_503(impatient: Shop) -> None:
