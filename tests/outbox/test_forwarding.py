@@ -96,7 +96,7 @@ def test_the_recipe_for_faststream(sqlite: str, jetstream: JetStream, monkeypatc
     assert jetstream.call(lambda client: client.jetstream().get_msg("INVOICES", 2)).headers["id"] == "8"
 
 
-@pytest.mark.slow
+@pytest.mark.promise
 def test_durable_events_are_refused_on_mariadb(tmp_path: Path) -> None:
     failure = make_runner(f"mysql+asyncmy://shop@/shop?unix_socket={tmp_path}/unused", Invoices).fails()
     assert "is durable, which needs SQLite or PostgreSQL" in failure.description

@@ -87,6 +87,7 @@ def only_blocking(both: Autowired[Both]) -> None: ...
 async def one_kind_in_each_database(both: Autowired[Both]) -> None: ...
 
 
+@pytest.mark.promise
 def test_the_start_names_the_routes_that_mix_them(sqlite_address: str, caplog: pytest.LogCaptureFixture) -> None:
     api = FastAPI()
     api.include_router(wired)

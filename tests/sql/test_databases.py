@@ -208,6 +208,7 @@ def test_without_the_section_there_is_no_database() -> None:
         assert context.all(SqlDatabase) == []
 
 
+@pytest.mark.promise
 def test_a_driver_without_async_has_no_async_session(monkeypatch: pytest.MonkeyPatch) -> None:
     class Wanting:
         def __init__(self, session: AsyncSession) -> None: ...

@@ -59,6 +59,7 @@ def test_the_name_of_the_parameter_selects_a_maker(sqlite_address: str, hint: An
         assert str(session.bind.url).endswith(".crm")
 
 
+@pytest.mark.promise
 def test_sessions_of_a_maker_are_committed_by_their_users(context: ApplicationContext) -> None:
     maker = context[sessionmaker]
     with maker() as session:
@@ -80,6 +81,7 @@ def test_a_test_rolls_back_the_sessions_of_a_maker(context: ApplicationContext) 
     assert context.call(add()) == [1]
 
 
+@pytest.mark.promise
 def test_sqlmodel_and_sqlalchemy_share_one_transaction(context: ApplicationContext) -> None:
     """SQLModel warns of `execute`, which would fail this test."""
 
@@ -94,6 +96,7 @@ def test_sqlmodel_and_sqlalchemy_share_one_transaction(context: ApplicationConte
         assert context[sqlmodel.Session].exec(sqlmodel.select(NOTES.c.id)).all() == [1, 1]
 
 
+@pytest.mark.promise
 def test_components_of_the_application_take_precedence(sqlite_address: str) -> None:
     @bean
     def own_maker(engine: AsyncEngine) -> async_sessionmaker[AsyncSession]:

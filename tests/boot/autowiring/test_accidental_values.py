@@ -22,6 +22,7 @@ def list_fitting(definition: Definition) -> list[Any]:
     return [hint for hint in BUILT_IN if definition.satisfies(hint)]
 
 
+@pytest.mark.promise
 def test_a_component_of_the_framework_is_found_by_its_class_and_not_as_a_text() -> None:
     feature = value_definition("feature", Feature.DOCUMENTS)
     assert feature.satisfies(Feature)

@@ -6,12 +6,14 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, QueryTimeoutError, Table
+from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
-from app_framework.database.errors import DiskFullError
+from app_framework.database.errors import DiskFullError, EngineLostError
 from app_framework.database.versions.receipt import Receipt
 from app_framework.olap import delete_where
 from tests.database.commits.full_disk import full_disk
@@ -98,6 +100,28 @@ def test_a_bad_row_refuses_only_its_own_commit(database: Database, bad: Insert) 
         refused.result()
     assert other.result().version == one.result().version + 1
     assert rows_at(database, None, "keyed") == [(1, "a"), (2, "b")]
+
+
+@pytest.mark.promise
+def test_commits_are_not_made_again_if_the_engine_is_lost_while_it_stores_them(
+    database: Database, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    writer = core_of(database).writer
+    commit = writer.commit
+
+    def lose_engine_after_group(cursor: Cursor, requests: Sequence[Any], *more: Any) -> object:
+        commits = commit(cursor, requests, *more)
+        if len(requests) > 1:
+            raise EngineLostError("a.duckdb", "the checkpoint has failed")
+        return commits
+
+    monkeypatch.setattr(writer, "commit", lose_engine_after_group)
+    with busy_writer(database):
+        waiting = [database.submit_commit([Insert("events", [{}])]) for _ in range(2)]
+    for pending in waiting:
+        with pytest.raises(EngineLostError):
+            pending.result()
+    assert len(rows_at(database, None, "events")) == 3
 
 
 @pytest.mark.promise

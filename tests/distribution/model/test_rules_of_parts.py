@@ -169,7 +169,7 @@ def test_a_rule_on_time_leaves_the_declared_calendar_of_a_part_whole(tmp_path, c
     assert "{cube: repairing, groups: ['stores']}" in warning
 
 
-@pytest.mark.slow
+@pytest.mark.promise
 def test_a_measure_with_each_cannot_be_hidden_while_its_column_is_readable(tmp_path):
     measures = {**PARTS["renting"]["measures"], "mean_pay": {"avg": "clerks.pay", "each": "clerks"}}
     parts = {**PARTS, "renting": {**PARTS["renting"], "measures": measures}}

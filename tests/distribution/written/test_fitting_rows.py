@@ -15,6 +15,7 @@ from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.writing.table_write import TableWrite
+from app_framework.distribution.written import compactor
 from app_framework.distribution.written.checks import check_local_copy
 from app_framework.distribution.written.local_copy import LocalCopy
 from app_framework.distribution.written.peers import Peers, PeerStatus, TableStatus, Workload
@@ -178,6 +179,20 @@ def test_a_node_that_declares_a_further_column_loads_its_values(tmp_path):
         for table, rows in [(PLANS, [(1,)]), (TAGGED, [(1, "a")])]:
             async with start_node(tmp_path / "plans.duckdb", store, table) as node:
                 assert node.database.query("SELECT * FROM plans") == rows
+
+    run_virtually(main)
+
+
+def test_the_snapshot_of_a_node_without_a_column_keeps_its_values(monkeypatch):
+    monkeypatch.setattr(compactor, "COMPACT_ENTRIES", 1)
+
+    async def main():
+        await write_tagged_row(store := MemoryStore())
+        async with run_small_node(store) as narrow:
+            await compactor.LogCompactor(narrow.follower)._compact()
+        async with start_node(":memory:", store, TAGGED) as node:
+            assert node.follower.head.snapshot.number == node.follower.head.number
+            assert node.database.query("SELECT * FROM plans") == [(1, "a")]
 
     run_virtually(main)
 

@@ -29,6 +29,7 @@ MEASURES = {
     "early_pnl": {"filter": "pnl", "where": {"month": 1}},
     "curve": {"sum": "curve"},
     "x_share": {"share": "x", "hierarchy": "Shop"},
+    "of_all_times": {"total": "x", "ignore": ["Time"]},
     "risk": {"array_sum": "pnl"},
     "risk_share": {"share": "risk", "hierarchy": "Shop"},
     "best": {"per": ["month"], "of": "x", "aggregate": "max"},
@@ -96,6 +97,18 @@ def test_a_total_includes_the_rows_that_are_left_out_and_a_subtotal_goes_with_it
     assert list_cells(having=small, totals="grand") == {("north", "b", 4), (None, None, 63)}
     assert list_cells(having=small, totals="all") == {("north", "b", 4), ("north", None, 39), (None, None, 63)}
     assert list_cells(limit=1, totals="grand") == {("north", "a", 35), (None, None, 63)}
+
+
+def test_a_bridge_without_rows_has_a_grand_total(cube):
+    assert query(cube, ["x", "n"], ["tag"], where={"month": 3}, totals="grand") == [(None, None, 0)]
+
+
+def test_a_total_ignores_alternatives_only_if_it_ignores_all_their_levels(cube):
+    def query_total(*alternatives):
+        return query(cube, ["x", "of_all_times"], [], any=alternatives)
+
+    assert query_total({"month": 1}, {"day": "2024-02-10"}) == [(15, 63)]
+    assert query_total({"month": 1}, {"region": "south"}) == [(29, 29)]
 
 
 def test_members_without_rows_pass_only_the_filters_of_their_own_hierarchy(cube):

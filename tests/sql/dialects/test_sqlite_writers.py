@@ -281,6 +281,7 @@ def test_a_writer_that_waits_too_long_returns_503_and_leaves_the_queue(tmp_path:
         assert client.post("/shop/async").status_code == 200
 
 
+@pytest.mark.promise
 def test_cancelled_writers_pass_the_turn_on(context: ApplicationContext) -> None:
     async def work() -> None:
         for steps in range(8):

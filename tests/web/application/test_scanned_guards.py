@@ -51,9 +51,10 @@ BOTH_WAYS = pytest.mark.parametrize(
 
 
 def each_of(name: str, values: Iterable[str]) -> pytest.MarkDecorator:
-    """Run a test for each value. Only the first one is in the default suite."""
+    """Run a test for each value. Only the first one is in the default suite, which it never leaves."""
     first, *others = values
-    return pytest.mark.parametrize(name, [first, *(pytest.param(other, marks=pytest.mark.slow) for other in others)])
+    slow = [pytest.param(other, marks=pytest.mark.slow) for other in others]
+    return pytest.mark.parametrize(name, [pytest.param(first, marks=pytest.mark.promise), *slow])
 
 
 def write(project: Project, main: str, **modules: str) -> None:
@@ -168,6 +169,7 @@ def test_a_module_that_only_the_scan_imports_may_not_override_them_at_startup(pr
     assert "shop.dev adds startup code to shop.web.api" in refuse(project)
 
 
+@pytest.mark.promise
 def test_a_module_that_only_the_scan_imports_may_not_remove_middleware(project: Project) -> None:
     write(project, LISTED, web=f"{API}api.add_middleware(Login)", dev=f"{USE_API}api.user_middleware.clear()")
     assert "shop.dev removes middleware" in refuse(project)
@@ -304,6 +306,7 @@ def test_code_that_runs_and_harmless_uses_are_no_doubt(project: Project, code: s
     assert serve(project, "/orders") == [403]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("code", ["application = Login(api)", "api.add_middleware(Login)"])
 def test_a_guard_in_a_file_beside_the_package_stops_the_start(project: Project, code: str) -> None:
     write(project, "from shop.node import app", web=API, node=SCANNED, server=USE_API + code)
@@ -322,6 +325,7 @@ def test_a_listed_application_is_served_whatever_other_code_would_do(project: Pr
     assert serve(project, "/orders") == [403]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize(
     "modules",
     [
@@ -413,6 +417,7 @@ def test_excluding_the_other_factory_decides(project: Project) -> None:
     assert serve(project, "/orders") == [403]
 
 
+@pytest.mark.promise
 @pytest.mark.parametrize("line", ["", "def create(): "], ids=["at the top level", "in a factory"])
 def test_routers_of_an_application_beside_the_package_stop_the_start(project: Project, line: str) -> None:
     write(
