@@ -34,7 +34,7 @@ ServiceUnavailableError
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import ClassVar, Literal
 
 from app_framework.errors import (
@@ -66,6 +66,7 @@ class ModelProblem:
     near: tuple[str, ...] = ()
     of_key: bool = False
     word: str = ""
+    _is_ambiguous: bool = field(default=False, kw_only=True, repr=False, compare=False)  # a name has several meanings
 
     @property
     def where(self) -> str:
@@ -132,6 +133,7 @@ class ExpressionError(UserError):
     position: int | None = None  # the position of the error, from 0; None if it concerns the whole expression
     near: tuple[str, ...] = ()  # the names that were probably meant
     word: str = ""  # the name that one of `near` should replace, or ""
+    _unresolved: Exception | None = field(default=None, kw_only=True, repr=False)  # the error of looking up a name
 
     def __str__(self) -> str:
         if not self.text.strip():
@@ -356,6 +358,7 @@ class ResultTooLargeError(UserError):
 class MemoryLimitError(ResultTooLargeError):
     """Raised when a start or a commit has run out of memory."""
 
+    _refusal = "memory-limit"
     action: Literal["start", "commit"]
 
     def __str__(self) -> str:

@@ -22,6 +22,10 @@ _RESPONSE_TIMEOUT_S = 5.0
 _VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 
 
+class OtherProgramError(NatsServerError):
+    """Raised when a program runs, but is not a nats-server."""
+
+
 class NatsBinaryMissingError(NatsServerError):
     """Raised when there is no nats-server program.
 
@@ -89,7 +93,7 @@ def server_version(binary: Path) -> str:
         raise NatsServerError(PROGRAM, f"{binary} --version: {error}") from error
     found = _VERSION.search(done.stdout)
     if PROGRAM not in done.stdout or found is None:
-        raise NatsServerError(PROGRAM, f"{binary} is not a nats-server; correct nats.binary")
+        raise OtherProgramError(PROGRAM, f"{binary} is not a nats-server; correct nats.binary")
     return found.group()
 
 

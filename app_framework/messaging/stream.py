@@ -240,8 +240,8 @@ FIRST_FRAME_S = 60.0
 """The longest wait for the first frame. The request may wait in the queue of the service, or be lost."""
 FRAME_OVERHEAD_BYTES = 256
 """The number of bytes added to the size of each frame, so that the window also limits many tiny frames."""
-FACTS = ("node", "leader", "epoch", "members", "retryable")
-"""The attributes of errors that are sent to callers on other nodes, and appear in problem documents."""
+FACTS = ("node", "leader", "epoch", "members", "retryable", "_refusal")
+"""The attributes of errors that are sent to callers on other nodes. `_refusal` tells errors with one code apart."""
 FACT_CHARS_MAX = 1_000
 
 

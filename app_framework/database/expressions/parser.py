@@ -10,7 +10,7 @@ import hashlib
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import cast
 
@@ -65,6 +65,14 @@ class UnresolvedNameError(Exception):
     reason: str
     near: tuple[str, ...] = ()  # the names that were probably meant
     word: str = ""  # the name, if one of `near` can simply replace it
+
+
+class UnknownColumnNameError(UnresolvedNameError):
+    """Raised when no table that an expression may read has a column of a name."""
+
+
+class AmbiguousNameError(UnresolvedNameError):
+    """Raised when a name has several meanings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,7 +319,7 @@ class _Walk:
         try:
             name = self._resolve(parts)
         except UnresolvedNameError as error:
-            raise self._error(node, error.reason, error.near, error.word) from None
+            raise replace(self._error(node, error.reason, error.near, error.word), _unresolved=error) from None
         if name.expression is not None:
             self.names |= name.expression.names
             self.size += name.expression.size

@@ -26,6 +26,7 @@ from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.querying.scatter_gather import all_of
+from app_framework.distribution.writing.remote_refusals import is_refusal
 from app_framework.distribution.writing.row_search import KeySearch, find_rows
 from app_framework.distribution.writing.table_write import (
     MATCHED,
@@ -303,7 +304,7 @@ async def _send_part(client: DataCubeClient, part: _Part, *, has_replicas: bool 
     except RemoteError as error:
         if error.code in ("INTERNAL", "TIMEOUT"):
             raise WriteUnavailableError(node, error.detail, may_have_arrived=True) from error
-        if error.detail.startswith(UnreadableBodyError.PREFIX):
+        if is_refusal(error, UnreadableBodyError):
             raise UnreadableBodyError(error.detail, error.code) from error
         raise WriteRefusedError(f"Node {node!r}: {error.detail}", error.code) from error
     except (MessengerError, DataCubeFailedError) as error:

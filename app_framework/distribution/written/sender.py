@@ -15,6 +15,7 @@ from app_framework.distribution.errors import UnclearWriteError, WriteRefusedErr
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json
+from app_framework.distribution.writing.remote_refusals import is_refusal
 from app_framework.distribution.written.peers import APPEND
 from app_framework.distribution.written.progress import tag_request
 from app_framework.distribution.written.requests import LogReply, LogRequest
@@ -123,9 +124,9 @@ class RequestSender:
         except RemoteError as error:
             if error.code in _PASSING:
                 raise UnclearWriteError(node, error.detail) from error
-            if error.detail == str(beyond_memory := MemoryLimitError(None, "commit")):
-                raise beyond_memory from error
-            if error.detail.startswith(UnreadableBodyError.PREFIX):
+            if is_refusal(error, MemoryLimitError):
+                raise MemoryLimitError(None, "commit") from error
+            if is_refusal(error, UnreadableBodyError):
                 raise UnreadableBodyError(error.detail, error.code) from error
             raise WriteRefusedError(error.detail, error.code) from error
         except (MessengerError, DataCubeFailedError, TimeoutError) as error:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from app_framework.database.expressions.parser import Name, UnresolvedNameError
+from app_framework.database.expressions.parser import AmbiguousNameError, Name, UnresolvedNameError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.cube_builder import RESERVED
@@ -127,7 +127,7 @@ class LevelComputer:
             raise UnresolvedNameError(*unknown_level(self._model, name), name)
         if len(found) > 1:
             choices = tuple(level.full_name for level in found)
-            raise UnresolvedNameError(f"level {name!r} is ambiguous: it may be {', '.join(choices)}", choices)
+            raise AmbiguousNameError(f"level {name!r} is ambiguous: it may be {', '.join(choices)}", choices)
         (level,) = found
         if level.derived:
             raise UnresolvedNameError(f"level {name!r} has no members of its own to compute with")

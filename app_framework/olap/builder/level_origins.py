@@ -57,7 +57,9 @@ class OriginFinder:
                 if found:
                     near = tuple(other.full_name for other in found)
                     text = f"level {name!r} is ambiguous: it may be {', '.join(near)}."
-                self.reader.add((*level.path, "per", i), "UNKNOWN_LEVEL", text, near, word=name)
+                self.reader.add(
+                    (*level.path, "per", i), "UNKNOWN_LEVEL", text, near, word=name, is_ambiguous=bool(found)
+                )
         path = (*level.path, "of")
         measure = model.measures.get(level.of)
         names = {definition.name for definition in self.cube.measures}

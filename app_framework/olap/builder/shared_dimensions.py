@@ -83,6 +83,6 @@ class SharedDimensions:
 def name_part(problem: ModelProblem, part: CubeDefinition) -> ModelProblem:
     """Return a problem that says in which part a shared column is ambiguous."""
     is_shared = problem.path[: len(part.path)] != part.path
-    if is_shared and "is ambiguous" in problem.message:
+    if is_shared and problem._is_ambiguous:
         return replace(problem, message=f"in part {part.name!r}, {problem.message}")
     return problem

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.expressions.parser import Expression, Name, UnresolvedNameError
+from app_framework.database.expressions.parser import Expression, Name, UnknownColumnNameError, UnresolvedNameError
 from app_framework.database.model.datatype import BIGINT, DOUBLE, VARCHAR, DataType
 from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
@@ -145,7 +145,8 @@ class TreeBuilder:
         else:
             text = f"table {base!r} has no reference {written!r}. `tree` names one of `database.references`."
             near = near or near_matches(written, [path[-1] for path in referenced])
-        self.reader.add((*self.hierarchy.path, "tree"), "INVALID_TREE", text, near, word=written)
+        path = (*self.hierarchy.path, "tree")
+        self.reader.add(path, "INVALID_TREE", text, near, word=written, is_ambiguous=bool(found))
         return None
 
     def _read(self, table: Join, text: str | None, place: ConfigurationPath) -> RowValue | None:
@@ -160,7 +161,7 @@ class TreeBuilder:
             if name in table.table._unsupported:
                 raise UnresolvedNameError(table.table._explain_absence(name), ())
             reason = f"table {table.table.name!r} of the tree has no column {'.'.join(parts)!r}"
-            raise UnresolvedNameError(reason, near_matches(name, columns), ".".join(parts))
+            raise UnknownColumnNameError(reason, near_matches(name, columns), ".".join(parts))
 
         if not text:
             return None

@@ -46,18 +46,21 @@ class RowFormatError(UserError):
         return f"it {self.reason}"
 
 
+class NotJsonError(RowFormatError):
+    """Raised when rows that should be JSON cannot be parsed at all, so that they may have another format."""
+
+
 class UnreadableBodyError(WriteRefusedError):
     """Raised when the body of a write does not have its format, on whichever node it is read."""
 
     field = "body"
-    PREFIX = "the body "
-    """Its text begins with this. Nothing else tells the node that has forwarded the write which error it is."""
+    _refusal = "unreadable-body"
 
     @classmethod
     def of(cls, error: RowFormatError) -> UnreadableBodyError:
         """Return the error for the sender of a body."""
-        hint = "; other formats need their Content-Type" if error.reason.startswith("is not JSON") else ""
-        return cls(f"{cls.PREFIX}{error.reason}{hint}")
+        hint = "; other formats need their Content-Type" if isinstance(error, NotJsonError) else ""
+        return cls(f"the body {error.reason}{hint}")
 
 
 class _Lines(Protocol):
@@ -145,13 +148,13 @@ def _read_json_rows(file: IO[bytes]) -> Iterator[IncomingRow]:
             if document.next_sign():
                 raise document.error("Extra data")
         except RecursionError:
-            raise RowFormatError("json", "is not JSON: it is nested too deeply") from None
+            raise NotJsonError("json", "is not JSON: it is nested too deeply") from None
         except LargeRowError as error:
             raise RowFormatError("json", f"is too large: {error.msg}: {document.place(error)}") from None
         except json.JSONDecodeError as error:
-            raise RowFormatError("json", f"is not JSON: {error.msg}: {document.place(error)}") from None
+            raise NotJsonError("json", f"is not JSON: {error.msg}: {document.place(error)}") from None
         except ValueError as error:
-            raise RowFormatError("json", f"is not JSON: {error}") from None
+            raise NotJsonError("json", f"is not JSON: {error}") from None
 
 
 def _row(value: object) -> IncomingRow:

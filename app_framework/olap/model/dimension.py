@@ -16,7 +16,13 @@ from itertools import takewhile
 from types import MappingProxyType
 from typing import Literal
 
-from app_framework.database.expressions.parser import Expression, Name, UnresolvedNameError
+from app_framework.database.expressions.parser import (
+    AmbiguousNameError,
+    Expression,
+    Name,
+    UnknownColumnNameError,
+    UnresolvedNameError,
+)
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.quoting import literal, quote
@@ -485,7 +491,7 @@ class JoinTree:
         written = ".".join(parts)
         if candidates:
             choices = tuple(".".join((*join.path, name)) for join in candidates)
-            raise UnresolvedNameError(f"column {written!r} is ambiguous: it may be {', '.join(choices)}", choices)
+            raise AmbiguousNameError(f"column {written!r} is ambiguous: it may be {', '.join(choices)}", choices)
         searched_joins = [exact] if exact and path else self.joins.values()
         for join in searched_joins:
             if name in join.table._unsupported or join.table._renamed.get(name) in join.table.columns:
@@ -494,9 +500,9 @@ class JoinTree:
             is_bridged = join.is_bridge or join.is_behind_bridge
             if is_bridged and name in join.table.columns and path in ([], [join.table.name]):
                 text = f"a fact may have several rows in {join.table.name!r}, so only `through` reads {written!r}"
-                raise UnresolvedNameError(f"table {self.base.name!r} reaches no column {written!r}: {text}", ())
+                raise UnknownColumnNameError(f"table {self.base.name!r} reaches no column {written!r}: {text}", ())
         near = near_matches(written, self._spellings(parts))
-        raise UnresolvedNameError(f"table {self.base.name!r} reaches no column {written!r}", near, written)
+        raise UnknownColumnNameError(f"table {self.base.name!r} reaches no column {written!r}", near, written)
 
     def _spellings(self, parts: tuple[str, ...]) -> list[str]:
         """Return the names of columns that may have been meant, with as many parts as the given one."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import EngineError, ExpressionError, ModelProblem, QueryTimeoutError
-from app_framework.database.expressions.parser import Expression, Resolve
+from app_framework.database.expressions.parser import AmbiguousNameError, Expression, Resolve, UnknownColumnNameError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.olap.model.definition import ConfigurationPath
@@ -41,9 +41,12 @@ class ExpressionReader:
             # Only the expressions of queries go without some functions.
             return (self._expressions.read_bounded if self.without else self._expressions.read)(text, resolve)
         except ExpressionError as error:
-            code = "UNKNOWN_COLUMN" if "no column" in error.reason else "INVALID_EXPRESSION"
+            code = "UNKNOWN_COLUMN" if isinstance(error._unresolved, UnknownColumnNameError) else "INVALID_EXPRESSION"
+            is_ambiguous = isinstance(error._unresolved, AmbiguousNameError)
             # Without a wrong word that could be replaced, the message already names the choices.
-            self.add(path, code, str(error), error.near if error.word else (), word=error.word)
+            self.add(
+                path, code, str(error), error.near if error.word else (), word=error.word, is_ambiguous=is_ambiguous
+            )
         except EngineError as error:
             self.add(path, "INVALID_EXPRESSION", f"{error.reason} In: {text}")
         return None
@@ -106,9 +109,10 @@ class ExpressionReader:
         *,
         of_key: bool = False,
         word: str = "",
+        is_ambiguous: bool = False,
     ) -> None:
         """Add a problem. One that several cubes share, such as the wrong base of their schema, is added once."""
-        problem = ModelProblem(path, code, message, tuple(near), of_key, word)
+        problem = ModelProblem(path, code, message, tuple(near), of_key, word, _is_ambiguous=is_ambiguous)
         if problem not in self.problems:
             self.problems.append(problem)
 

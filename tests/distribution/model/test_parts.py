@@ -201,7 +201,13 @@ def add_open_cube(table):
     return lambda settings: settings["schemas"].update(Open={"base": table, "cubes": cubes})
 
 
+def add_second_account(settings):
+    settings["database"]["references"].append("invoices.id -> accounts.account as payer")
+    whole(settings)["dimensions"]["Country"] = ["country"]
+
+
 MISTAKES = [
+    (add_second_account, "in part 'billing', column 'country' is ambiguous"),
     (add_open_cube("invoices"), "cube 'open'"),
     (add_open_cube("tags"), "cube 'open'"),
     (hide_tenants, "level 'tenant'"),

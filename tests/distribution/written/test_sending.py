@@ -32,13 +32,20 @@ from app_framework.distribution.written.requests import LackingColumnError, LogR
 from app_framework.distribution.written.sender import RequestSender
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import NoRespondersError, RemoteError
+from app_framework.messaging.stream import facts_of
 from app_framework.olap.errors import QueryError, QueryProblem
+from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.written.small_log import PLACEMENT, PLANS, MemoryStore, run_small_node
 
 pytestmark = pytest.mark.promise
 FEED = SimpleNamespace(obstacle="", state=SimpleNamespace(is_caught_up=True, error=None))
 APPENDED = LogReply((1,), {"b": 7})
+TEXTS_OF_0_9 = {
+    MemoryLimitError(None, "commit"): "The commit needs more memory than `database.memory-limit` allows. Raise the "
+    "limit, or change fewer rows at once.",
+    UnreadableBodyError.of(RowFormatError("csv", "is empty")): "the body is empty",
+}
 
 
 @pytest.mark.parametrize(
@@ -102,11 +109,17 @@ def test_a_write_that_may_count_is_never_reported_as_refused(failure, outcome):
     ("failure", "outcome"),
     [
         (RemoteError("append", "FORBIDDEN", "not for you"), WriteRefusedError),
-        (RemoteError("append", "TOO_LARGE", str(MemoryLimitError(None, "commit"))), MemoryLimitError),
+        (RemoteError("append", "TOO_LARGE", "the body is too large"), WriteRefusedError),
+        *((RemoteError("append", error.code, "other words", facts_of(error)), type(error)) for error in TEXTS_OF_0_9),
+        *((RemoteError("append", error.code, text), type(error)) for error, text in TEXTS_OF_0_9.items()),
     ],
 )
 def test_a_refused_write_is_not_offered_to_the_next_node(failure, outcome):
     assert send(b=failure, c=APPENDED) == (outcome, "b")
+
+
+def test_release_0_9_still_recognizes_our_refusals_by_their_texts():
+    assert [str(error) for error in TEXTS_OF_0_9] == list(TEXTS_OF_0_9.values())
 
 
 def open_access(database):

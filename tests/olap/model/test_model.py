@@ -81,6 +81,13 @@ def test_an_ambiguous_column_lists_what_it_may_be(database: Database) -> None:
     assert "it may be orders.note, orders.customer.note" in problem
 
 
+def test_the_code_of_a_problem_does_not_depend_on_the_words_of_the_expression(database: Database) -> None:
+    with pytest.raises(ModelError) as caught:
+        cube(database, {"D": [{"a": "missing"}, {"b": '"no column"(l_flag)'}, {"c": "note"}]})
+    codes = [problem.code for problem in caught.value.problems]
+    assert codes == ["UNKNOWN_COLUMN", "INVALID_EXPRESSION", "INVALID_EXPRESSION"]
+
+
 def test_the_short_form_is_one_hierarchy_named_like_its_dimension(database: Database) -> None:
     """A list of columns, a list with names, a mapping of names to expressions, or one column."""
     built = cube(database, {
