@@ -72,8 +72,7 @@ def serve(project: Project, *paths: str) -> list[int]:
 
 def refuse(project: Project) -> str:
     failure = project.web_runner().fails().to_text()
-    assert "sources=[" in failure
-    assert "scan_exclude=[" in failure
+    assert failure.index("sources=[") < failure.index("scan_exclude=["), "the fix that keeps the routes comes first"
     return " ".join(failure.split())
 
 

@@ -101,8 +101,9 @@ def _check_routers(routers: Sequence[object], applications: Sequence[object], co
             )
             raise UndecidedRoutesError(
                 "\n".join([description, *lines]),
-                f"Leave out their modules with {write_exclusions(map(code.name_module, routers))}, or include them in "
-                "the application. To serve them without its guards, list them in Application(sources=[…]).",
+                "Include them in the application with include_router(…), so that its guards apply. To serve them "
+                "without its guards, list them in Application(sources=[…]). If they are not meant to be served, leave "
+                f"out their modules with {write_exclusions(map(code.name_module, routers))}.",
             )
     for router in routers:
         name = code.name(router)
@@ -174,8 +175,8 @@ class _ImportedChanges:
             lines = [f"  {module} {bypass}" for module, bypass in bypasses.items()]
             raise UndecidedRoutesError(
                 "\n".join(["The scan has imported modules that may bypass a guard or a switch:", *lines]),
-                f"Leave them out with {write_exclusions(bypasses)}. If this node needs their changes, import them and "
-                "list them in Application(sources=[…]).",
+                "If this node needs their changes, import them and list them in Application(sources=[…]). If they are "
+                f"only for development or tests, leave them out with {write_exclusions(bypasses)}.",
             )
         return [*warnings, *self._describe_unobserved()]
 
