@@ -294,6 +294,7 @@ class ApplicationContext:
             self._core.options.process_end.limit(
                 settings.stop_s + settings.exit_timeout.total_seconds(), self.exit_code
             )
+        self._core.is_stopping = True
         self.availability.readiness.refuse("stopping", owner=APPLICATION)
         try:
             async with asyncio.timeout(settings.timeout_per_phase.total_seconds()):

@@ -35,6 +35,7 @@ class ContextState:
     Attributes:
         options: the inputs of this run.
         is_node: whether it runs as a node, and not for a script, a job or a command.
+        is_stopping: whether its stop has begun.
         assembly: the definitions of the components. Late components replace it, and the wiring.
         loop: the event loop on which it has been started.
         runner: stops and closes the components; None before the start and after the stop.
@@ -46,6 +47,7 @@ class ContextState:
     def __init__(self, options: RunOptions) -> None:
         self.options = options
         self.is_node = True
+        self.is_stopping = False
         self.startup = StartupSteps()
         self.events = Events()
         self.assembly = Assembly()

@@ -90,6 +90,7 @@ class ClusterAgent:
         features: the features that the node has because of its starters.
         stop_node: called when the cluster has stopped the node.
         fail_node: called when the running node has to stop because of a failure.
+        is_node_stopping: returns whether the node has begun to stop.
         view_changed: called with every new view.
         entered: called when the servers or the credentials of the messenger may have changed.
         first_entries: the keys and values that a cluster has from its beginning, if this node founds one.
@@ -114,6 +115,7 @@ class ClusterAgent:
         features: Collection[Feature] = OF_STARTERS,
         stop_node: Callable[[], None] = lambda: None,
         fail_node: Callable[[], None] = lambda: None,
+        is_node_stopping: Callable[[], bool] = lambda: False,
         view_changed: Callable[[ClusterView], None] = lambda view: None,
         entered: Callable[[], Awaitable[None]] | None = None,
         first_entries: Sequence[tuple[str, bytes]] = (),
@@ -133,6 +135,7 @@ class ClusterAgent:
         self._features = features
         self._stop_node = stop_node
         self._fail_node = fail_node
+        self._is_node_stopping = is_node_stopping
         self._view_changed = view_changed
         self._entered = entered
         self._first_entries = first_entries
@@ -289,6 +292,7 @@ class ClusterAgent:
             self._rules,
             releases=MemberReleases(self._features, self._changed),
             give_way=self._give_way,
+            is_node_stopping=self._is_node_stopping,
             changed=self._changed,
             execute_operation=self._execute_operation,
             execute_command=self._execute_command,

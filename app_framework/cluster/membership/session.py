@@ -68,6 +68,7 @@ class ClusterSession:
         rules: the times and limits.
         releases: the releases of the other members.
         give_way: stops this node with an error, if members whose release is too old have the cluster.
+        is_node_stopping: returns whether the node has begun to stop.
         changed: called when the view may have changed.
         execute_operation: executes operations if this node leads: ``register``, ``deregister``, ``stop``, ``join``.
         execute_command: executes commands of the leader on this node.
@@ -82,6 +83,7 @@ class ClusterSession:
         *,
         releases: MemberReleases,
         give_way: Callable[[OlderNodeError], None],
+        is_node_stopping: Callable[[], bool],
         changed: Callable[[], None],
         execute_operation: Handler,
         execute_command: Handler,
@@ -108,7 +110,7 @@ class ClusterSession:
             run=self.run,
             changed=self._election_changed,
         )
-        self.status = ClusterStatus(self.election, self.heartbeats, releases, changed)
+        self.status = ClusterStatus(self.election, self.heartbeats, releases, is_node_stopping, changed)
         self.calls = NodeCalls(
             self.status,
             backend.messenger,

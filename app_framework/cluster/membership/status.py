@@ -41,6 +41,7 @@ class ClusterStatus:
         election: the leader election of this node.
         heartbeats: the heartbeats of the other members.
         releases: the releases of the other members.
+        is_node_stopping: returns whether the node has begun to stop.
         changed: called when the view may have changed.
 
     Attributes:
@@ -56,12 +57,14 @@ class ClusterStatus:
         election: LeaderElection,
         heartbeats: HeartbeatMonitor,
         releases: MemberReleases,
+        is_node_stopping: Callable[[], bool],
         changed: Callable[[], None],
     ) -> None:
         self._store = election.registry
         self.election = election
         self._heartbeats = heartbeats
         self._releases = releases
+        self._is_node_stopping = is_node_stopping
         self._changed = changed
         self.emptied = self.running = frozenset[str]()
         self.disk_error = self.divergence = ""
@@ -257,7 +260,9 @@ class ClusterStatus:
         if before is self._last or before == self._last:
             return
         if not self._last.holds and (before.holds or before.is_lost != self._last.is_lost):
-            _logger.warning("no majority of the voting nodes can be reached. %s", self.view().advice)
+            # When all nodes stop together, the slowest one outlasts the majority.
+            level = logging.DEBUG if self._is_node_stopping() else logging.WARNING
+            _logger.log(level, "no majority of the voting nodes can be reached. %s", self.view().advice)
         elif not before.holds and self._last.holds:
             _logger.info("a majority of the voting nodes can be reached again")
         self._changed()
