@@ -23,6 +23,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import FrameType
+from typing import Any
 
 from app_framework._internal.system.processes import ChildProcess
 from app_framework._internal.system.signals import STOP_SIGNALS
@@ -39,6 +40,15 @@ ANSWER_S = 30.0
 JOIN_S = 120.0
 FLIGHTS = {"measures": ["flights"]}
 FLIGHT = '{"day": "2014-01-01", "origin": "JFK", "dest": "LAX", "carrier": "AA", "dep_time": 915, "dep_delay": 25}'
+NOTES = {
+    "notes/101": {"origin": "EWR", "tailnum": "N14228", "minutes": 40, "text": "De-icing"},
+    "notes/102": {"origin": "EWR", "tailnum": "N39463", "minutes": 15, "text": "Late crew"},
+    "notes/103": {"origin": "JFK", "tailnum": "N619AA", "minutes": 55, "text": "Tyre changed"},
+    "notes/104": {"origin": "JFK", "tailnum": "N804JB", "minutes": 10, "text": "Gate changed"},
+    "notes/105": {"origin": "LGA", "tailnum": "N668DN", "minutes": 20, "text": "Baggage unloaded"},
+}
+GATE_EVENTS = {"EWR-C71": 12, "EWR-C90": 7, "JFK-B20": 9, "JFK-B31": 14, "LGA-D4": 6}
+"""Like the notes, these are invented."""
 BY_YEAR = "nyc --by year,origin --measure flights,avg_dep_delay"
 
 
@@ -122,6 +132,7 @@ class Demo:
                 node.start()
             self.pass_signals_on()
             if self.wait_until_one():
+                add_examples(self.nodes[0].url)
                 print(signpost(self.nodes), flush=True)
             return max(0, *(node.process.wait() for node in self.nodes if node.process is not None))
 
@@ -197,14 +208,29 @@ def free_ports(wanted: Sequence[int]) -> list[int]:
         return [int(listener.getsockname()[1]) for listener in sockets]
 
 
+def send(method: str, url: str, body: object) -> Any:
+    """Send a JSON document to a node, and return that of its response."""
+    headers = {"Content-Type": "application/json"}
+    request = urllib.request.Request(url, json.dumps(body).encode(), headers, method=method)  # noqa: S310
+    with urllib.request.urlopen(request, timeout=ANSWER_S) as response:  # noqa: S310
+        return json.load(response)
+
+
+def add_examples(url: str) -> None:
+    """Write a few notes and events at gates, so that their cubes have something to show."""
+    try:
+        for id_, note in NOTES.items():
+            send("PUT", f"{url}/databases/ops/docs/{id_}", note)
+        for gate, events in GATE_EVENTS.items():
+            send("PUT", f"{url}/tables/gates/entries/{gate}", {"value": events})
+    except OSError as error:
+        print(f"Some examples of notes and events at gates are missing: {error}", file=sys.stderr)
+
+
 def answers(url: str) -> bool:
     """Return whether a node answers for all airports."""
-    request = urllib.request.Request(  # noqa: S310
-        f"{url}/cubes/nyc/query", json.dumps(FLIGHTS).encode(), {"Content-Type": "application/json"}
-    )
     try:
-        with urllib.request.urlopen(request, timeout=ANSWER_S) as response:  # noqa: S310
-            return len(json.load(response)["versions"]) == len(AIRPORTS)
+        return len(send("POST", f"{url}/cubes/nyc/query", FLIGHTS)["versions"]) == len(AIRPORTS)
     except OSError:
         return False
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import signal
 import sys
 from collections import defaultdict
 from collections.abc import Iterator
@@ -17,6 +19,7 @@ from websockets.sync.client import connect
 
 from app_framework.olap.http.workbook import XLSX
 from sample_app.demo import FLIGHT, VIEWS
+from tests.acceptance.cluster import until
 from tests.acceptance.processes import DEADLINE_S, running
 from tests.chromium import chromium as chromium, needs_chromium, window
 from tests.sample_app.running_demo import ROOT, Demo, running_demo
@@ -98,6 +101,14 @@ def test_the_address_of_the_studio_comes_first_and_last(demo: Demo) -> None:
     assert demo.printed.index(addresses[0]) < demo.printed.index("kill -9")
 
 
+def test_the_cubes_of_notes_and_gates_have_rows(demo: Demo) -> None:
+    def query(cube: str, measure: str) -> object:
+        url = f"{demo.nodes()['lga']}/cubes/{cube}/query"
+        return httpx.post(url, json={"measures": [measure]}, timeout=DEADLINE_S).json().get("rows")
+
+    until(lambda: (query("nyc-notes", "minutes"), query("gates", "events")) == ([[140]], [[48]]), "rows", demo.log)
+
+
 def test_a_cluster_imports_no_library_on_its_event_loops(demo: Demo, folder: Path) -> None:
     url = demo.nodes()["lga"]
     use_features(url, "nyc")
@@ -132,3 +143,11 @@ def test_a_view_that_is_saved_in_the_demo_reaches_all_nodes_but_not_the_sample(d
     httpx.post(f"{demo.nodes()['ewr']}/studio/views/file", json=view, timeout=DEADLINE_S).raise_for_status()
     assert view in httpx.get(f"{demo.nodes()['jfk']}/studio/views/file", timeout=DEADLINE_S).json()
     assert VIEWS.read_bytes() == sample
+
+
+def test_ctrl_c_prints_no_warning(demo: Demo) -> None:
+    """This comes last, because it ends the demo."""
+    logged = demo.log()
+    os.killpg(demo.process.pid, signal.SIGINT)
+    assert demo.process.wait(timeout=DEADLINE_S) == 0
+    assert "majority" not in demo.log().removeprefix(logged)
