@@ -131,6 +131,7 @@ def test_the_start_page_leads_to_a_dashboard_whose_cards_all_work(demo: Demo, ch
         page.goto(f"{demo.nodes()['ewr']}/studio")
         expect(page.get_by_role("group", name="Cancelled", exact=True)).to_contain_text(f"{now + before:,}")
         expect(page.get_by_role("region", name="Saved views").get_by_role("link")).to_have_count(2)
+        expect(page.get_by_role("link", name="Flight operations")).to_contain_text("delay, min · 5 more")
         page.get_by_role("link", name="Flight operations").click()
         expect(card(page, "Cancelled")).to_contain_text(f"{now:,}{now / before - 1:+.1%} vs. {before:,}")
         expect(page.locator("article[aria-busy=false] .problem")).to_have_text([""] * 8)

@@ -7,6 +7,7 @@
 // An address with nothing but a name opens the stored dashboard. Earlier releases wrote `#show=flights/Delays,flights/By%20month`.
 import { COMPARED, isObject, readState, writeState } from "../overview/address.js";
 
+const TITLES_NAMED_MAX = 3; // in the summary of a dashboard
 export const CARDS_MAX = 24;
 export const DISPLAYS = { figure: "key figure", chart: "chart", table: "table", both: "chart and table" };
 export const BLANK = { cards: [], where: {}, period: COMPARED, name: null, base: null };
@@ -40,7 +41,9 @@ export const readDashboard = (hash) => {
 // Returns the titles of the cards of a stored dashboard, for a list of dashboards.
 export const describeCards = (hash) => {
   try {
-    return readDashboard(hash).cards.map(({ view, title }) => view ?? title).join(" \u00b7 ");
+    const titles = readDashboard(hash).cards.map(({ view, title }) => view ?? title);
+    const rest = titles.length - TITLES_NAMED_MAX;
+    return [...titles.slice(0, TITLES_NAMED_MAX), ...(rest > 0 ? [`${rest}\u00a0more`] : [])].join(" \u00b7 ");
   } catch {
     return "It cannot be read.";
   }
