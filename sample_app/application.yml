@@ -92,10 +92,10 @@ schemas:
             better: lower
             format: "#,##0"
           cancelled_pct: {formula: "100.0 * cancelled / flights", caption: "Cancelled, %", format: "0.00", better: lower}
-          avg_dep_delay: {avg: dep_delay, caption: "Average departure delay, minutes", format: "0.0", better: lower}
-          max_dep_delay: {max: dep_delay, caption: "Longest departure delay, minutes", format: "#,##0", better: lower}
-          avg_arr_delay: {avg: arr_delay, caption: "Average arrival delay, minutes", format: "0.0", better: lower}
-          median_arr_delay: {median: arr_delay, caption: "Median arrival delay, minutes", format: "0.0", better: lower}
+          avg_dep_delay: {avg: dep_delay, caption: "Mean departure delay, min", format: "0.0", better: lower}
+          max_dep_delay: {max: dep_delay, caption: "Longest departure delay, min", format: "#,##0", better: lower}
+          avg_arr_delay: {avg: arr_delay, caption: "Mean arrival delay, min", format: "0.0", better: lower}
+          median_arr_delay: {median: arr_delay, caption: "Median arrival delay, min", format: "0.0", better: lower}
           on_time:
             sum: case when arr_delay <= 15 then 1 else 0 end
             caption: Arrived at most 15 minutes late
@@ -106,7 +106,7 @@ schemas:
           seat_miles: {sum: "distance * planes.seats", caption: Seat miles, format: "#,##0"}
           delay_minutes:
             sum: case when arr_delay > 0 then arr_delay else 0 end
-            caption: "Late arrival, minutes"
+            caption: "Late arrival, min"
             better: lower
             format: "#,##0"
           delay_cost: {formula: "delay_minutes * 100", caption: "Delay cost, USD at 100 a minute", format: "#,##0", better: lower}
