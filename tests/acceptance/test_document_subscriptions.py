@@ -20,6 +20,7 @@ pytestmark = pytest.mark.acceptance
 DOCUMENTS = 400
 
 
+@pytest.mark.durability
 def test_nothing_is_skipped_or_acknowledged_twice_while_workers_and_nodes_die(tmp_path: Path) -> None:
     """Two workers, of which one works, and three nodes. In between, two nodes are gone and the subscription pauses."""
     chance, numbers, processes = random.Random(3), count(), list[subprocess.Popen[bytes]]()

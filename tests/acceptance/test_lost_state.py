@@ -152,7 +152,7 @@ def operate(node: ClusterNode, command: str) -> None:
     ("third", "command"),
     [
         pytest.param("returns later", "recover", marks=pytest.mark.durability),
-        ("keeps running", "replace"),
+        pytest.param("keeps running", "replace", marks=pytest.mark.durability),
         ("returns later", "replace"),
         ("keeps running", "recover"),
         ("starts with them", "recover"),
@@ -271,6 +271,7 @@ def test_the_steps_in_its_health_let_a_node_serve_its_entries_again_after_two_ea
             until(lambda node=node: all(is_retained(node, path) for path in paths), "entries", nodes.describe, 120)  # type: ignore[misc]
 
 
+@pytest.mark.durability
 def test_a_voter_that_was_paused_and_killed_catches_up_and_its_store_is_enough_to_recover(tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)

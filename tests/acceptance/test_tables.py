@@ -146,6 +146,7 @@ def test_histories_are_linearizable_while_nodes_die_and_stand_still(nodes: Clust
         assert explained(history), key
 
 
+@pytest.mark.durability
 def test_every_entry_is_readable_soon_after_the_death_of_a_node(nodes: Cluster) -> None:
     """And no existing key is reported as missing."""
     a, victim, c = nodes.alive
@@ -212,6 +213,7 @@ def test_keys_without_a_copy_are_unavailable_until_their_node_is_back(nodes: Clu
         assert first.get(path).json()["value"] == number
 
 
+@pytest.mark.durability
 def test_counters_are_exact_although_a_node_is_killed(nodes: Cluster) -> None:
     """The client retries what was unclear, and it counts once."""
     counted: list[int] = []

@@ -16,7 +16,7 @@ from app_framework.testing.clusters.node import ApplicationNode
 app = Application("shop")
 KEYS = [f"/tables/prices/entries/k{number}" for number in range(12)]
 SIMULATED = pytest.param("simulated", marks=pytest.mark.slow)
-REAL = pytest.param("real", marks=[pytest.mark.distribution("nats"), pytest.mark.acceptance])
+REAL = pytest.param("real", marks=[pytest.mark.distribution("nats"), pytest.mark.acceptance, pytest.mark.durability])
 
 
 @pytest.fixture(autouse=True)

@@ -47,10 +47,12 @@ def pages() -> list[Path]:
 
 
 def marked(page: Path) -> object:
-    """Return a page for a test. Those that take long run with `make acceptance`."""
+    """Return a page for a test. Those that take long run with `make acceptance`, except the tutorials."""
     text = page.read_text(encoding="utf-8")
     if page == ROOT / "README.md":
         return page
+    if page.parent == DOCS / "tutorial":
+        return pytest.param(page, marks=pytest.mark.processes)
     takes_long = STARTS_CLUSTER.search(text) or len(STARTS_PROCESS.findall(text)) > PROCESSES_MAX or page.name in LATER
     marks = [pytest.mark.processes] if STARTS_PROCESS.search(text) else []
     return pytest.param(page, marks=[pytest.mark.acceptance] if takes_long else marks)

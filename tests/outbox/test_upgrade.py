@@ -15,7 +15,7 @@ from tests.outbox.shop import create_tables, query
 from tests.outbox.shop_processes import DELIVERING, STORING, Shops, shops  # noqa: F401
 from tests.sql.pgbouncer import run_pgbouncer
 
-pytestmark = pytest.mark.acceptance
+pytestmark = [pytest.mark.acceptance, pytest.mark.durability]
 
 RELEASE = "7fca3526"  # the last one with version 1 of the tables
 
@@ -55,7 +55,6 @@ def test_on_sqlite(shops: Shops, released: Path, sqlite: str) -> None:  # noqa: 
     deploy(shops, released, sqlite, sqlite, lambda: None)
 
 
-@pytest.mark.durability
 def test_on_postgresql_behind_pgbouncer(own_server: PostgresServer, shops: Shops, released: Path) -> None:  # noqa: F811
     with run_pgbouncer(direct := create_tables(own_server.address)) as pooled:
         deploy(shops, released, f"{pooled}?pgbouncer=true", direct, lambda: (own_server.stop(), own_server.start()))

@@ -126,6 +126,7 @@ def check_restore(history, nodes):
 
 
 @pytest.mark.acceptance
+@pytest.mark.durability
 @pytest.mark.processes
 def test_writes_have_one_order_on_real_processes(tmp_path):
     def back_up():
