@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from app_framework.database.model.quoting import quote
@@ -41,12 +41,27 @@ class MixedCurrencies:
     amounts: Sequence[str]
 
 
-def find_mixed_currencies(reader: Reader, table: str, roles: Collection[ColumnRole]) -> list[MixedCurrencies]:
-    """Return the columns with several currencies that have amounts beside them."""
+@dataclass(frozen=True, slots=True)
+class JoinedColumns:
+    """The columns of a table in which the currency may be."""
+
+    rows: str  # the SQL of its rows that the cube reaches
+    columns: Collection[ColumnProfile]
+
+
+def find_mixed_currencies(
+    reader: Reader, table: str, roles: Collection[ColumnRole], joined: Iterable[JoinedColumns] = ()
+) -> list[MixedCurrencies]:
+    """Return the columns with several currencies that have amounts beside them.
+
+    A table without a currency of its own has that of the `joined` tables, as payments have that of their accounts.
+    """
     numbers = [role for role in roles if role.role in (Use.SUM, Use.MEAN)]
-    texts = [role.column for role in roles if role.column.kind == "text" and numbers]
-    short = (column for column in texts if column.distinct <= 2 * len(CURRENCIES) and column.length - column.spaces < 4)
-    currencies = [(column, codes) for column in short if (codes := _read_codes(reader, table, column))]
+    if not numbers:
+        return []
+    currencies = [*_list_currencies(reader, JoinedColumns(quote(table), [role.column for role in roles]))]
+    if not currencies:
+        currencies = [found for other in joined for found in _list_currencies(reader, other)]
     named = {column.name: _list_namesakes(column, numbers) for column, _ in currencies}
     of_others = {name for names in named.values() for name in names}
     money = [name for name in _list_money(numbers) if name not in of_others]
@@ -54,10 +69,17 @@ def find_mixed_currencies(reader: Reader, table: str, roles: Collection[ColumnRo
     return [found for found in mixed if len(found.codes) > 1 and found.amounts]
 
 
-def _read_codes(reader: Reader, table: str, column: ColumnProfile) -> list[str]:
+def _list_currencies(reader: Reader, table: JoinedColumns) -> Iterator[tuple[ColumnProfile, list[str]]]:
+    for column in table.columns:
+        is_short = column.distinct <= 2 * len(CURRENCIES) and column.length - column.spaces < 4
+        if column.kind == "text" and is_short and (codes := _read_codes(reader, table.rows, column)):
+            yield column, codes
+
+
+def _read_codes(reader: Reader, rows: str, column: ColumnProfile) -> list[str]:
     """Return the currencies in a column; none if it has other texts."""
     text = f"upper(trim(CAST({quote(column.name)} AS VARCHAR)))"
-    found = reader.rows(f"SELECT {text}, count(*) FROM {quote(table)} WHERE {text} <> '' GROUP BY 1 ORDER BY 2 DESC, 1")
+    found = reader.rows(f"SELECT {text}, count(*) FROM {rows} WHERE {text} <> '' GROUP BY 1 ORDER BY 2 DESC, 1")
     counts = {str(value): int(str(count)) for value, count in found}
     codes = [value for value in counts if value in CURRENCIES]
     of_values = len(codes) >= CODES_SHARE_MIN * len(counts)

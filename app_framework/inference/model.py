@@ -12,7 +12,7 @@ from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.expressions.parser import column_text
 from app_framework.database.model.quoting import literal, quote
 from app_framework.inference.column_words import AMOUNTS, caption, cut_heading, has_word, is_share, name_row, singular
-from app_framework.inference.currencies import find_mixed_currencies
+from app_framework.inference.currencies import JoinedColumns, find_mixed_currencies
 from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choose_heading
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
@@ -213,7 +213,9 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
             name = choose_heading(cut_heading(dimension.caption) + dimension.suffix, cube.dimensions)
             cube.dimensions[name] = _keep_whole(dimension.caption, dimension.suffix) | dimension.document
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
-    currencies = find_mixed_currencies(reader, base.profile.name, base.roles.values())
+    profiles = (other.table.profile for other in referred)
+    joined = (JoinedColumns(quote(profile.name), profile.columns.values()) for profile in profiles)
+    currencies = find_mixed_currencies(reader, base.profile.name, base.roles.values(), joined)
     mixed = {name for found in currencies for name in found.amounts}
     builder.add_measures(mixed)
     for column_role in base.having(Use.OMITTED):

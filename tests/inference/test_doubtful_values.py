@@ -64,3 +64,12 @@ def test_members_that_look_like_one_are_named(
     )
     if kinds == ["outer-spaces"]:
         assert open_folder(tmp_path, ["columns.branch.trim=true"]).warnings == []
+
+
+@pytest.mark.parametrize(("used", "own", "kinds"), [(2, "", ["currencies"]), (1, "", []), (2, ",USD", [])])
+def test_payments_have_the_currencies_of_their_accounts(tmp_path: Path, used: int, own: str, kinds: list[str]) -> None:
+    payments = [f"account_id,amount{own and ',currency'}", *(f"a{row % (2 * used)},{row}.5{own}" for row in range(40))]
+    accounts = ["account_id,currency", "a0,EUR", "a1,EUR", "a2,JPY", "a3,JPY"]
+    opened = open_folder(write_files(tmp_path, {"payments.csv": payments, "accounts.csv": accounts}))
+    assert [warning.kind for warning in opened.warnings if not warning.is_minor] == kinds
+    assert not kinds or next(iter(opened.application.cube.measures)) == "payments"

@@ -70,6 +70,10 @@ def test_a_month_that_one_region_lacks_is_named(tmp_path: Path, regions: list[st
     (tmp_path / files[regions[1], 3][0]).unlink()
     (warning,) = open_folder(tmp_path).warnings
     assert f"{regions[1]}-2023-09-01.csv do not cover December 2023" in warning.text
+    (tmp_path / files[regions[1], 7][0]).unlink()
+    assert "December 2023, April 2024" in open_folder(tmp_path).warnings[0].text
+    (tmp_path / files[regions[1], 6][0]).unlink()  # the region has closed
+    assert open_folder(tmp_path).warnings == [warning]
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -87,13 +91,15 @@ def test_one_file_for_each_region_gets_no_warning(tmp_path: Path, seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_few_rows_in_each_month_are_no_gap(tmp_path: Path, seed: int) -> None:
+def test_a_few_rows_in_each_month_are_enough(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
     files = {}
     for month in range(1, 13):
         days = rng.sample(range(1, 29), rng.randint(1, 3))
         files[f"fees-{month}.csv"] = ["day,amount", *(f"2024-{month:02}-{day:02},{100 * month + day}" for day in days)]
     assert open_folder(write_files(tmp_path, files)).warnings == []
+    (tmp_path / "fees-4.csv").unlink()
+    assert [warning.gaps for warning in open_folder(tmp_path).warnings] == [((date(2024, 4, 1), date(2024, 4, 30)),)]
 
 
 @pytest.mark.parametrize(
@@ -114,7 +120,7 @@ def test_files_of_one_time_each_have_gaps_too(tmp_path: Path, times: list[str], 
     assert open_folder(write_files(tmp_path, files)).warnings == []
     (tmp_path / f"stock {missing}.csv").unlink()
     (warning,) = open_folder(tmp_path).warnings
-    assert warning.text.startswith(f"no file covers {named},")
+    assert warning.text.startswith(f"no file in the cube covers {named},")
 
 
 def list_month(month: int, form: str = "%Y-%m-%d", days: int = 28) -> list[str]:
@@ -128,6 +134,8 @@ def test_a_file_with_only_a_header_is_named_with_its_gap(tmp_path: Path) -> None
     gap, empty = open_folder(write_files(tmp_path, files)).warnings
     assert gap.gaps == ((date(2024, 2, 1), date(2024, 2, 29)),)
     assert empty.text.startswith("sales-2.csv has no rows")
+    (tmp_path / "sales-2.csv").write_bytes(b"")
+    assert open_folder(tmp_path).warnings == [gap, empty]
 
 
 def test_an_id_with_the_same_date_and_amount_is_named_although_its_status_differs(tmp_path: Path) -> None:
@@ -157,3 +165,23 @@ def test_a_budget_for_the_first_of_each_month_is_added_up_but_not_misdated(tmp_p
     files["budget.csv"] = ["invoice,day,amount", *(f"B{month},2024-{month:02}-01,{month}00" for month in range(1, 13))]
     (warning,) = open_folder(write_files(tmp_path, files)).warnings
     assert warning.text.startswith("budget.csv, sales-1.csv, sales-2.csv, sales-3.csv are added up")
+
+
+@pytest.mark.parametrize(
+    ("column", "members", "kinds"),
+    [
+        ("scenario", {"actual": ["actual"], "budget": ["budget"]}, ["overlap"]),
+        ("type", {"actual": ["actual"], "budget": ["budget"], "forecast": ["forecast"]}, ["overlap"]),
+        ("exported_by", {"sales": ["ann"], "sales_corrected": ["bob"]}, ["overlap"]),
+        ("city", {"north": ["Kiel", "Husum"], "south": ["Ulm", "Hof"]}, []),
+        ("market", {name: [name.upper()] for name in ("emea", "apac", "latam", "nordics")}, []),
+    ],
+)
+def test_one_value_for_each_file_does_not_make_versions_regions(
+    tmp_path: Path, column: str, members: dict[str, list[str]], kinds: list[str]
+) -> None:
+    files = {}
+    for number, (name, own) in enumerate(members.items()):
+        lines = (f"{line}{number},{own[place % len(own)]}" for place, line in enumerate(list_month(1)))
+        files[f"{name}.csv"] = [f"invoice_id,day,amount,{column}", *lines]
+    assert open_folder(write_files(tmp_path, files)).kinds == kinds

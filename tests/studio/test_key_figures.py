@@ -123,6 +123,9 @@ def test_the_overview_compares_each_figure_until_its_own_end(tmp_path: Path, pag
         expect(tile(page, "sold").get_by_test_id("change")).to_have_text("+50.9% vs. 1,610 Data ends on Jun 10, 2024")
         expect(tile(page, "sold").locator(".up.better")).to_be_visible()
         expect(tile(page, "late").locator(".up.worse")).to_have_text("+25.0 pp")
+        open_overview(page, url, measures=["sold", "amount"])
+        expect(page.get_by_test_id("dates")).to_contain_text("Dec 31, 2024")
+        expect(tile(page, "sold").get_by_test_id("change")).to_have_text("Overall Data ends on Jun 10, 2024")
         pivot = Pivot(page, url, "sales").open(rows=["item"], values=["late"], period=period)
         expect(pivot.table.locator("td.rise.worse").first).to_have_text("25.0 pp")
         page.goto("about:blank")
@@ -136,5 +139,5 @@ def test_the_overview_names_the_missing_month_instead_of_a_change(tmp_path: Path
         expect(tile(page, "amount").get_by_test_id("latest")).to_contain_text(
             "Dec 2024: 372 Not compared. Files are missing for Nov"
         )
-        expect(page.get_by_role("group", name="Warnings")).to_contain_text("No file covers November 2024")
+        expect(page.get_by_role("group", name="Warnings")).to_contain_text("No file in the cube covers November 2024")
         page.goto("about:blank")

@@ -162,9 +162,13 @@ def source_of_group(source: Source, group: Sequence[DataFile]) -> Source:
     settings = source.settings
     if has_other_columns(group) and "allow_missing_columns" in FORMATS[group[0].format].settings:
         settings = settings.over(FileSettings(allow_missing_columns=True))
-    return replace(
-        source, files=tuple(_escape_path(file.name) for file in group), settings=settings, _patterns=source.files
-    )
+    filled = [file for file in group if file.head or not _is_empty(file.name)]  # a warning names the others
+    files = tuple(_escape_path(file.name) for file in filled or group)
+    return replace(source, files=files, settings=settings, _patterns=source.files)
+
+
+def _is_empty(file: str) -> bool:
+    return not is_remote(file) and Path(file).is_file() and not Path(file).stat().st_size
 
 
 def set_file_column(table: Table, column: str) -> Table:

@@ -46,17 +46,18 @@ def describe_gaps(table: str, periods: FilePeriods, ignored: Collection[str]) ->
 
     common = find(spans)
     if common:
-        text = f"no file covers {_name_gaps(common)}, so totals lack these rows. Add the missing files"
+        text = f"no file in the cube covers {_name_gaps(common)}, so totals lack these rows"
         yield ModelWarning("gap", text, (table, *common), (table,), gaps=(*common,))
     series = _list_parallel_series(spans)
     others = spans.keys() - {name for files in series for name in files}  # a file may have an odd name
     lacking: dict[tuple[Gap, ...], list[str]] = {}
     for files in series:
-        if own := tuple(gap for gap in find([*files, *others]) if gap not in common):
+        late = _find_late_file([spans[name] for name in (*files, *others)], [*spans.values()])
+        if own := tuple(gap for gap in (*find([*files, *others]), *late) if gap not in common):
             lacking.setdefault(own, []).append(files[0])
     for gaps, names in lacking.items():
         text = f"the files like {join_names(names)} do not cover {_name_gaps(gaps)}, so totals lack these rows"
-        yield ModelWarning("series-gap", f"{text}. Add the missing files", (*names, *gaps), (table,), gaps=gaps)
+        yield ModelWarning("series-gap", text, (*names, *gaps), (table,), gaps=gaps)
 
 
 def _choose_timeline(timelines: Sequence[Timeline]) -> Timeline:
@@ -78,6 +79,21 @@ def _list_parallel_series(spans: Mapping[str, Span]) -> list[list[str]]:
     return [files for files, own in zip(long, months, strict=True) if sum(sizes[month] > 1 for month in own) > 1]
 
 
+def _find_late_file(own: Sequence[Span], every: Sequence[Span]) -> Iterator[Gap]:
+    """Yield the last period of all files if a series has only the one before it. One that ended earlier is closed."""
+    periods = _list_periods(every)
+    end = max(span.middle for span in own)
+    if len(periods) < 3 or not periods[-2].low <= end <= periods[-2].high or end >= periods[-1].low:
+        return
+    last = periods[-1]
+    steps = [later.middle - earlier.middle for earlier, later in pairwise(periods)]
+    unit = _find_unit(steps, median(period.high - period.low for period in periods) + 1)
+    if unit not in ("", "week") and _is_inside(last, unit):
+        yield span_of(to_date(last.middle), unit)
+    else:
+        yield to_date(last.low), to_date(last.high)
+
+
 def find_gaps(spans: Sequence[Span], count_days: DayCounter) -> Iterator[Gap]:
     """Yield the first and the last day of each gap between files that follow each other regularly."""
     periods = _list_periods(spans)
@@ -88,7 +104,7 @@ def find_gaps(spans: Sequence[Span], count_days: DayCounter) -> Iterator[Gap]:
     if length <= 2 and median_low(steps) < 1.5:
         yield from _find_missing_days(count_days())
         return
-    unit = _find_unit(steps, length)
+    unit = _find_unit(steps, length) or _find_unit_of_few_rows(periods)
     if unit not in ("", "week") and 2 * sum(_is_inside(period, unit) for period in periods) > len(periods):
         yield from _find_missing_units(periods, unit, count_days)
     else:
@@ -119,6 +135,16 @@ def _find_unit(steps: Sequence[float], length: float) -> str:
         is_filled = 0.7 * days <= length <= 1.15 * days and (len(steps) == 1 or min(steps) < 1.5 * days)
         is_rhythm = len(steps) > 1 and 0.7 * days <= median_low(steps) <= 1.35 * days and length <= 1.3 * days
         if is_filled or is_rhythm:
+            return unit
+    return ""
+
+
+def _find_unit_of_few_rows(periods: Sequence[Span]) -> str:
+    """Return the unit of which each file has another one, mostly the next, for files whose rows have no rhythm."""
+    for unit in ("month", "quarter", "year"):
+        own = [span_of(to_date(period.middle), unit) for period in periods]
+        adjacent = sum(earlier[1] + DAY == later[0] for earlier, later in pairwise(own))
+        if len({*own}) == len(own) > 2 and 2 * adjacent >= len(own) - 1:
             return unit
     return ""
 

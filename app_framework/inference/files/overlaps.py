@@ -36,8 +36,12 @@ LINES_MAX = 5
 """The most rows that an id has in a file, on average. An invoice has some lines, but a customer has many invoices."""
 ROWS_PER_MEMBER_MIN = 5
 """The rows that the members of a level need on average, so that files do not differ in it by chance."""
+SCENARIOS_MAX = 3
+"""The most files that are versions of the same numbers, and named after them: actual, budget and forecast."""
 ADD_LEVEL = "give the source `file-column: file` and the cube a level for that column"
 
+_THINGS = w.NUMBERED - {"category", "class", "employee", "group", "status", "type", "user"}
+"""The things by which data is split into files. The others also tell versions and their authors apart."""
 _SPAN_VALUES = ("low", "early", "middle", "late", "high")
 
 
@@ -225,12 +229,23 @@ class FileOverlaps:
     def _write_partition(self, rows: str) -> tuple[str, str]:
         """Return a query for the members in each file, and the condition that two files are about other things.
 
-        The files of regions have no region in common, or each row has an id of its own. A budget has neither.
+        The files of regions have other regions or other stores, or each row has an id of its own. One value for each
+        file proves nothing by itself: it may be the scenario, or the author of a corrected export.
         """
         levels = [role.column for role in self._roles.having(Use.LEVEL, Use.FLAG)]
-        names = [quote(column.name) for column in levels if ROWS_PER_MEMBER_MIN * column.distinct <= column.filled]
-        lists = [f", list(DISTINCT {name}) FILTER ({name} IS NOT NULL) AS members{n}" for n, name in enumerate(names)]
-        apart = [f"coalesce(NOT list_has_any(a.members{n}, b.members{n}), false)" for n in range(len(names))]
+        lists = []
+        apart = []
+        for n, column in enumerate(level for level in levels if ROWS_PER_MEMBER_MIN * level.distinct <= level.filled):
+            name = quote(column.name)
+            lists.append(f", list(DISTINCT lower(CAST({name} AS VARCHAR))) FILTER ({name} IS NOT NULL) AS members{n}")
+            is_part = f"len(a.members{n}) > 1 AND len(b.members{n}) > 1"
+            if column.distinct > SCENARIOS_MAX:
+                is_part += (
+                    f" OR (contains(lower(a.name), a.members{n}[1]) AND contains(lower(b.name), b.members{n}[1]))"
+                )
+            if w.has_word(column.words, _THINGS):
+                is_part = "true"
+            apart.append(f"coalesce(({is_part}) AND NOT list_has_any(a.members{n}, b.members{n}), false)")
         codes = (column for column in self._roles.profile.columns.values() if w.has_word(column.words, w.CODES))
         has_ids = any(column.is_unique and column.kind in ("text", "integer") for column in codes)
         members = f"SELECT {self._file} AS name{''.join(lists)} FROM {rows} GROUP BY 1"

@@ -18,6 +18,9 @@ from app_framework.inference.files.merging import merge_files
 SIMILARITY_MIN = 0.75
 """The share of their letters that two names have in common if one is a misspelling of the other."""
 
+SEPARATION = " because their "
+"""The words between the files and the cause, in a warning about separate tables."""
+
 Files = Sequence[DataFile]
 
 
@@ -46,7 +49,8 @@ def advise_merging(
         settings.append(setting("allow-missing-columns", True))
     if not settings:
         return ""
-    condition = _write_condition(renames) or "files may lack columns"
+    guessed = [(new, old) for new, old in renames if simplify_name(new) != simplify_name(old)]
+    condition = _write_condition(guessed or renames) or "files may lack columns"
     return f"If {condition}, {f'give the table {table}' if table else 'set'} {' and '.join(settings)}"
 
 
@@ -121,15 +125,15 @@ def explain_separation(earlier: Files, later: Files, advice: str) -> str:
     """Return why files that seem to be one table are several, with the fix."""
     files = f"{show_file(earlier[0])} and {show_file(later[0])}"
     if columns_of(later) == columns_of(earlier):
-        cause = "their formats differ. Save them in one format"
+        cause = "formats differ. Save them in one format"
         if earlier[0].format == later[0].format:
-            cause = "their sheets have other names. Give them the same names"
-        return f"{files} have the same columns, but are separate tables because {cause} to see all rows together"
+            cause = "sheets have other names. Give them the same names"
+        return f"{files} have the same columns, but are separate tables{SEPARATION}{cause} to see all rows together"
     odd = join_names(sorted(columns_of(later) ^ columns_of(earlier)))
     if len(later) > 1:
         files += f" (with {join_names(map(show_file, later[1:]))})"
     advice = advice or "Give the columns the same names to see all rows together"
-    return f"{files} are separate tables because their columns differ: {odd}. {advice}"
+    return f"{files} are separate tables{SEPARATION}columns differ: {odd}. {advice}"
 
 
 def write_former_advice(earlier: Files, later: Files, table: str = "") -> str:

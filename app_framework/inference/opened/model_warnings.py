@@ -15,8 +15,10 @@ from app_framework.database.expressions.parser import UnresolvedNameError, colum
 from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, LAKES, format_of_files
 from app_framework.database.model.quoting import quote
+from app_framework.inference.currencies import JoinedColumns
 from app_framework.inference.files.file_comparison import FileComparison
 from app_framework.inference.files.file_level import find_file_column, hide_file_column
+from app_framework.inference.files.rename_advice import SEPARATION
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.column_types import ConvertingReader, list_conversions, list_text_columns
 from app_framework.inference.opened.opened_files import OpenedFiles
@@ -111,8 +113,13 @@ class WarningFinder:
         if warning.kind != "split-tables" or not outside:
             return warning
         paths = self.files.list_paths(outside)
-        subject = "1 file is" if len(paths) == 1 else f"{len(paths):,} files are"
-        text = f"{subject} not in the cube: {warning.text}"
+        names = [name for table in outside for name in self.files.list_files()[table]]
+        subject = (
+            "is not in the cube. It is a separate table"
+            if len(names) == 1
+            else "are not in the cube. They are separate"
+        )
+        text = f"{join_names(names)} {subject}{SEPARATION}{warning.text.partition(SEPARATION)[2]}"
         return replace(warning, text=text, uncounted=(*paths,), other_texts=(*warning.other_texts, warning.text))
 
     def _read_conversion(self, table: str, column: str, text: str) -> str:
@@ -169,7 +176,7 @@ class WarningFinder:
             yield from self._describe_copies(reader, roles[name])
         yield from self._describe_values(reader, [roles[name] for name in own], inferred)
         converting = ConvertingReader(reader, list_conversions(inferred) if inferred else {}, self._database)
-        yield from self._describe_fields(converting, model, [roles[name] for name in own])
+        yield from self._describe_fields(converting, model, tree, [roles[name] for name in own])
         converted = self._converted
         if inferred is not None:
             converted = {key: way.write(quote(key[1])) for key, way in list_conversions(inferred).items()}
@@ -201,11 +208,20 @@ class WarningFinder:
         return comparison.describe(reader, rows) if column else self._unlabelled[name]
 
     def _describe_fields(
-        self, reader: Reader, model: CubeModel, tables: Sequence[TableRoles]
+        self, reader: Reader, model: CubeModel, tree: JoinTree, tables: Sequence[TableRoles]
     ) -> Iterator[ModelWarning]:
         """Yield the warnings about the columns that fields read as they are. The main table comes first."""
         plain = [measure.columns for _, measure in _list_aggregates(model) if len(measure.columns) == 1]
-        yield from describe_currencies(reader, tables[0], {name for ((path, name),) in plain if not path})
+        profiles = {roles.profile.name: roles.profile for roles in tables}
+        joined = [
+            JoinedColumns(
+                f"(SELECT {quote(join.alias)}.* FROM {tree.from_clause(tree.needed([join.path]))})",
+                profile.columns.values(),
+            )
+            for join in tree.joins.values()
+            if join.path and not join.flat and (profile := profiles.get(join.table.name))
+        ]
+        yield from describe_currencies(reader, tables[0], joined, {name for ((path, name),) in plain if not path})
         levels = [level.expression for level in model.levels if level.visible and level.expression.size == 1]
         read = {name for expression in levels for name in expression.names}
         for roles in tables:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from app_framework.database.files.errors import join_names, setting
 from app_framework.database.model.datatype import VARCHAR
 from app_framework.database.model.quoting import quote
-from app_framework.inference.currencies import find_mixed_currencies
+from app_framework.inference.currencies import JoinedColumns, find_mixed_currencies
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.warning_kinds import ModelWarning
 from app_framework.inference.profile import Reader
@@ -18,10 +18,12 @@ from app_framework.inference.roles import Use
 EXAMPLE_CHARS_MAX = 60
 
 
-def describe_currencies(reader: Reader, roles: TableRoles, aggregated: Collection[str]) -> Iterator[ModelWarning]:
+def describe_currencies(
+    reader: Reader, roles: TableRoles, joined: Sequence[JoinedColumns], aggregated: Collection[str]
+) -> Iterator[ModelWarning]:
     """Yield a warning for each column with several currencies, if measures aggregate the amounts beside it."""
     table = roles.profile.name
-    for mixed in find_mixed_currencies(reader, table, roles.roles.values()):
+    for mixed in find_mixed_currencies(reader, table, roles.roles.values(), joined):
         if amounts := [name for name in mixed.amounts if name in aggregated]:
             text = (
                 f"column {mixed.column!r} has several currencies ({join_names(mixed.codes)}), so totals of"

@@ -464,7 +464,7 @@ def test_warnings_that_the_last_release_has_stored_as_texts_stay_accepted(folder
     OpenedState(["data"], is_fresh=False).model.update({("accepted_warning", text): True for text in texts})
     after = read(opened, "data", "--save", "shop", visit=list_warnings)[1]
     assert len(before) >= 6
-    assert [text for text in after if not text.startswith("No file covers")] == []
+    assert [text for text in after if not text.startswith("No file in the cube covers")] == []
     with run_saved(folder / "shop") as client:
         assert list_warnings(client) == after
 

@@ -12,6 +12,9 @@ import { queriesOf } from "../pivot/query/queries.js";
 // Returns the plan of the key figures of a layout in a period; null without a date.
 export const askForTrend = async (cube, layout, period, signal) => (cube.dates.length || period.date ? askForPlan(cubeFor(cube, layout), { ...layout, rows: [], columns: [], period }, signal, { trend: period.grain ?? "auto" }) : null);
 
+// Returns the days with data of any key figure of a plan.
+export const spanOf = (plan) => plan?.data && { ...plan.data, to: [plan, ...Object.values(plan.ofMeasures ?? {})].map(({ data }) => data?.to ?? "").sort().at(-1) };
+
 // Returns the layout of a pivot table with the values of a layout over time. Its total row has the key figures.
 export const withTrend = (cube, layout, period, grain) => {
   const { grain: _, compare, ...others } = period;
@@ -35,8 +38,9 @@ export const planFigures = (model, wanted, period, plan) => {
   const read = (answers) => {
     const rest = [...answers];
     const [found, ...further] = [first, ...others].map((part) => part.read(rest.splice(0, part.queries.length)));
-    // The days above the figures are those of the first, so each other one names its own end.
-    const figures = [...found.figures, ...further.map(({ figures: [figure], end }) => ({ ...figure, end }))];
+    // A range above the figures is compared like the first, and all time ends with the last. Each other end is named.
+    const firstEnd = plan?.data && plan.data.to < spanOf(plan).to && !found.days ? found.end : null;
+    const figures = [...found.figures.map((figure) => ({ ...figure, end: firstEnd })), ...further.map(({ figures: [figure], end }) => ({ ...figure, end }))];
     return { ...found, figures: wanted.values.map((name) => figures.find(({ field }) => field.name === name)) };
   };
   return { queries: [first, ...others].flatMap(({ queries }) => queries), read };

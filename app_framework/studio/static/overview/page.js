@@ -14,7 +14,7 @@ import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
 import { askAll } from "./batch.js";
 import { isHistoric, withFields } from "./cubes.js";
-import { askForTrend, planFigures, withTrend } from "./figures.js";
+import { askForTrend, planFigures, spanOf, withTrend } from "./figures.js";
 import { FilterBar } from "./filter_bar.js";
 import { KeyFigure } from "./key_figure.js";
 import { LiveLoader } from "./live.js";
@@ -66,7 +66,7 @@ const byLevel = (level) => layoutOf([measureFor(level)], { rows: [level], sort: 
 
 const describeDates = ({ days, earlierDays, notes }) => {
   const defaults = describeDefaults({ ...EMPTY, where: state.where }, cube.fields);
-  return [[days ?? plan?.data, earlierDays].filter(Boolean).map(writeDays).join(" vs. "), ...notes, ...defaults].filter(Boolean).join(" \u00b7 ");
+  return [[days ?? spanOf(plan), earlierDays].filter(Boolean).map(writeDays).join(" vs. "), ...notes, ...defaults].filter(Boolean).join(" \u00b7 ");
 };
 
 const showFigures = (found) => {

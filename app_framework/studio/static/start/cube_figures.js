@@ -2,7 +2,7 @@
 import { describeDefaults } from "../charts/caption.js";
 import { askAll } from "../overview/batch.js";
 import { readCube } from "../overview/cubes.js";
-import { askForTrend, planFigures } from "../overview/figures.js";
+import { askForTrend, planFigures, spanOf } from "../overview/figures.js";
 import { KeyFigure } from "../overview/key_figure.js";
 import { LiveLoader } from "../overview/live.js";
 import { el } from "../pivot/dom.js";
@@ -20,7 +20,7 @@ const drawFigure = (figure) => {
   return el("div", { role: "group", "aria-label": caption }, el("p", { class: "figure-name", title: description }, caption), shown.element);
 };
 
-const describeScope = (cube, plan) => [plan?.data && `All time (${writeDays(plan.data)})`, ...describeDefaults(EMPTY, cube.fields)].filter(Boolean).join(" \u00b7 ");
+const describeScope = (cube, plan) => [plan?.data && `All time (${writeDays(spanOf(plan))})`, ...describeDefaults(EMPTY, cube.fields)].filter(Boolean).join(" \u00b7 ");
 
 export class CubeFigures {
   /** @type {LiveLoader | null} */
