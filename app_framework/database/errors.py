@@ -7,6 +7,7 @@ UserError
 │   └── CommitTimeoutError                 a commit took too long
 ├── OverloadedError        OVERLOADED  every thread is busy and the queue is full
 │   └── TooManyStreamsError                too many results are being streamed
+│       └── TooManyViewerStreamsError      viewers have used up their share of them
 │   └── TooManyCommitsError                too many commits are waiting
 ├── InvalidRowsError       INVALID_ROWS  rows do not fit their table
 │   └── TooManyRejectedError               more rows have problems than one commit may reject

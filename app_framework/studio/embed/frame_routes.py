@@ -18,6 +18,7 @@ from app_framework.studio.field_traits import find_traits
 from app_framework.studio.overview import find_spans
 from app_framework.studio.pages import STATIC, TEMPLATES, describe_fields
 from app_framework.studio.periods.plan import PeriodRequest, plan_period
+from app_framework.studio.periods.reader import refuse
 from app_framework.studio.views_file import DASHBOARDS, ViewsFile
 from app_framework.web.access import access_of, principal_of
 from app_framework.web.autowired import Autowired
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
     from app_framework.studio.properties import StudioProperties
 
 _logger = logging.getLogger(__name__)
+_OPEN_FIELDS = frozenset({"date", "range", "compare", "levels", "unknown", "trend", "members", "scope", "selection"})
+"""A new field of a period is closed until it is here."""
 
 
 def frame_router(properties: StudioProperties, has_workers: bool) -> APIRouter:
@@ -94,6 +97,10 @@ def frame_router(properties: StudioProperties, has_workers: bool) -> APIRouter:
         """Return the days of a period, those that it is compared with, and its incomplete members."""
         access = access_of(request)
         access.check("POST", f"/cubes/{cube}/query")
+        if closed := wanted.model_fields_set - _OPEN_FIELDS:
+            raise refuse(min(closed), "it is not open to embedded dashboards.")
+        if wanted.selection:
+            manager.read(cube, wanted.selection)  # the planner reads it before it queries the cube
         wanted = wanted.model_copy(update={"scope": _admit_scope(manager, cube, wanted.scope)})
         return json_page(await while_connected(request, plan_period(manager, cube, wanted, access)))
 

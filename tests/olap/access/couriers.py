@@ -102,7 +102,10 @@ def write_world(folder, world, settings):
 @contextmanager
 def run_node(folder, world, **properties):
     """Run one node with a real server."""
-    write_world(folder, world, read_model() | {"server": {"port": 0}, "sql-endpoint": {"port": 0}})
+    studio = {"views-file": "views.json", "embed": {"dashboards": {"Parcels": "firms"}}}
+    write_world(folder, world, read_model() | {"server": {"port": 0}, "sql-endpoint": {"port": 0}, "studio": studio})
+    cards = [{"cube": "platform", "title": "Shipped", "layout": "#values=shipped"}]
+    (folder / "views.json").write_text(json.dumps([{"cube": "*", "name": "Parcels", "layout": {"cards": cards}}]))
     runner = ContextRunner([*AUTO, McpAutoConfiguration, SqlEndpointAutoConfiguration]).directory(folder)
     with (
         runner.properties(properties).run() as context,

@@ -58,7 +58,11 @@ class Requests:
         yield f"{self.path}/drillthrough", {}
         for page in ("", "/overview", "/columns", "/warnings"):
             yield f"/studio{self.path}{page}?format=json", None
-        yield f"/studio{self.path}/period", {"range": "all time", "compare": "previous", "trend": "auto"}
+        period = {"range": "all time", "compare": "previous", "trend": "auto"}
+        yield f"/studio{self.path}/period", period
+        yield f"/embed{self.path}/overview", None
+        for measure in sorted({self.plain, *sorted({*self.all.measures} - {*self.own.measures})[:2]}):
+            yield f"/embed{self.path}/period", {**period, "selection": {"measures": [measure]}}
         yield "/sql", {"sql": f"select * from {self.cube} limit 0"}
 
     def list_measures(self):
@@ -168,7 +172,7 @@ def test_a_firm_cannot_tell_the_worlds_apart(nodes, kind):
 
 @pytest.mark.parametrize("kind", ["pages", "measures", "hidden_names", "levels", "trees"])
 def test_a_viewer_cannot_tell_the_worlds_apart(nodes, kind):
-    requests = [request for request in list_requests(nodes[0], kind) if request[0].startswith("/cubes")]
+    requests = [request for request in list_requests(nodes[0], kind) if request[0].startswith(("/cubes", "/embed"))]
     assert_same(requests, *([node.send(request, "viewer") for request in requests] for node in nodes))
 
 
@@ -217,7 +221,7 @@ def test_a_node_that_forwards_to_copies_shows_no_more(tmp_path):
         requests = [request for kind in KINDS[1:] for request in list_requests(node, kind, ["platform"])][::4]
         requests += [*Requests(node, "tracking").list_trees()][::2]
         requests += [("/cubes/platform/query", {"measures": [name]}) for name in ("quota", "litres", "offered")]
-        requests = [request for request in requests if request[0] != "/sql"]
+        requests = [request for request in requests if not request[0].startswith(("/sql", "/embed"))]
         sent = [(request, "ant") for request in requests]
         sent += [(request, "viewer") for request in requests[::3] if request[0].startswith("/cubes")]
         sent += [(("/cubes/tracking/drillthrough", {}), "viewer")]

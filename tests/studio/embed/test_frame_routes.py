@@ -65,6 +65,8 @@ def test_a_changed_file_reveals_neither_another_cube_nor_its_own_path(folder, vi
 def test_the_scope_of_a_period_is_checked_like_a_query(viewer, scope):
     assert viewer.post("/embed/cubes/sales/period", json={"scope": {}}).status_code == 200
     assert viewer.post("/embed/cubes/sales/period", json={"scope": scope}).status_code == 403
+    selection = {"measures": ["revenue"], **scope}
+    assert viewer.post("/embed/cubes/sales/period", json={"selection": selection}).status_code == 403
 
 
 def change_cards(*cards):
