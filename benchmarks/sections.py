@@ -54,6 +54,7 @@ from benchmarks.totals import subtotals_and_distinct
 from benchmarks.trees import compare_with_columns
 from benchmarks.trials import Figure, Tell
 from benchmarks.vectors import compare_with_numpy
+from benchmarks.viewers import measure_viewers
 from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.shop import LAYOUTS, Layout
 from benchmarks.written_loads import written_loads
@@ -225,6 +226,7 @@ Java 17.""",
             "kept": Comparison(kept_answers),
             "covered": Comparison(covered_queries),
             "cube-rules": Comparison(restricted_queries),
+            "viewers": _without_facts(measure_viewers),
             "answers": Comparison(large_answers, 20),
             "sql": Comparison(sql_over_the_wire),
             "clickhouse": Comparison(lambda _: engine_queries()),
