@@ -21,6 +21,7 @@ from app_framework.boot import (
     on_missing_component,
     on_module,
 )
+from app_framework.boot.events import Events, Started
 from app_framework.documents.properties import DocumentsProperties
 from app_framework.olap.http.section import CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, CubePages, cube_url, overview_url
 from app_framework.security import ANYONE, AccessRule, CubeRules, DataUse, Role
@@ -149,12 +150,14 @@ class StudioAutoConfiguration:
 
     @bean(on_condition(has_embedded_dashboards))
     def frame_routes(
-        self, properties: StudioProperties, server: ServerProperties, rules: CubeRules, manager: Manager
+        self, properties: StudioProperties, server: ServerProperties, rules: CubeRules, manager: Manager, events: Events
     ) -> Routes:
         """The routes of embedded dashboards. The manager comes first, because parts then have inherited their rules."""
         from app_framework.studio.embed.dashboards import check_dashboards
 
         check_dashboards(properties, rules)
+        # A cube with parts has its fields only after it has started.
+        events.listen(Started, lambda _: check_dashboards(properties, rules, manager))
         public = ("/embed/frame", "/embed/assets/**")
         below = ("/embed/frame", "/embed/assets", "/embed/dashboard", "/embed/cubes")
         return Routes(

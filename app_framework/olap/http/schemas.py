@@ -108,8 +108,8 @@ BatchQueries = list[BatchQuery]  # type: ignore[valid-type]
 
 def _add_captions(model: type[BaseModel]) -> type[BaseModel]:
     """Return the model of a request that can also be a download."""
-    captions = dict[str, str], Field({}, description="Only for CSV and workbooks: the header's text for some columns.")
-    return create_model(model.__name__, __base__=model, __doc__=model.__doc__, captions=captions)
+    captions: Any = Field({}, description="Only for CSV and workbooks: the header's text for some columns.")
+    return create_model(model.__name__, __base__=model, __doc__=model.__doc__, captions=(dict[str, str], captions))
 
 
 CubeQuery = _add_captions(CubeQuery)

@@ -70,12 +70,12 @@ def frame_router(properties: StudioProperties, has_workers: bool) -> APIRouter:
         dashboard = by_name.get((DASHBOARDS, name))
         cards = list_cards(dashboard) if dashboard else []
         # The file may have changed since the start has checked it.
-        if dashboard is None or not cards or not all(access_of(request).sees_cube(cube) for cube, _ in cards):
+        if dashboard is None or not cards or not all(access_of(request).sees_cube(card.cube) for card in cards):
             raise HTTPException(404, f"There is no dashboard {name!r} for you (studio.embed.dashboards).")
         shown = [
             {"cube": view.cube, "name": view.name, "layout": view.address}
             for key, view in by_name.items()
-            if key in cards
+            if key in {(card.cube, card.view) for card in cards}
         ]
         return json_page({"layout": dashboard.address, "views": shown})
 

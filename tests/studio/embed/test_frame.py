@@ -76,6 +76,9 @@ def test_the_accent_colours_the_charts_and_nothing_else_looks_clickable(page, si
     page.emulate_media(color_scheme="light")
     purple = "rgb(102, 51, 153)"
     expect(frame.locator(".trend .now").first).to_have_css("stroke", purple)
+    good_news = frame.locator(".figure-change > *").first
+    good_news.evaluate("(badge) => badge.classList.add('better')")
+    expect(good_news).not_to_have_css("color", purple)
     expect(frame.locator(".chart-legend span").first).to_have_css("background-color", purple)
     expect(frame.locator(".bars .point path").first).to_have_css("fill", purple)
     pointers = (
@@ -87,11 +90,30 @@ def test_the_accent_colours_the_charts_and_nothing_else_looks_clickable(page, si
     assert frame.url.endswith("/embed/frame")
 
 
+def test_a_dark_page_gets_a_dark_dashboard_with_readable_controls(page, site):
+    site.open(page).evaluate("document.documentElement.style.colorScheme = 'dark'")
+    assert page.evaluate(EMBED, {"dashboard": "Sales", "accent": "navy"}) == "ready"
+    frame = page.frames[1]
+    expect(frame.locator(".tile").first).to_have_css("background-color", "rgb(24, 33, 43)")
+    expect(frame.locator("select.chosen").first).to_have_css("color", re.compile(r"^oklch\(0\.75 "))
+
+
+def test_a_refused_token_is_explained_in_the_words_of_a_customer(chromium, site, node):
+    with window(chromium, errors=(errors := [])) as page:
+        site.open(page).evaluate("() => { cubes = connect({token: () => 'wrong'}); }")
+        assert page.evaluate(EMBED, {"dashboard": "Sales"}) == [
+            "UNAUTHENTICATED",
+            "Your login was not accepted. Reload the page.",
+        ]
+        errors.clear()
+
+
 def test_a_note_of_several_cards_appears_once(page, site, node):
     add_order(node, "alp", 0)
     frame = show(page, site)
     expect(frame.get_by_test_id("notes")).to_contain_text("Today is not over")
     assert frame.locator("body").inner_text().count("Today is not over") == 1
+    assert "Incomplete" not in frame.locator("body").inner_text()
 
 
 def test_filters_and_the_period_work_on_a_phone(page, site):

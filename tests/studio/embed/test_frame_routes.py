@@ -8,6 +8,12 @@ from app_framework.testing import Client
 from tests.studio.embed.shops import CARDS, STAFF, VIEWS, issue_token, prepare
 
 SHOP = "https://*.shop.example"
+HIDING = {
+    "security.cube-rules": [
+        {"cube": cube, "groups": "customer", "where": {"shop": {"user": "shop"}}, "hide": ["revenue", "product"]}
+        for cube in ("whole", "sales")
+    ]
+}
 
 
 @pytest.fixture(scope="module")
@@ -86,6 +92,12 @@ def change_cards(*cards):
         (change_cards(*CARDS), {}, "lacks the view 'Products'"),
         (change_cards({"cube": "people", "title": "Heads", "layout": "#values=heads"}), {}, "cube 'people'"),
         (change_cards(), {}, "no `cards`"),
+        (
+            change_cards({"cube": "sales", "title": "Orders", "layout": "#values=revenue~total"}),
+            HIDING,
+            "shows 'revenue'",
+        ),
+        ([*change_cards(CARDS[3]), VIEWS[2]], HIDING, "shows 'product'"),
     ],
 )
 def test_the_start_refuses_a_dashboard_that_cannot_work(tmp_path, views, settings, error):

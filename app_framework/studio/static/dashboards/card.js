@@ -115,7 +115,7 @@ export class Card {
     this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.scope = [...filters, ...(hasOwnPeriod ? describePeriods(answer) : [])];
-    this.notes = shown.notes ?? shown.grid.marks?.notes ?? [];
+    this.notes = shown.notes ?? shown.grid.marks?.listNotes({ isBrief: true }) ?? [];
     this.earlierDays = this.days && this.display === "figure" ? shown.earlierDays : null;
     this.element.dispatchEvent(new Event("loaded", { bubbles: true }));
     return { layout: shown.layout, versions: shown.versions };

@@ -71,7 +71,10 @@ const embedDashboard = (element, { dashboard, accent = "" }, root, readToken) =>
   const frame = Object.assign(document.createElement("iframe"), { src: new URL("embed/frame", root).href, title: dashboard });
   frame.setAttribute("sandbox", "allow-scripts allow-same-origin allow-forms");
   frame.style.cssText = "display: block; width: 100%; height: 240px; border: 0";
-  if (getComputedStyle(element).colorScheme === "normal") frame.style.colorScheme = "light"; // as the page, whatever the reader prefers
+  // The reader's preference counts only if the page supports both schemes.
+  const declared = getComputedStyle(element).colorScheme.replace("normal", document.querySelector('meta[name="color-scheme"]')?.getAttribute("content") ?? "");
+  const scheme = !declared.includes("dark") ? "light" : declared.includes("light") ? "" : "dark";
+  frame.style.colorScheme = scheme;
   frame.onload = () => {
     const { port1, port2 } = new MessageChannel();
     const silence = setTimeout(() => {
@@ -87,7 +90,7 @@ const embedDashboard = (element, { dashboard, accent = "" }, root, readToken) =>
     };
     // A variable of the page has no value in the frame, so the colour is resolved here.
     frame.style.color = accent;
-    frame.contentWindow?.postMessage({ dashboard, accent: accent && getComputedStyle(frame).color }, root.origin, [port2]);
+    frame.contentWindow?.postMessage({ dashboard, scheme, accent: accent && getComputedStyle(frame).color }, root.origin, [port2]);
   };
   element.replaceChildren(frame);
 });

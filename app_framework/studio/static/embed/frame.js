@@ -24,9 +24,19 @@ const toHex = (color) => {
 
 const showAccent = (accent) => {
   const color = toHex(accent);
-  document.documentElement.style.setProperty("--accent", color);
+  // Texts have this colour too, so it is darkened on a light page and lightened on a dark one.
+  const readable = `light-dark(oklch(from ${color} min(l, 0.52) c h), oklch(from ${color} max(l, 0.75) c h))`;
+  document.documentElement.style.setProperty("--accent", CSS.supports("color", readable) ? readable : color);
   document.documentElement.style.setProperty("--series", color);
   useAccent(color);
+};
+
+// The style sheets follow the reader's preference, and not every browser replaces that with the scheme of the parent.
+const forceScheme = (scheme) => {
+  document.documentElement.style.colorScheme = scheme;
+  for (const rule of [...document.styleSheets].flatMap(({ cssRules }) => [...cssRules])) {
+    if (rule instanceof CSSMediaRule && rule.conditionText.includes("prefers-color-scheme: dark")) rule.media.mediaText = scheme === "dark" ? "screen" : "not all";
+  }
 };
 
 let awayTimer = 0;
@@ -105,7 +115,8 @@ const showDashboard = async (name) => {
   one("filters").parentElement?.removeAttribute("hidden");
 };
 
-const { port, dashboard, accent } = await started;
+const { port, dashboard, accent, scheme } = await started;
+if (scheme) forceScheme(scheme);
 const reportHeight = () => port.postMessage({ type: "height", height: Math.ceil(document.body.getBoundingClientRect().height) });
 new ResizeObserver(reportHeight).observe(document.body);
 reportHeight(); // a browser observes nothing in a frame that is out of sight, and the parent waits for a sign of life

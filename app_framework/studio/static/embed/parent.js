@@ -35,7 +35,12 @@ const send = async (address, options = {}) => {
   const sendWith = (bearer) => fetch(address, { ...options, credentials: "omit", headers: { ...options.headers, Authorization: `Bearer ${bearer}` } });
   const first = token || (await requestToken());
   const response = await sendWith(first);
-  return response.status === 401 ? sendWith(await requestToken(first)) : response;
+  if (response.status !== 401) return response;
+  const second = await sendWith(await requestToken(first));
+  if (second.status !== 401) return second;
+  // The node's advice is for the developer, who gets it as `reason`.
+  const problem = await second.json().catch(() => ({}));
+  return Response.json({ ...problem, reason: problem.detail, detail: "Your login was not accepted. Reload the page." }, { status: 401 });
 };
 
 const openSocket = (address) => {

@@ -129,12 +129,17 @@ export class PeriodMarks {
 
   // The same in sentences.
   get notes() {
+    return this.listNotes();
+  }
+
+  // `isBrief` leaves out the periods that are incomplete only because today is not over.
+  listNotes({ isBrief = false } = {}) {
     const [{ days, data, endsEarly, hasToday, earlier, incomplete }] = this.plans;
     const marked = this.plans.flatMap((plan) => plan.incomplete).flatMap((each) => {
       const levels = dropRepeated(Object.keys(each.members), each);
       return levels.length ? [{ ...each, members: Object.fromEntries(levels.map((level) => [level, each.members[level]])) }] : [];
     });
-    const cut = marked.map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
+    const cut = marked.filter(({ from, to }) => !(isBrief && hasToday && !from && to === data.to)).map(({ members, from, to }) => `${nameOfMembers(this.grid.fields, members)} (${from ? `from ${from}` : `until ${to}`})`);
     const isShortened = earlier?.hasData && !earlier.running.length && (endsEarly || incomplete.some(({ to }) => to));
     return [
       cut.length && `Incomplete: ${cut.join("; ")}.`,
