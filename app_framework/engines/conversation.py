@@ -25,6 +25,7 @@ from app_framework.engines.lacking_levels import LackingLevel, replace_parts
 from app_framework.engines.sent_tables import SENT_ROWS_MAX, SentTable, read_sent_table
 from app_framework.engines.translation import KEY, call, parse_query
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.model.cube_model import AggregateMeasure
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -99,9 +100,24 @@ class Conversation:
                 return self._execute_with_members(sql, values, trees, levels)
             return self._ask(sql, _Attempt(values, trees))
         except UntranslatableError as error:
-            raise _build_refusal("measures", f"it uses {error} in engine {self._rows.engine!r}.") from None
+            text = f"{self._name_user(error.part, sql)} uses {error} in engine {self._rows.engine!r}."
+            raise _build_refusal("measures", text) from None
         except QueryTimeoutError as error:  # which has only the time that was left for the last query
             raise QueryTimeoutError(round(self._timeout_s, 1)) from error
+
+    def _name_user(self, part: str, sql: str) -> str:
+        """Return the measure of a query that has a part which the engine lacks. Hidden ones are not named."""
+        joins = self._model.joins
+        for name in self._model.measure_names:
+            measure = self._model.measures[name]
+            if isinstance(measure, AggregateMeasure) and measure.sql in sql:
+                alone = f"SELECT {measure.sql} AS m FROM {joins.from_clause(joins.needed(measure.joins))}"
+                try:
+                    self._snapshot.tables.translate(alone, ())
+                except UntranslatableError as error:
+                    if error.part == part:
+                        return f"measure {name!r}"
+        return "the query"
 
     def _ask(self, query: str | exp.Expr, attempt: _Attempt) -> pa.Table:
         left_s = self._until_s - time.monotonic()
@@ -221,9 +237,9 @@ class Conversation:
             tables.setdefault(alias, []).append(f'{quote(column)} := "#{number}"')
         records = ", ".join(f"struct_pack({', '.join(table)}) AS {quote(alias)}" for alias, table in tables.items())
         with self._received(inputs, types) as rows:
-            sql = (
-                f'SELECT "#key", {level.sql} AS "#value" FROM (SELECT DISTINCT ON (1) "#key", {records} FROM ({rows}))'
-            )
+            # DISTINCT ON would turn -0.0 into 0.0.
+            distinct = f'SELECT "#key", {records} FROM ({rows}) QUALIFY row_number() OVER (PARTITION BY "#key") = 1'
+            sql = f'SELECT "#key", {level.sql} AS "#value" FROM ({distinct})'
             return read_sent_table(self._cursor, sql, self._rows.sent_types)
 
 

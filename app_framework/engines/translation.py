@@ -42,6 +42,11 @@ KEY = "key_of_values"
 """The function for a text that is equal for equal arguments only, and never null."""
 
 _NAME_PART = re.compile(r""""((?:[^"]|"")+)"|`([^`]+)`|([^.]+)""")
+_AS_WRITTEN: Mapping[type[exp.Expr], str] = {
+    exp.IntDiv: "//", exp.TryCast: "try_cast", exp.Pow: "power", exp.RegexpLike: "regexp_matches",
+    exp.StrPosition: "strpos", exp.DateDiff: "date_diff", exp.TimeToStr: "strftime", exp.TimeToUnix: "epoch",
+}  # fmt: skip
+"""The functions and operators that sqlglot has other names for."""
 _TEXT_RESULTS = (exp.Upper, exp.Lower, exp.Left, exp.Right, exp.Monthname, exp.Dayname)
 _RESULTS_BY_NAME = {"isoyear": "BIGINT", KEY: "TEXT"}
 
@@ -164,7 +169,7 @@ class Translator:
             return rule(node)
         if type(node) in ALIKE:
             return node
-        raise UntranslatableError(name)
+        raise UntranslatableError(_AS_WRITTEN.get(type(node), name))
 
     def _write_source(self, table: EngineTable) -> exp.Expr:
         if table.query:

@@ -233,6 +233,8 @@ def _cast(node: exp.Cast) -> exp.Expr:
     elif has_type(value, FLOATS) and kind == "INT128":
         raise InexactError("a cast of a double to hugeint")
     found = write(f"CAST({{0}} AS {write_type(node.to)})", value)
+    if kind == "TINYINT":  # which PostgreSQL lacks. This fails beyond its range
+        found = write("CAST(CAST({0} * 256 AS int2) / 256 AS int2)", found)
     if kind == "DATE" and isinstance(value, exp.Column) and has_type(value, {*TIMES, "DATE"}):
         found.meta[CALENDAR] = ("start of day", value)
     elif kind == "DATE" and value.meta.get(CALENDAR, ("",))[0].startswith("start of"):

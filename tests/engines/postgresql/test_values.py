@@ -47,6 +47,7 @@ FROM (SELECT range + 1 AS i, $words[1 + range % 12] AS word FROM range(100))"""
 DIMENSIONS = {
     **{name.title(): [name] for name in (*TEXTS, "id", "v", "x", "r", "m", "b", "u", "d", "z", "createdAt")},
     "Pair": [{"first": "s"}, {"second": "v"}],
+    "Text": [{"x_text": "cast(x as varchar)"}],
     "Until": [{"until_year": "year(until)"}, {"until_month": "month(until)"}],
     "Old": [{"old_hour": "hour(old)"}, {"old_minute": "minute(old)"}],
     "Day": [{"day_start": "date_trunc('day', d)"}, {"zoned_day": "cast(z as date)"}, {"hour": "hour(z)"}],
@@ -168,6 +169,10 @@ def test_values_beyond_the_limit_of_the_protocol_are_quoted(
     assert_equal(both, levels=["s"], where={"s": [*WORDS], "id": [*range(50)], "d": {"from": "2018-11-03"}})
 
 
+def test_a_level_that_the_node_computes_tells_both_zeros_apart(both: list[ApplicationContext]) -> None:
+    assert_equal(both, levels=["x_text"])
+
+
 def test_many_paths_are_a_filter(both: list[ApplicationContext]) -> None:
     assert_equal(both, levels=["first"], where={"Pair": {"path": [[s, v] for s in (*WORDS, None) for v in (1, 2)]}})
 
@@ -221,8 +226,14 @@ def test_casts_and_decimal_fractions_are_exact(numbers: list[ApplicationContext]
     check_measures(numbers)
     rounded = ("round(m * 0.19, 2)", "round(m)", "floor(x)", "ceil(m)", "floor(r)", "greatest(m, v)", "least(x, 0.3)")
     assert_equal_measures(numbers, *({"sum": expression} for expression in rounded), levels=["id"])
-    with pytest.raises(QueryError, match="round"):
-        asked(numbers[1], measures=["s"], define={"s": {"sum": "round(x)"}})
+    for expression, reason in {
+        "round(x)": "uses `round",
+        "v // 2": "uses `//`",
+        "cast(v * 30 as tinyint)": "cannot",
+    }.items():
+        with pytest.raises(QueryError, match=f"measure 's' {reason}"):
+            asked(numbers[1], measures=["n", "s"], define={"s": {"sum": expression}})
+    assert_equal_measures(numbers, {"sum": "cast(v * 18 as tinyint)"}, levels=["id"])
 
 
 @pytest.mark.parametrize("seed", sample(1, range(10)))
