@@ -48,6 +48,7 @@ DIMENSIONS = {
     **{name.title(): [name] for name in (*TEXTS, "id", "v", "x", "r", "m", "b", "u", "d", "z", "createdAt")},
     "Pair": [{"first": "s"}, {"second": "v"}],
     "Text": [{"x_text": "cast(x as varchar)"}],
+    "Time": {"date": "d", "levels": ["year", "month", "date"]},
     "Until": [{"until_year": "year(until)"}, {"until_month": "month(until)"}],
     "Old": [{"old_hour": "hour(old)"}, {"old_minute": "minute(old)"}],
     "Day": [{"day_start": "date_trunc('day', d)"}, {"zoned_day": "cast(z as date)"}, {"hour": "hour(z)"}],
@@ -171,6 +172,13 @@ def test_values_beyond_the_limit_of_the_protocol_are_quoted(
 
 def test_a_level_that_the_node_computes_tells_both_zeros_apart(both: list[ApplicationContext]) -> None:
     assert_equal(both, levels=["x_text"])
+
+
+@pytest.mark.parametrize("column", sample(2, ["caseless", "m", "x", "r", "u", "z", "b", "until"]))
+def test_windows_over_distinct_values_are_equal(both: list[ApplicationContext], column: str) -> None:
+    for measure in ({"count_distinct": column}, {"quantile_disc": column, "q": 0.3}):
+        define = {"own": measure, "window": {"cumulative": "own", "level": "date", "window": "P5D"}}
+        assert_equal(both, measures=["window"], define=define, levels=["date"])
 
 
 def test_many_paths_are_a_filter(both: list[ApplicationContext]) -> None:
