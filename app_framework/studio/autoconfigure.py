@@ -57,7 +57,9 @@ lazy_exports(
 CLUSTER = "app_framework.cluster.service:ClusterService"
 DOCUMENTS = "app_framework.documents.databases:DocumentDatabases"
 MANAGER = "app_framework.olap:Manager"
+CLIENT_FILES = ("/embed/client.js", "/embed/client.d.ts")
 ACCESS_RULES = (
+    *(AccessRule(path, ANYONE, frozenset({"GET"})) for path in CLIENT_FILES),
     AccessRule("/studio/cubes/*/queries", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/export", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/period", Role.READER, frozenset({"POST"})),
@@ -65,7 +67,12 @@ ACCESS_RULES = (
     AccessRule("/studio/cubes/*/application", Role.ADMIN),  # it changes the model, and writes a file on the node
 )
 DATA_USE = {
-    DataUse.NOTHING: ["POST /studio/cubes/{cube}/workbook", "POST /studio/views", "GET,POST /studio/views/file"],
+    DataUse.NOTHING: [
+        *(f"GET {path}" for path in CLIENT_FILES),
+        "POST /studio/cubes/{cube}/workbook",
+        "POST /studio/views",
+        "GET,POST /studio/views/file",
+    ],
     DataUse.READS_CUBES: [
         "GET /studio/cubes",
         "GET /studio/cubes/{cube}",
@@ -119,33 +126,26 @@ class StudioAutoConfiguration:
 
     @bean
     def cubes_pages(self, context: ApplicationContext, properties: StudioProperties) -> Routes:
-        """Routes of `/studio/cubes`. The log of the start shows the address of the Studio."""
+        """Routes of `/studio/cubes` and the JavaScript client. The log of the start shows the address of the Studio."""
 
         def remember(bound: AddressBound) -> None:
             if bound.protocol in ("http", "management"):  # the second one comes later
                 context.addresses["studio"] = f"{bound.url}/studio"
 
         def make() -> APIRouter:
+            from app_framework.studio.embed.client_routes import add_client_routes
             from app_framework.studio.pages import cubes_router
 
-            return cubes_router(context, properties)
+            router = cubes_router(context, properties)
+            add_client_routes(router)
+            return router
 
         context.events.listen(AddressBound, remember)
         return Routes(
-            Later(make, (CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE)),
+            Later(make, (CUBES_PAGE, DASHBOARDS_PAGE, VIEWS_PAGE, *CLIENT_FILES)),
             access_rules=ACCESS_RULES,
             data_use=DATA_USE,
             assets=Path(__file__).parent / "static",
-        )
-
-    @bean
-    def client_routes(self) -> Routes:
-        """The JavaScript client."""
-        paths = ("/embed/client.js", "/embed/client.d.ts")
-        return Routes(
-            import_later("app_framework.studio.embed.client_routes:router", paths),
-            access_rules=[AccessRule(path, ANYONE, frozenset({"GET"})) for path in paths],
-            data_use={DataUse.NOTHING: [f"GET {path}" for path in paths]},
         )
 
     @bean(on_condition(has_embedded_dashboards))

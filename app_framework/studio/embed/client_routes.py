@@ -10,11 +10,15 @@ from starlette.responses import Response
 
 from app_framework.web.studio.assets import Assets
 
-router = APIRouter(prefix="/embed", include_in_schema=False)
 _assets = Assets((Path(__file__).parents[1] / "static",))
 
 
-@router.get("/client.js")
+def add_client_routes(router: APIRouter) -> None:
+    """Add the routes of both files."""
+    router.get("/embed/client.js")(send_client)
+    router.get("/embed/client.d.ts")(send_client_types)
+
+
 async def send_client(request: Request) -> Response:
     """Return the client as a module."""
     response = await _assets.get_response("embed/client.js", request.scope)
@@ -23,7 +27,6 @@ async def send_client(request: Request) -> Response:
     return response
 
 
-@router.get("/client.d.ts")
 async def send_client_types(request: Request) -> Response:
     """Return the declarations of the client for TypeScript."""
     response = await _assets.get_response("embed/client.d.ts", request.scope)

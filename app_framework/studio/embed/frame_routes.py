@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from fastapi import APIRouter
 from starlette.exceptions import HTTPException
@@ -112,6 +112,7 @@ def _admit_scope(manager: Manager, cube: str, scope: Mapping[str, object]) -> di
 
     The planner of periods also finds days without querying the cube, which would check them.
     """
-    query = manager.read(cube, {**scope, "measures": ["-"]})
+    described: Mapping[str, Any] = manager.describe(cube)
+    query = manager.read(cube, {**scope, "measures": [measure["name"] for measure in described["measures"][:1]]})
     own = {"timeout": query.timeout, "time-zone": query.time_zone}
     return {**scope, **{name: value for name, value in own.items() if value is not None}}

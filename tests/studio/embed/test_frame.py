@@ -108,6 +108,16 @@ def test_a_refused_token_is_explained_in_the_words_of_a_customer(chromium, site,
         errors.clear()
 
 
+def test_a_hint_comes_without_advice_for_the_author(page, site):
+    def add_hint(route):
+        hint = "Some members are not shown. To show them, add `all-members: [product]`."
+        route.fulfill(json=route.fetch().json() | {"hints": [hint]})
+
+    page.route("**/cubes/whole/query", add_hint)
+    note = show(page, site).get_by_role("article", name="Products").locator(".problem")
+    expect(note).to_have_text("Some members are not shown.")
+
+
 def test_a_note_of_several_cards_appears_once(page, site, node):
     add_order(node, "alp", 0)
     frame = show(page, site)

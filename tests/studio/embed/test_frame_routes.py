@@ -75,6 +75,11 @@ def test_the_scope_of_a_period_is_checked_like_a_query(viewer, scope):
     assert viewer.post("/embed/cubes/sales/period", json={"selection": selection}).status_code == 403
 
 
+def test_a_wrong_scope_has_only_its_own_error(viewer):
+    response = viewer.post("/embed/cubes/sales/period", json={"scope": {"time-zone": "Mars/Olympus"}})
+    assert [error["field"] for error in response.json()["errors"]] == ["time-zone"]
+
+
 def change_cards(*cards):
     return [{"cube": "*", "name": "Sales", "layout": {"cards": [*cards]}}]
 

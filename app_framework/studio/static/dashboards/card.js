@@ -112,7 +112,9 @@ export class Card {
     const filters = [...describeFilters({ ...rest, ...unused }, fields), ...describeDefaults({ ...layout, ...unused }, fields)];
     const notes = shown.notes ?? [shown.grid.marks?.notes.join(" ")];
     this.about.textContent = [shown.caption, ...filters, ...(hasOwnPeriod || shown.grid?.earlier ? describePeriods(answer) : []), ...notes].filter(Boolean).join(" \u00b7 ");
-    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
+    // The reader of an embedded card cannot follow the advice that ends a hint.
+    const hints = listHints(shown.answers).map((hint) => (this.element.contains(this.button) ? hint : hint.replace(/\. (To|If) .*/, ".")));
+    this.note.textContent = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...hints, ...this.#describeReplaced(layout), lacking].filter(Boolean).join(" ");
     this.days = hasOwnPeriod ? null : shown.days;
     this.scope = [...filters, ...(hasOwnPeriod ? describePeriods(answer) : [])];
     this.notes = shown.notes ?? shown.grid.marks?.listNotes({ isBrief: true }) ?? [];
