@@ -81,6 +81,8 @@ _ROW_WARNINGS = "#row warnings"
 PROGRESS_S = 10.0
 """The interval in which a long load is logged."""
 
+_IN_ENGINE = "only its columns; the rows stay in its engine"
+
 
 class TableLoader:
     """Creates and fills the tables of one model, inside the caller's transaction.
@@ -459,13 +461,13 @@ class TableLoader:
         self._parts.record(table)
         self.changed = True
         self.empty.add(table.name)
-        self.plan.add(table.name, "create", "a copy of its source" if table._has_source else "an empty table")
+        self.plan.add(table.name, "create", _describe_new(table))
 
     def _truncate(self, table: Table, types: Mapping[str, DataType]) -> None:
         """Empty a table that is about to be copied. A failed start undoes that, together with the copy."""
         columns = ", ".join(f"CAST(NULL AS {kind.sql}) AS {quote(name)}" for name, kind in types.items())
         self._replace_rows(table, f"(SELECT {columns} LIMIT 0)", even_if_equal=True)
-        self.plan.add(table.name, "reload", "it copies all rows of its source")
+        self.plan.add(table.name, "reload", _IN_ENGINE if _is_in_engine(table) else "it copies all rows of its source")
         self._ledger.forget_load(table.name)
         self._parts.record(table)
 
@@ -930,6 +932,16 @@ def _describe_files(files: Sequence[SourceFile]) -> str:
     megabytes = count_bytes(files) / 1e6
     subject = f"{len(files):,} files" if len(files) > 1 else files[0].name
     return f"{subject}, {megabytes:,.0f} MB"
+
+
+def _describe_new(table: Table) -> str:
+    if _is_in_engine(table):
+        return _IN_ENGINE
+    return "a copy of its source" if table._has_source else "an empty table"
+
+
+def _is_in_engine(table: Table) -> bool:
+    return table._mirrored == "engine"
 
 
 def _read_types(cursor: Cursor, table: str) -> dict[str, DataType]:
