@@ -1,32 +1,26 @@
-"""How long a table takes to copy a query of PostgreSQL: by our feed, and by `COPY` into DuckDB alone."""
+"""The processor time in which a table copies and polls a query of PostgreSQL, against release 0.9 and ADBC."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import os
-import threading
+import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from pathlib import Path
 
+import adbc_driver_postgresql.dbapi  # type: ignore[import-untyped]
 import duckdb
 import psycopg
-from sqlalchemy import make_url
 
-from app_framework.database import Database, Table
-from app_framework.sql import DatabaseSettings, SqlDatabase
-from app_framework.sql.copying.table_feed import SqlTableFeed
-from app_framework.sql.copying.tables import create_query
-from app_framework.sql.database import read_address
 from app_framework.testing import postgres
+from benchmarks.baseline import open_release
 from benchmarks.comparison import Case, Target
+from benchmarks.processes import ROOT, environment, python
 
 ROWS = 500_000
-COLUMNS = {
-    "id": "bigint", "code": "uuid", "customer": "varchar", "price": "decimal(12,2)", "placed": "timestamptz",
-    "state": "varchar", "numbers": "integer[]", "note": "varchar",
-}  # fmt: skip
-QUERY = "SELECT * FROM orders"
+RELEASE = "0.9.0"
+COMMIT = "d19ceeda"
 FILL = f"""
 CREATE TABLE orders AS SELECT i::bigint AS id, gen_random_uuid() AS code, 'customer ' || i % 1000 AS customer,
     (i % 10000 / 100.0)::numeric(12,2) AS price, now() + i * interval '1 second' AS placed,
@@ -37,52 +31,62 @@ FROM generate_series(1, {ROWS}) AS i
 
 
 @contextlib.contextmanager
-def relational_copy() -> Iterator[Sequence[Case]]:
-    """Both in this process, into memory, from a server on this machine."""
-    with postgres() as address:
-        with psycopg.connect(make_url(address).render_as_string(hide_password=False)) as connection:
-            connection.execute("DROP TABLE IF EXISTS orders")
+def relational_copy(cache: Path) -> Iterator[Sequence[Case]]:
+    """Each release in a process of its own, into memory, from a server on this machine."""
+    with postgres() as address, open_release(RELEASE, COMMIT, cache) as release:
+        with psycopg.connect(address) as connection:
+            connection.execute("DROP TABLE IF EXISTS orders, former_orders")
             connection.execute(FILL)
-        source = SqlDatabase(DatabaseSettings("sql", read_address(address)))
-        title = f"Copy {ROWS:,} rows from PostgreSQL into a table with a key"
-        references = {"`COPY` into DuckDB alone": lambda: _raw_ms(address)}
-        yield [Case("relational", title, lambda: _ours_ms(source), references, Target(1.3))]
-        asyncio.run(source.close())
+            connection.execute("CREATE TABLE former_orders AS TABLE orders")  # each side polls only its own changes
+        with _run_copier(ROOT, address, "orders") as ours, _run_copier(release.folder, address, "former_orders") as old:
+            first = {RELEASE: partial(old, "copy"), "ADBC into DuckDB": partial(_copy_with_adbc_ms, address)}
+            yield [
+                Case(
+                    "relational",
+                    f"First copy of {ROWS:,} rows from PostgreSQL",
+                    partial(ours, "copy"),
+                    first,
+                    Target(1),
+                ),
+                Case(
+                    "poll",
+                    "Poll these rows without changes",
+                    partial(ours, "0"),
+                    {RELEASE: partial(old, "0")},
+                    Target(0.4),
+                ),
+                Case(
+                    "poll-changes",
+                    "Poll these rows with 100 changes",
+                    partial(ours, "100"),
+                    {RELEASE: partial(old, "100")},
+                    Target(0.5),
+                ),
+            ]
 
 
-def _ours_ms(source: SqlDatabase) -> float:
-    async def copied() -> float:
-        with Database.open(tables=[Table("orders", key="id", columns=COLUMNS)]) as database:
-            feed = SqlTableFeed("orders", create_query(source, QUERY), 3_600, database)
-            started = time.perf_counter()
-            await feed.start()
-            await feed.wait(600)
-            elapsed_s = time.perf_counter() - started
-            await feed.stop()
-            assert database.query("SELECT count(*) FROM orders") == [(ROWS,)]
-            return elapsed_s
+@contextlib.contextmanager
+def _run_copier(checkout: Path, address: str, table: str) -> Iterator[Callable[[str], float]]:
+    """Yield a function that gives the process a command, and returns its milliseconds."""
+    command = python("-P", str(ROOT / "benchmarks" / "relational_copier.py"), address, table)
+    environ = {**environment(), "PYTHONPATH": str(checkout)}
+    with subprocess.Popen(command, env=environ, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
 
-    return asyncio.run(copied()) * 1000
+        def measure(order: str) -> float:
+            assert process.stdout is not None
+            print(order, file=process.stdin, flush=True)
+            return float(process.stdout.readline())
+
+        assert process.stdout is not None
+        assert Path(process.stdout.readline().strip()).parent == checkout, "another framework"
+        yield measure
 
 
-def _raw_ms(address: str) -> float:
-    listed = ", ".join(f"to_json({name})" if kind.endswith("[]") else name for name, kind in COLUMNS.items())
-    started = time.perf_counter()
-    with psycopg.connect(address) as connection, duckdb.connect() as target:
-        reading_end, writing_end = os.pipe()
-
-        def send() -> None:
-            copy = f"COPY (SELECT {listed} FROM orders) TO STDOUT (FORMAT csv)"
-            with os.fdopen(writing_end, "wb") as pipe, connection.cursor().copy(copy) as blocks:
-                for block in blocks:
-                    pipe.write(block)
-
-        sender = threading.Thread(target=send)
-        sender.start()
-        target.execute(
-            f"CREATE TABLE orders AS FROM read_csv('/dev/fd/{reading_end}', columns = {COLUMNS}, auto_detect = false,"
-            " header = false, delim = ',', quote = '\"', escape = '\"')"
-        )
-        sender.join()
-        os.close(reading_end)
-    return (time.perf_counter() - started) * 1000
+def _copy_with_adbc_ms(address: str) -> float:
+    started_s = time.process_time()
+    with adbc_driver_postgresql.dbapi.connect(address) as source, source.cursor() as cursor, duckdb.connect() as target:
+        cursor.execute("SELECT * FROM orders")
+        target.register("received", cursor.fetch_record_batch())
+        target.execute("CREATE TABLE orders AS FROM received")
+        assert target.execute("SELECT count(*) FROM orders").fetchall() == [(ROWS,)]
+        return (time.process_time() - started_s) * 1000

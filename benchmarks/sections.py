@@ -267,12 +267,16 @@ answer from one matrix in memory. The aggregate has a row for each book.""",
 The readers send queries at half the rate that a quiet node can sustain, whether or not earlier queries have been
 answered, so waiting time is included. The writer commits ten times per second. The quiet node has a table of the size
 that the busy node reaches halfway through the writes. Every answer is checked against the known sums of the version
-that it read.""",
+that it read.
+
+Copies and polls of PostgreSQL count the processor time of the node, without that of the server. ADBC fills a table
+without a key. We receive rows with psycopg's documented `Copy`, which takes about twice as long for each row as its
+undocumented call of libpq.""",
         {
             "load": Comparison(lambda _: sample_data()),
             "lakes": Comparison(lambda _: lake_tables()),
             "ingest": Comparison(ingestion),
-            "relational": Comparison(lambda _: relational_copy()),
+            "relational": Comparison(lambda ground: relational_copy(ground.cache), 60),
             "readers": Experiment(readers_and_writer),
         },
     ),

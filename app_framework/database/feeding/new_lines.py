@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import compress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -34,13 +35,40 @@ class AllLinesNeededError(Exception):
     """Raised when the new lines are not enough to decide what has changed."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class KnownLines:
     """The lines of all rows of a table. Python's hashes hold only in this process, so they are never stored."""
 
     hashes: npt.NDArray[np.int64]  # sorted
     keys: pa.Table  # in the same order
     types: Mapping[str, DataType | None]  # with other types, an equal line may be another row
+
+    def find_places(self, wanted: npt.NDArray[np.int64]) -> npt.NDArray[np.int32]:
+        """Return the place of each hash, or any place for an unknown one.
+
+        Hashes are evenly spread, so their first bits nearly give the place. A binary search takes five times as long.
+        """
+        places = self._first_places[self._cut_prefixes(wanted)]
+        last = len(self.hashes) - 1
+        unfinished = np.flatnonzero(self.hashes[places] < wanted)
+        while len(unfinished := unfinished[places[unfinished] < last]):
+            places[unfinished] += 1
+            unfinished = unfinished[self.hashes[places[unfinished]] < wanted[unfinished]]
+        return places
+
+    @cached_property
+    def _first_places(self) -> npt.NDArray[np.int32]:
+        """The place at which the hashes with each prefix begin."""
+        counts = np.bincount(self._cut_prefixes(self.hashes), minlength=1 << self._prefix_bits)
+        return np.minimum(counts.cumsum() - counts, len(self.hashes) - 1).astype(np.int32)
+
+    @property
+    def _prefix_bits(self) -> int:
+        return len(self.hashes).bit_length()
+
+    def _cut_prefixes(self, hashes: npt.NDArray[np.int64]) -> npt.NDArray[np.int64]:
+        """Return the first bits of hashes, as numbers from 0 in the same order."""
+        return (hashes >> (64 - self._prefix_bits)) + (1 << (self._prefix_bits - 1))
 
 
 class NewLines(RowCopy):
@@ -66,8 +94,8 @@ class NewLines(RowCopy):
         hashes = np.fromiter(map(hash, lines), np.int64, len(lines))
         self._received += len(lines)
         if self._known is not None:
-            places = self._known.hashes.searchsorted(hashes)
-            is_new = self._known.hashes.take(places, mode="clip") != hashes
+            places = self._known.find_places(hashes)
+            is_new = self._known.hashes[places] != hashes
             self._has_come[places[~is_new]] = True
             hashes = hashes[is_new]
             lines = [*compress(lines, is_new.tolist())] if len(hashes) else []

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
@@ -26,7 +26,7 @@ from app_framework.sql.plain_text import plain_text
 
 PIECE = 10_000
 """The number of rows that are converted at a time."""
-BATCH_BYTES = 1 << 18
+BATCH_BYTES = 1 << 20
 """The size of the lines of PostgreSQL that are handled at a time."""
 NO_DIGITS = "has no fixed number of digits. Set its type in `columns`: decimal(18,4)"
 NO_TYPE = "has no type that is known before its rows are read. Set it in `columns`"
@@ -274,17 +274,17 @@ class PostgresQuery(TableQuery):
             pipe_into(lambda path: rows.read_csv(path, kinds)) as pipe,
             cursor.copy(copy) as blocks,
         ):
-            for lines in _collect_lines(blocks):
+            for lines in _collect_lines(blocks.read):
                 check()
                 pipe.write(rows.select_lines(lines))
         self.relations_read(connection)
 
 
-def _collect_lines(blocks: Iterable[memoryview]) -> Iterator[list[bytes]]:
+def _collect_lines(read_block: Callable[[], memoryview]) -> Iterator[list[bytes]]:
     """Yield the rows of a COPY in batches. PostgreSQL sends one block for each row."""
     lines: list[bytes] = []
     size = 0
-    for line in map(bytes, blocks):
+    while line := b"" + read_block():  # twice as fast as `bytes`
         lines.append(line)
         size += len(line)
         if size >= BATCH_BYTES:
