@@ -130,6 +130,11 @@ class DryRun:
         prediction.warnings = [warning.replace(str(copy), str(original)) for warning in dict.fromkeys(warnings)]
         if self._plan.ended_versions and prediction.refusal is None:
             prediction.warnings.append(self._plan.ended_versions)
+        if prediction.refusal is None and (awaited := self._list_awaited_copies()):
+            prediction.warnings.append(
+                f"the rows of {', '.join(awaited)} are not checked. If their first copy fails, as with a duplicate "
+                "key, the node starts but does not become ready (`database.ready-after-first-copy`)"
+            )
         if prediction.refusal is None or self._plan.steps:
             prediction.steps = [*self._list_steps()]
         return prediction
@@ -181,6 +186,14 @@ class DryRun:
         self._tables = tables
         for placer in self._components.get(list[TablePlacer]):
             self._tables = placer.place(tables)
+
+    def _list_awaited_copies(self) -> list[str]:
+        """Return the tables that the start empties or creates, and whose rows readiness then waits for."""
+        if not self._properties.ready_after_first_copy:
+            return []
+        emptied = {step.table for step in self._plan.steps if step.action in ("create", "reload")}
+        sources = {name: table.source for name, table in self._properties.tables.items() if name in emptied}
+        return [repr(name) for name, source in sources.items() if source and (source.sql or source.followed_by)]
 
     def _list_definitions(self, kind: type) -> list[Definition]:
         return [definition for definition in self._context.definitions.values() if definition.satisfies(kind)]

@@ -83,6 +83,7 @@ ABOUT_DATA = frozenset({"source-unreadable", "not-unique", "null-key"})
 
 
 CORRECT_DATA = "Fix the data or the model and restart."
+COPIES_CHECKED_EVERY_S = 1.0
 
 
 def has_rows(context: ConditionContext) -> Outcome:
@@ -200,9 +201,17 @@ class FirstCopies(Lifecycle):
         await self._tasks.stop()
 
     async def _wait_for(self, feeds: Sequence[TableFeed]) -> None:
+        reported: set[TableFeed] = set()
         while copying := [feed for feed in feeds if not feed.state.is_complete]:
             self._refuse_readiness(copying)
-            await copying[0].wait_until_complete()
+            if failing := [feed for feed in copying if feed.state.error and feed not in reported]:
+                reported.update(failing)
+                _logger.warning(
+                    "a copy has failed and is retried. With `database.ready-after-first-copy`, the node stays unready "
+                    "until %s",
+                    _describe_copies(failing),
+                )
+            await copying[0].wait(COPIES_CHECKED_EVERY_S)
         self._context.availability.readiness.accept(owner="database")
         _logger.info("the first copies are complete")
 

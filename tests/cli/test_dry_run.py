@@ -181,6 +181,11 @@ def test_it_agrees_with_a_start_that_does_not_migrate(configure_release, check, 
             pass
 
 
+def test_it_says_that_it_has_not_read_the_rows_that_readiness_waits_for(configure_release, check):
+    configure_release("price", "never")
+    assert "the rows of 'orders' are not checked" in check("--database.ready-after-first-copy=true")[1]
+
+
 def test_it_does_not_judge_a_database_whose_migrations_it_cannot_read(folder, configure_release, check):
     configure_release("price")
     code, output = check(f"--sql.url=postgresql://shop@/shop?host={folder}")

@@ -156,10 +156,6 @@ class TableFeed(ABC):
         """Wait until the table can be read and has its status, or until the time is over."""
         await wait_briefly(self._ready, timeout_s)
 
-    async def wait_until_complete(self) -> None:
-        """Wait until the first copy is in the table."""
-        await self._wait_until(lambda: self.state.is_complete)
-
     async def _run(self) -> None:
         """Follow the source until the feed stops."""
         while True:

@@ -19,7 +19,6 @@ import pytest
 from app_framework.database import autoconfigure
 from app_framework.sql.copying import table_feed
 from app_framework.sql.copying.table_query import PostgresQuery
-from app_framework.sql.copying.tables import SqlTables
 from tests.acceptance.processes import AF, clean_environ
 from tests.sql.copying.copied_tables import copying, rows, until
 from tests.sql.following.followed_source import PLAIN, Source, source as source
@@ -60,13 +59,17 @@ def test_otherwise_the_node_is_ready_and_names_the_setting_unless_it_is_set(
 
 @pytest.mark.slow
 def test_a_copy_that_fails_keeps_the_node_unready_and_a_stored_one_does_not(
-    source: Source, gate: psycopg.Connection[Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    source: Source,
+    gate: psycopg.Connection[Any],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     monkeypatch.setattr(table_feed, "RETRY_S", 0.05)
     application = copying(source.address, "select id % 6 as id from orders")
     application = application.properties({SETTING: True, "database.path": str(tmp_path / "rows.db")})
     with application.run() as context:
-        until(lambda: context[SqlTables].feeds[0].state.error)
+        until(lambda: "stays unready until the first copy of 'orders'" in caplog.text)
         assert context.availability.readiness.reasons
         source.run("DELETE FROM orders WHERE id > 1")
         until(lambda: not context.availability.readiness.reasons)
