@@ -81,7 +81,7 @@ schemas:
                              caption: Activity, description: The parcels of a driver.}
               Income: {levels: {income: {per: [driver], of: wages}}}
             measures:
-              rows: {count: "*", caption: Rows, description: All parcels., folder: Counts, format: "0", visible: true}
+              rows: {count: "*", caption: Rows, description: All parcels., better: lower, folder: Counts, format: "0", visible: true}
               shipped: {sum: pieces}
               fees: {sum: fee, visible: false}
               net: {formula: shipped - fees}
