@@ -106,9 +106,12 @@ def find_gaps(spans: Sequence[Span], count_days: DayCounter) -> Iterator[Gap]:
         return
     unit = _find_unit(steps, length) or _find_unit_of_few_rows(periods)
     if unit not in ("", "week") and 2 * sum(_is_inside(period, unit) for period in periods) > len(periods):
-        yield from _find_missing_units(periods, unit, count_days)
-    else:
-        yield from _find_holes(periods, UNIT_DAYS.get(unit) or median_low(steps), count_days)
+        gaps = [*_find_missing_units(periods, unit, count_days)]
+        # Long files may only seem to follow the calendar, as a year from April does.
+        if gaps or length < 0.7 * UNIT_DAYS[unit]:
+            yield from gaps
+            return
+    yield from _find_holes(periods, UNIT_DAYS.get(unit) or median_low(steps), count_days)
 
 
 def _list_periods(spans: Sequence[Span]) -> list[Span]:
