@@ -9,6 +9,7 @@ const BUSY_RETRIES = 4;
 const FRAME_TIMEOUT_MS = 10_000;
 // Each worker of a server loads the data by itself. The one that tells of a change may not be the one that is queried next.
 const CATCH_UP_MS = [1_000, 4_000, 16_000, 64_000, 256_000];
+const IDLE_STEP = 3; // a stream that has only opened is unlikely to have met a change
 
 export class ProblemError extends Error {
   code = "";
@@ -132,6 +133,7 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
     let shown = "";
     let content = "";
     let catching = 0;
+    let hasOpened = false;
     let tries = 0;
     let isLoading = false;
     let isStale = false;
@@ -174,7 +176,8 @@ export const connect = ({ token, url = new URL("..", import.meta.url).href }) =>
     const receive = async ({ data }) => {
       const message = JSON.parse(data);
       if (message.type === "problem") return fail(new ProblemError(message.problem));
-      if (message.type !== "seen") catchUp(0);
+      if (message.type !== "seen") catchUp(message.type === "view" && !hasOpened ? IDLE_STEP : 0);
+      hasOpened = true;
       const isKnown = message.type === "seen" || describeState(message) === shown;
       if (isKnown || (await load())) tries = 0;
       else socket.close();

@@ -7,6 +7,7 @@ const RETRY_MS = 2_000; // until a query is tried again that a node could not an
 // Each worker of a server loads the data by itself, and counts its own versions. The one that tells of a change may not
 // be the one that is queried next, so the data is read again after these pauses.
 const CATCH_UP_MS = [1_000, 4_000, 16_000, 64_000, 256_000];
+const IDLE_STEP = 3; // a stream that has only opened is unlikely to have met a change
 
 // A node has a limit of connections, so the cards that read the same rows share one.
 const streams = new Set(); // {cube, key, follower, loaders}
@@ -77,8 +78,10 @@ export class LiveLoader {
     this.tellAway(Boolean(away) && !this.stream.follower.isOpen);
     if (away) return;
     this.stream.versions = versions;
-    if (this.cube.has_workers && this.step !== 0) this.#catchUp(0);
-    if (isBack || !versions || Object.entries(versions).some(([node, version]) => !(this.#versions?.[node] >= version))) this.#refresh();
+    const isFirst = this.cube.has_workers && this.step === undefined; // the version of another worker says nothing about the load
+    const step = isFirst || isBack ? Math.min(this.step ?? IDLE_STEP, IDLE_STEP) : 0;
+    if (this.cube.has_workers && this.step !== 0) this.#catchUp(step);
+    if (isFirst || isBack || !versions || Object.entries(versions).some(([node, version]) => !(this.#versions?.[node] >= version))) this.#refresh();
   }
 
   #catchUp(step) {
