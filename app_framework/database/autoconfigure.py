@@ -109,6 +109,15 @@ def copies_own_tables(context: ConditionContext) -> Outcome:
     return Outcome(is_ours, "found a table that copies a query" if is_ours else "found the application's own Database")
 
 
+def may_follow_sources(context: ConditionContext) -> Outcome:
+    """Match unless it is certain that no table gets its rows after the start."""
+    sources = [table.source for table in context.environment.bind(DatabaseProperties).tables.values() if table.source]
+    is_following = any(source._is_mirrored or source.delta or source.iceberg for source in sources)
+    if is_following or context.find(Table) or context.find(Sequence[Table]):
+        return Outcome(True, "found a table that may follow its source")
+    return Outcome(False, "found no table that follows its source")
+
+
 class LoadedTables(Lifecycle):
     """Confirms the changes that a start has made to the tables, once nothing can refuse the start any more."""
 
@@ -366,7 +375,7 @@ class DatabaseAutoConfiguration:
         ]
         return LakeTables(feeds)
 
-    @bean(on_component(Database))
+    @bean(on_component(Database), on_condition(may_follow_sources))
     def first_copies(
         self, followers: list[TableFeeds], properties: DatabaseProperties, context: ApplicationContext
     ) -> FirstCopies:
