@@ -12,8 +12,9 @@ import pytest
 
 from app_framework.olap.access.restricted_model import ReadableRows
 from app_framework.olap.aggregates import correction
-from app_framework.olap.calendars import day_sets, levels, membership, spans
+from app_framework.olap.calendars import day_sets, membership, spans
 from app_framework.olap.calendars.membership import CalendarFinder
+from app_framework.olap.model import time_levels
 from app_framework.olap.model.calendar import Period
 from app_framework.olap.model.dimension import JoinTree
 from app_framework.olap.planner import cuboids, look_back_filters, reach, window_distinct as counted_values, windows
@@ -74,7 +75,7 @@ OF_DATES = {
 
 AGAINST_LAWS = {
     "Another spelling": Mistake(membership.probe_level, "timed=bool(timed)", "timed=True", seed=759),
-    "The order of the members": Mistake(levels.order_in_time, "return NATURAL", "return level.order", seed=1473),
+    "The order of the members": Mistake(time_levels.order_in_time, "return NATURAL", "return level.order", seed=1473),
 }
 """Bugs that change no result of the verified cube, each with the beginning of the law that it breaks."""
 
