@@ -16,6 +16,7 @@ export class LiveLoader {
   #running = null;
   #isStale = false;
   #versions = null;
+  #toldVersions = null;
 
   // `load(signal, hasNewData)` shows the numbers, and returns {layout, versions} for what it has read. `fail(error)` shows an error, and
   // `tellAway(isAway)` whether the node can be reached.
@@ -79,7 +80,9 @@ export class LiveLoader {
     if (away) return;
     this.stream.versions = versions;
     const isFirst = this.cube.has_workers && this.step === undefined; // the version of another worker says nothing about the load
-    const step = isFirst || isBack ? Math.min(this.step ?? IDLE_STEP, IDLE_STEP) : 0;
+    const isRepeated = JSON.stringify(versions) === this.#toldVersions; // a card that joins a stream is told its last news
+    this.#toldVersions = JSON.stringify(versions);
+    const step = isFirst || isBack || isRepeated ? Math.min(this.step ?? IDLE_STEP, IDLE_STEP) : 0;
     if (this.cube.has_workers && this.step !== 0) this.#catchUp(step);
     if (isFirst || isBack || !versions || Object.entries(versions).some(([node, version]) => !(this.#versions?.[node] >= version))) this.#refresh();
   }
