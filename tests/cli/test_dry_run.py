@@ -57,7 +57,8 @@ def stored(folder, configure, run_node):
 @pytest.fixture
 def check(folder, af):
     def read_files():
-        return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+        files = (file for file in folder.rglob("*") if file.is_file() and file.suffix != ".pyc")  # of migrations
+        return {file: file.read_bytes() for file in files}
 
     def check(*arguments):
         before = read_files()
@@ -127,10 +128,9 @@ def add_migration(folder, statement):
 
 
 @pytest.fixture
-def configure_release(folder, configure, installed, monkeypatch):
+def configure_release(folder, configure, installed):
     """Configures a release whose migration renames `price` to `amount`."""
     installed("database", "olap", "sql")
-    monkeypatch.setattr("sys.dont_write_bytecode", True)
     with closing(sqlite3.connect(folder / "shop.db")) as shop:
         shop.execute("create table orders (id integer, price integer)")
     add_migration(folder, "alter table orders rename price to amount")
