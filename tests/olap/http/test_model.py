@@ -114,6 +114,8 @@ def test_the_api_documentation_describes_all_of_it(client: Client, path: str) ->
 
 def check(value: Any, schema: dict[str, Any], place: str, models: dict[str, Any]) -> None:
     """Compare a document with its schema."""
+    if isinstance(value, dict):  # of several alternatives, only one is a model
+        schema = next((each for each in schema.get("anyOf", ()) if "$ref" in each), schema)
     if "$ref" in schema:
         schema = models[schema["$ref"].rpartition("/")[2]]
     kinds = {"string": str, "boolean": bool, "object": dict, "array": list, "null": type(None)}
