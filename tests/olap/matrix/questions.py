@@ -68,6 +68,7 @@ FIELDS = {
         "coordinates": lambda draw: draw.choice([{"family": "drink"}, {"family": None}, {"year": 2025}]),
         "columns": lambda draw: ["id", "items.family", "paid", "Clock.Clock.hour", *draw.sample(COLUMNS, 3)],
         "order": lambda draw: draw_order(draw, [*draw.sample(["paid", *COLUMNS], 2), "id"]),
+        "offset": lambda draw: draw.randint(1, 2),
         "define": lambda draw: INITIAL,
     },
     "members": {name: SHARED[name] for name in ("branch", "version", "min-version")}
@@ -96,7 +97,7 @@ class Question:
         names = self.fields.difference(without) | {"measures", "level"}
         if names & {"order", "top", "all-members", "time-zone", "having", "offset", "limit", *EXCLUSIVE}:
             names |= {"levels", "columns"}
-        if shape == "rows" and "limit" in names:  # otherwise, any rows would be right
+        if shape == "rows" and names & {"limit", "offset"}:  # otherwise, any rows would be right
             names |= {"order"}
         request = {name: make(Random(f"{self.seed} {name}")) for name, make in FIELDS[shape].items() if name in names}
         if shape == "members":
