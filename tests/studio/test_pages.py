@@ -145,7 +145,10 @@ def test_the_page_runs_nothing_that_is_not_ours(client: Client) -> None:
 
 @pytest.mark.slow
 def test_the_page_is_small(client: Client) -> None:
-    """With all files that its table waits for, at most 204 kB. Vectors and branches need 7, labels 5."""
+    """With all files that its table waits for, at most 204 kB.
+
+    Vectors and branches need 7, labels 5, and the code for parts, gaps and embedded frames about 5.
+    """
     page = client.get("/studio/cubes/sales")
     files = set(re.findall(r'(?:src|href)="(/assets/[^"]+)"', page.text))
     assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 204_000

@@ -1,4 +1,4 @@
-"""What the rest of a statement does with levels of which a row of a cube has several members, or none.
+"""Finds the uses in a statement of levels of which a row of a cube has several members, or none.
 
 Both functions take a translated `SELECT` over a cube, and the queries of the statement that read no cube.
 """
