@@ -229,10 +229,10 @@ class CubeResults:
         return await (self._grouping_sets(read) if read.sets else self._aggregated(read))
 
     async def _aggregated(self, read: CubeRead) -> pa.Table:
+        """Return the groups with their measures and the aggregates of levels."""
         for level in read.added_levels:
             why = f"A row may have several members of {level!r}, so a sum over its groups may count the row again"
             self.hints[f"{why}. For the total, use ROLLUP or a query without this level."] = None
-        """Return the groups with their measures and the aggregates of levels."""
         main = await self._groups(read)
         parts = [await self._members(read, level) for level in read.levels]
         return await self.in_thread(lambda: self._combined(read, main, parts)) if parts else main
