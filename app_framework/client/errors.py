@@ -154,7 +154,10 @@ class AnswerLostError(ServiceUnavailableError):
         return f"the answer to {self.url} was lost ({self.reason}); check whether the request was executed"
 
 
-FACTS = ("node", "members", "retryable", "epoch", "leader", "request_id", "missing", "written", "failed", "unknown")
+FACTS = (
+    *("node", "members", "retryable", "epoch", "leader", "request_id", "missing", "written", "failed", "unknown"),
+    "viewer",
+)
 """Fields that a problem may have in addition to its detail."""
 
 

@@ -121,6 +121,8 @@ class MissingGroupError(ForbiddenError):
 class ViewerRouteError(ForbiddenError):
     """Raised when a viewer requests something that is closed to viewers."""
 
+    viewer = True
+
     def __init__(self, name: str, door: str, needs: str = "") -> None:
         super().__init__(name, needs or "reader", (), door)
         self._rule = f", because an access rule requires the role {needs!r}" if needs else ""
