@@ -31,6 +31,7 @@ from app_framework.engines.translation import (
     discrete_quantile,
     filtered,
     named,
+    of_several,
     parse_table_name,
     shown_in_utc,
 )
@@ -60,7 +61,7 @@ PARTS = {
 PERIODS = {unit: ["date_trunc", unit] for unit in ("YEAR", "QUARTER", "MONTH", "WEEK", "DAY", "HOUR", "MINUTE")}
 ALIKE = (
     exp.Min, exp.Max, exp.Count, exp.Abs, exp.Sum, exp.StddevSamp, exp.StddevPop, exp.Variance,
-    exp.VariancePop, exp.Median, exp.DateFromParts,
+    exp.VariancePop, exp.DateFromParts,
 )  # fmt: skip
 _TYPES = {
     "tinyint": "TINYINT", "smallint": "SMALLINT", "int": "INTEGER", "bigint": "BIGINT", "float": "FLOAT",
@@ -136,6 +137,21 @@ def _nth_value(value: exp.Expr, fraction: str) -> exp.Expr:
     return call("try_element_at", values, exp.cast(call("greatest", position, 1), "INT"))
 
 
+def _quantile(node: exp.Median | exp.PercentileCont) -> exp.Expr:
+    """Return an interpolated quantile. Between minus infinity and a finite value, Spark's is NaN."""
+    fraction = exp.cast(exp.convert(0.5) if isinstance(node, exp.Median) else node.expression, "DOUBLE")
+    if not has_type(node.this, FLOATS):
+        return node if isinstance(node, exp.Median) else call("percentile", node.this, node.expression)
+
+    def build(value: exp.Expr) -> exp.Expr:
+        upper_place = call("ceil", (call("count", value.copy()) - 1) * fraction)
+        is_finite = upper_place < call("count_if", exp.paren(value) < call("double", "Infinity"))
+        instead = call("if", is_finite, call("double", "-Infinity"), call("double", "NaN"))
+        return call("nanvl", call("percentile", value.copy(), fraction.copy()), instead)
+
+    return of_several(build, node.this)
+
+
 def _grouping(node: exp.Grouping) -> exp.Expr:
     """Return the bits of several columns. Spark has a function for one."""
     found: exp.Expr = exp.convert(0)
@@ -192,7 +208,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     **{kind: named(name) for kind, name in PARTS.items()},
     **dict.fromkeys((exp.Add, exp.Sub, exp.Mul), _calculated),
     exp.Stddev: named("stddev_samp"),
-    exp.PercentileCont: lambda node: call("percentile", node.this, node.expression),
+    **dict.fromkeys((exp.Median, exp.PercentileCont), _quantile),
     exp.PercentileDisc: discrete_quantile(_nth_value),
     exp.Filter: filtered,
     exp.Avg: lambda node: exp.Avg(this=exp.cast(node.this, "DOUBLE")),
