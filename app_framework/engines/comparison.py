@@ -79,7 +79,7 @@ TRAP_ROWS = (
 )
 _FINITE = "CASE WHEN x BETWEEN 0 AND 9 THEN x END"
 TRAP_VALUES = (
-    *("s < 'a'", "s = 'a'", "s = 'a\\b'", "s = NULL", "upper(s)", "CAST(s AS VARCHAR(1))", "'a' < 'B'"),
+    *("s < 'a'", "s = 'a'", "s = 'a\\b'", "(s = NULL) IS NULL", "upper(s)", "CAST(s AS VARCHAR(1))", "'a' < 'B'"),
     *("x", "x > 100", "x = x", "x BETWEEN 1 AND 3", "x * 0", "x + 0.30000000000000004", "n / 4", "n / 0", "n % 0"),
     *("r = 0.1", "r * 3", "m * 3e0 = 0.3", "m * 3 = 0.3", "m * 0.1", "m IN (0.29, 1.25)", "coalesce(m, 0.29)"),
     *(f"CAST({_FINITE} AS DECIMAL(8,2))", f"CAST({_FINITE} AS INTEGER)", "CAST(m AS DECIMAL(8,1))"),
@@ -90,6 +90,7 @@ TRAP_AGGREGATES = (
     *("min(s)", "max(s)", "count(DISTINCT s)", "quantile_disc(s, 0.2)", "min(x)", "max(x)", "sum(x)", "avg(x)"),
     *("count(DISTINCT x * 0)", "median(x)", "quantile_cont(x, 0.1)", "quantile_cont(x, 0.6)", "quantile_cont(x, 0.9)"),
     *("quantile_disc(x, 1)", "sum(r)", "avg(m)", "sum(m * 0.1)", "min(n > 0)", "max(n > 0)"),
+    *("median(x) FILTER (WHERE x < 2)", "median(x) FILTER (WHERE n > 9)"),
     "arg_min(n, row(s, n)) FILTER (WHERE s IS NOT NULL)",
 )
 TRAP_ZONES = ("-03:30", "America/Sao_Paulo")

@@ -270,5 +270,5 @@ def test_the_check_finds_a_trap_without_its_cure(database: ForeignDatabase, monk
     monkeypatch.setattr(rules, "_is_text", lambda value: False)
     monkeypatch.setattr(transaction, "is_offset", lambda zone: False)
     monkeypatch.delitem(transaction.LIKE_DUCKDB, "transform_null_equals")
-    expected = {"CAST('NaN' AS numeric) > 100", "min(s)", "hour(z) in time zone -03:30", "s = NULL"}
+    expected = {"CAST('NaN' AS numeric) > 100", "min(s)", "hour(z) in time zone -03:30", "(s = NULL) IS NULL"}
     assert expected <= {*list_differences(database)}
