@@ -13,7 +13,7 @@ Text = TypeVar("Text", str, str | None)
 
 FACTS = (
     *("node", "members", "missing", "written", "failed", "unknown", "retryable", "epoch", "leader"),
-    *("request_id", "needs", "viewer", "document", "replicas"),
+    *("request_id", "needs", "closed_to_viewers", "document", "replicas"),
 )
 """The attributes of errors that callers receive. `web.problems.Facts` describes them."""
 

@@ -87,7 +87,7 @@ def connect(
         client.read_cluster()
     except BaseException as error:
         client.close()
-        if isinstance(error, ProblemError) and error.facts.get("viewer"):  # the cluster is closed to viewers
+        if isinstance(error, ProblemError) and error.facts.get("closed_to_viewers"):
             return Client(url, auth=auth, token=token, timeout_s=timeout_s, failover=False, cache=cache, ca=ca)
         raise
     return client

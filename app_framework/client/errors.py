@@ -156,7 +156,7 @@ class AnswerLostError(ServiceUnavailableError):
 
 FACTS = (
     *("node", "members", "retryable", "epoch", "leader", "request_id", "missing", "written", "failed", "unknown"),
-    "viewer",
+    "closed_to_viewers",
 )
 """Fields that a problem may have in addition to its detail."""
 

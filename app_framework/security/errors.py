@@ -121,7 +121,7 @@ class MissingGroupError(ForbiddenError):
 class ViewerRouteError(ForbiddenError):
     """Raised when a viewer requests something that is closed to viewers."""
 
-    viewer = True
+    closed_to_viewers = True
 
     def __init__(self, name: str, door: str, needs: str = "") -> None:
         super().__init__(name, needs or "reader", (), door)
