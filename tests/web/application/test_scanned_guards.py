@@ -591,3 +591,37 @@ def test_a_warning_names_a_module_that_the_scan_could_not_observe(
         (warning,) = read_warnings(caplog)
         assert "could not observe the import of shop.dev," in warning
         del sys.modules["main"]
+
+
+INCLUDING = "api = FastAPI(); api.include_router(importlib.import_module('shop.' + os.getenv('PART', 'export')).router)"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("modules", "listed"),
+    [
+        ({"web": f"def create_app(): {INCLUDING}; return Login(api)"}, "shop.web.create_app()"),
+        (
+            {"server": "from shop.export import *\napi = FastAPI()\napi.include_router(router)\nsite = Login(api)"},
+            "server.site",
+        ),
+    ],
+    ids=["a computed name in a factory", "wrapped beside the package"],
+)
+def test_the_first_fix_keeps_the_guards_and_the_next_names_their_loss(
+    project: Project, modules: dict[str, str], listed: str
+) -> None:
+    write(project, SCANNED, export=EXPORT, **modules)
+    failure = refuse(project)
+    assert failure.index("such as create_app() or Login(api)") < failure.index("without the guards and the prefix")
+    module = listed.rpartition(".")[0]
+    project.write({"main.py": f"import {module}\napp = Application(sources=[{listed}], scan='shop')"})
+    del sys.modules["main"]
+    assert serve(project, "/export") == [401]
+
+
+@pytest.mark.slow
+def test_listing_an_overriding_module_is_not_the_first_fix(project: Project) -> None:
+    write(project, LISTED, web=API, dev=USE_API + OVERRIDE)
+    failure = refuse(project)
+    assert failure.index("Remove these changes") < failure.index("can switch a login off") < failure.index("sources=[")

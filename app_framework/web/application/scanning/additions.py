@@ -175,7 +175,8 @@ class _ImportedChanges:
             lines = [f"  {module} {bypass}" for module, bypass in bypasses.items()]
             raise UndecidedRoutesError(
                 "\n".join(["The scan has imported modules that may bypass a guard or a switch:", *lines]),
-                "If this node needs their changes, import them and list them in Application(sources=[…]). If they are "
+                "Remove these changes, which keeps the other routes of the modules. To run with the changes, which "
+                "can switch a login off, import the modules and list them in Application(sources=[…]). If they are "
                 f"only for development or tests, leave them out with {write_exclusions(bypasses)}.",
             )
         return [*warnings, *self._describe_unobserved()]

@@ -13,6 +13,9 @@ from app_framework.web.application.scanning.additions import write_exclusions
 from app_framework.web.application.scanning.project_code import ProjectCode
 from app_framework.web.errors import UndecidedRoutesError
 
+# Nothing that is listed is checked again, so the advice must not lead to an object that lacks a guard.
+_WHOLE_APPLICATION = "Take the object that your server runs, with all its guards, such as create_app() or Login(api)."
+
 
 def check_other_programs(roots: Sequence[object], findings: Findings, code: ProjectCode) -> None:
     """Refuse the routers that only the application of a file beside the scanned packages includes."""
@@ -34,8 +37,9 @@ def check_other_programs(roots: Sequence[object], findings: Findings, code: Proj
         )
         raise UndecidedRoutesError(
             "\n".join([description, *lines]),
-            f"Import the application from {program}, and list it in Application(sources=[…]). If this node does not "
-            f"serve it, list the routers instead, or leave out their modules with {write_exclusions(modules)}.",
+            f"Import the application from {program}, and list it in Application(sources=[…]). {_WHOLE_APPLICATION} "
+            "To serve the routers without the guards and the prefix of that application, list them instead. If they "
+            f"are not meant to be served, leave out their modules with {write_exclusions(modules)}.",
         )
 
 
@@ -46,16 +50,15 @@ def check_decided(roots: Sequence[object], findings: Findings, code: ProjectCode
         raise UndecidedRoutesError(
             f"The modules have several root applications: {', '.join(map(code.name, applications))}. One of them may "
             "be meant for another port.",
-            "List those that this node serves in Application(sources=[…]), or leave out the modules of the others "
-            "with scan_exclude=[…].",
+            f"List each one that this node serves in Application(sources=[…]). {_WHOLE_APPLICATION} Or leave out the "
+            "modules of the others with scan_exclude=[…].",
         )
     first_uses = [(target, next(_list_doubts(target, findings, code), None)) for target in roots]
     doubts = [f"  {code.name(target)}: {_describe_use(use)}" for target, use in first_uses if use is not None]
     if doubts:
         raise UndecidedRoutesError(
             "\n".join(["It cannot be decided whether these are meant to be served by themselves:", *doubts]),
-            "List what this node serves in Application(sources=[…]): a router, or the application that your server "
-            "runs, with the middleware around it. Leave out the modules of the others with scan_exclude=[…].",
+            _advise_listing([target for target, use in first_uses if use is not None]),
         )
     for application in applications:
         if not code.list_listed_modules(application):
@@ -87,8 +90,8 @@ def _check_only_application(application: object, findings: Findings, code: Proje
         lines = dict.fromkeys(f"  {_name_code(place)} ({_locate(place)})" for place in others)
         raise UndecidedRoutesError(
             "\n".join([description, *lines]),
-            "List the one that this node serves in Application(sources=[…]), which for a factory is its result. Or "
-            "leave out the module of the other with scan_exclude=[…].",
+            f"List the one that this node serves in Application(sources=[…]). {_WHOLE_APPLICATION} Or leave out the "
+            "module of the other with scan_exclude=[…].",
         )
 
 
@@ -100,9 +103,19 @@ def explain_limit(error: Exception, roots: Sequence[object], code: ProjectCode) 
     )
     return UndecidedRoutesError(
         "\n".join([description, *(f"  {code.name(target)}" for target in roots)]),
-        "List the application or the routers that this node serves in Application(sources=[…]), and leave out the "
-        "modules of the others with scan_exclude=[…].",
+        _advise_listing(roots),
     )
+
+
+def _advise_listing(undecided: Sequence[object]) -> str:
+    """Return the fixes for some objects. The first keeps both their routes and their guards."""
+    fixes = [f"List your application in Application(sources=[…]). {_WHOLE_APPLICATION}"]
+    if not all(map(is_application, undecided)):
+        fixes.append(
+            "Include the routers in it with include_router(…). To serve a router without the guards and the prefix of "
+            "an application, list the router itself."
+        )
+    return " ".join([*fixes, "Leave out the modules of what is not meant to be served with scan_exclude=[…]."])
 
 
 def explain_left_out(
