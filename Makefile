@@ -29,7 +29,7 @@ RESUMED := $(if $(RESUME),--resume=$(RESUME))
 ACCEPTANCE := $(addprefix acceptance-,types scenarios deployment packages rewrites windows)
 # Their tables are too small for the rewrites of the planner, so `make acceptance` runs them again with all of these.
 ORACLES := oracle or measure_pairs or calendars or trees or readable_part or test_versions or split_equals_whole
-# The two files that are left out cross many values, and take longer than all others together.
+# The two files that are left out start a project for each of many values.
 CORE := tests/boot tests/web 'tests/docs/test_pages.py::test_every_block_of[README.md]' \
 	--ignore tests/boot/inspection/test_marks_and_ways.py --ignore tests/web/application/test_scanned_guards.py
 # Otherwise, every process that a test or the demo starts would compile the source again.

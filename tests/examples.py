@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from itertools import cycle, islice, product
 
 import pytest
 from hypothesis import settings
@@ -24,3 +25,10 @@ def sample(count: int, values: Sequence[object]) -> list[object]:
         for each in values[count:]
     )
     return [*values[:count], *others]
+
+
+def sample_combinations(*dimensions: Collection[object]) -> list[object]:
+    """Return all combinations as parameters. CI tries just enough to have each value, `make acceptance` the others."""
+    covering = list(islice(zip(*map(cycle, dimensions), strict=True), max(map(len, dimensions))))
+    others = [combination for combination in product(*dimensions) if combination not in covering]
+    return sample(len(covering), covering + others)

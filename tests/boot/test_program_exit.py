@@ -55,7 +55,7 @@ LEFTOVERS = {
     "a stop that goes on": (THREAD, "await ignore_cancellation()"),
     "a stop that blocks": ("pass", "time.sleep(3600)"),
 }
-UNINTERRUPTIBLE = "ctypes.CDLL(None).system(b'sleep 20 >/dev/null 2>&1')"
+UNINTERRUPTIBLE = "ctypes.CDLL(None).system(b'exec sleep 20 >/dev/null 2>&1')"  # no shell holds the pipes
 on_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot interrupt a call")
 
 

@@ -16,6 +16,7 @@ from app_framework.messaging.typed.autoconfigure import MessagesAutoConfiguratio
 from app_framework.testing import Client
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.boot.projects import Project
+from tests.examples import sample_combinations
 
 pytestmark = pytest.mark.slow
 
@@ -127,15 +128,13 @@ def check(project: Project, caplog: pytest.LogCaptureFixture, mark: str, *, is_r
     assert (has_effect, named) == (is_reached, not is_reached), caplog.text
 
 
-@pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("mark", WHOLE)
+@pytest.mark.parametrize(("mark", "way"), sample_combinations(WHOLE, WAYS))
 def test_a_marked_class_or_function(project: Project, caplog: pytest.LogCaptureFixture, mark: str, way: str) -> None:
     write_project(project, f"{mark}\n{WHOLE[mark]}", WAYS[way])
     check(project, caplog, mark, is_reached=WAYS[way].is_reached)
 
 
-@pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("mark", METHODS)
+@pytest.mark.parametrize(("mark", "way"), sample_combinations(METHODS, WAYS))
 def test_a_marked_method(project: Project, caplog: pytest.LogCaptureFixture, mark: str, way: str) -> None:
     """Where its class is not reached, that has no marker, so that the warning has to name the method."""
     is_reached = WAYS[way].is_reached
@@ -152,9 +151,8 @@ def test_a_method_of_a_scanned_class_that_is_no_component(
     assert "Mark Worker with @component" in caplog.text
 
 
-@pytest.mark.parametrize("way", SUBCLASSES)
 @pytest.mark.parametrize("form", ["inherited", "overridden", "overridden with the mark"])
-@pytest.mark.parametrize("mark", METHODS)
+@pytest.mark.parametrize(("mark", "way"), sample_combinations(METHODS, SUBCLASSES))
 def test_a_method_of_a_base_class(
     project: Project, caplog: pytest.LogCaptureFixture, mark: str, form: str, way: str
 ) -> None:
