@@ -70,7 +70,8 @@ def _convert_page(page: Path, files: set[Path]) -> str:
         if found["image"]:
             return f'<img src="{link}"'
         is_only_in_the_clone = target.exists() and target not in files and target.parent != ROOT / "docs/images"
-        return found["text"] if is_only_in_the_clone else f"[{found['text']}]({link}{found['anchor'] or ''})"
+        text = BLOCK_OR_LINK.sub(convert, found["text"])  # it can be a picture
+        return text if is_only_in_the_clone else f"[{text}]({link}{found['anchor'] or ''})"
 
     return BLOCK_OR_LINK.sub(convert, page.read_text(encoding="utf-8"))
 
