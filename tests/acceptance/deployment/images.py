@@ -70,7 +70,11 @@ class Builder:
         container = self.run("from", self._policy, "scratch")
         _copy_system(Path(self.run("mount", container)))
         self.run("config", "--env=PATH=/usr/local/bin:/usr/bin:/bin", "--env=LANG=C.UTF-8", container)
-        self.run("run", "--isolation=chroot", container, "--", "python", "-m", "ensurepip", "--default-pip")
+        # Debian's Python refuses ensurepip, and would install into /usr/local/local.
+        self.run("config", "--env=DEB_PYTHON_INSTALL_LAYOUT=deb_system", container)
+        wheel = _find_pip_wheel()
+        install = ("python", f"/wheels/{wheel.name}/pip", "install", f"/wheels/{wheel.name}")
+        self.run("run", "--isolation=chroot", f"--volume={wheel.parent}:/wheels:ro", container, "--", *install)
         self.run("commit", "--rm", self._policy, container, name)
         self._bases.add(name)
 
@@ -119,3 +123,9 @@ def _copy_system(root: Path) -> None:
     (root / "etc/passwd").write_text("root:x:0:0::/root:/bin/sh\n")
     (root / "etc/group").write_text("root:x:0:\n")
     (root / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /libraries\n")
+
+
+def _find_pip_wheel() -> Path:
+    """Return the wheel from which this Python installs pip into a virtual environment."""
+    folder = sysconfig.get_config_var("WHEEL_PKG_DIR") or Path(sysconfig.get_path("stdlib"), "ensurepip/_bundled")
+    return max(Path(folder).glob("pip-*.whl"))
