@@ -119,6 +119,13 @@ class ClusterLog:
             raise WriteUnavailableError(self.node, "it has not joined its cluster yet")
         return self.membership
 
+    @property
+    def counts_as_current(self) -> bool:
+        """Whether this node serves some written table from its own rows, and without a warning."""
+        if self.membership is None or not self.copy.tables:
+            return False
+        return any(feed.state.is_caught_up and not feed.state.error for feed in self.membership.feeds.values())
+
     async def open(self, cluster: str, consensus: ConsensusStore) -> None:
         """Begin to follow the log, and to accept requests."""
         subjects = SubjectNames(f"{cluster}/{SERVICE}")

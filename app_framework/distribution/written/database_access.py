@@ -36,6 +36,7 @@ from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.distribution.written.resolver import describe_unlogged, list_unlogged
 from app_framework.distribution.written.row_log import may_have_receipts
 from app_framework.distribution.written.sender import OUTCOME_TIMEOUT_S, RETRY_S
+from app_framework.distribution.written.table_feed import FAILURES_TOLERATED
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 from app_framework.olap.execution.row_formats import RowFormatError
 
@@ -368,7 +369,7 @@ class DatabaseAccess(CommitLog):
         with suppress(ServiceUnavailableError):  # the node is stopping, but the request counts
             versions = await self.log.await_copies(request.branch, request.tables, reply.versions)
             reply = replace(reply, versions=dict(sorted({**reply.versions, **versions}.items())))
-        return reply
+        return await self._await_own_copy(request, reply)
 
     async def _append(self, request: LogRequest, timeout_s: float) -> LogReply:
         try:
@@ -380,8 +381,11 @@ class DatabaseAccess(CommitLog):
         return NoSuchBranchError(branch, near_matches(branch, [MASTER, *self._database.branches.keys() - {branch}]))
 
     async def _await_own_copy(self, request: LogRequest, reply: LogReply) -> LogReply:
-        if self.log.node not in reply.versions and self.log.copy.tables and self.is_current:
-            with suppress(ServiceUnavailableError):  # the appender has stopped waiting, but the caller reads here next
+        """Wait until this node has a write, or counts as behind. The caller reads here next."""
+        for _ in range(FAILURES_TOLERATED + 1):
+            if self.log.node in reply.versions or not self.log.counts_as_current:
+                break
+            with suppress(ServiceUnavailableError):
                 version = await self.log.reach_version(request.branch, request.tables)
                 return replace(reply, versions={**reply.versions, self.log.node: version})
         return reply

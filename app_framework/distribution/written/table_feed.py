@@ -19,6 +19,8 @@ ALERT_S = 3.0
 """The time for which the head is read every second after a sign of a change."""
 IDLE_S = 600.0
 """The interval between two readings without such a sign. They would keep the store from quiescing."""
+FAILURES_TOLERATED = 1
+"""So many readings may fail before a table counts as behind, because another node may be taking over the store."""
 
 
 class LoggedTableFeed(TableFeed):
@@ -27,7 +29,7 @@ class LoggedTableFeed(TableFeed):
     _every_s = 1.0
     _is_pushed = True
     _quiet_start_s = 10.0
-    _failures_tolerated = 1  # one reading may fail while another node takes over the store
+    _failures_tolerated = FAILURES_TOLERATED
 
     def __init__(self, table: str, follower: LogFollower) -> None:
         super().__init__(table, "the entries of its log", WRITTEN_LOG.format(table), follower.copy.database)

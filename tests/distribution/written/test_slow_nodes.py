@@ -14,6 +14,7 @@ from app_framework.distribution.errors import UnclearWriteError
 from app_framework.distribution.written.peers import Workload
 from app_framework.distribution.written.progress import WatchedStore, tag_request
 from app_framework.distribution.written.requests import LogReply, LogRequest
+from app_framework.distribution.written.row_log import RowLog
 from app_framework.distribution.written.sender import RequestSender
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import delete_where
@@ -120,6 +121,34 @@ def test_a_busy_node_delays_each_kind_of_request_only_once(start, distribution):
     assert time_requests(b, busy=c) < 3
     assert time_requests(c, busy=a) < 6, "the appender is busy, so another node takes over"
     assert [(read_total(node.client), read_total(node.client, "events")) for node in (a, b, c)] == [(2, 8)] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("failures", [1, 2, 100])
+@pytest.mark.parametrize("route", ["rows", "commit"])
+def test_a_node_that_fails_to_read_the_log_shows_its_own_write(start, distribution, monkeypatch, route, failures):
+    _, b, _ = start()
+    distribution.advance("30s")
+    log = core_of(b[Database]).log.log.joined.follower.log
+    really_read = RowLog.read_head
+    known, _ = b.run(log.read_head)
+    errors = [ServiceUnavailableError("the store is overloaded")] * failures
+
+    async def read_head(reading, *arguments):
+        found = await really_read(reading, *arguments)
+        if reading is log and found[0].id != known.id:
+            await asyncio.sleep(0.1)
+            if errors:
+                raise errors.pop()
+        return found
+
+    monkeypatch.setattr(RowLog, "read_head", read_head)
+    rows = [{"id": 9, "amount": 1}]
+    if route == "rows":
+        write(b.client, rows)
+    else:
+        b.client.post("/commit", json={"changes": [{"table": "plans", "rows": rows}]}).raise_for_status()
+    assert read_total(b.client) == 7
 
 
 @pytest.mark.slow
