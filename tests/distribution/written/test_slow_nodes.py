@@ -11,12 +11,13 @@ from app_framework.database import Database, Insert
 from app_framework.database.commits.replay import Replay
 from app_framework.database.database import core_of
 from app_framework.distribution.errors import UnclearWriteError
-from app_framework.distribution.written.peers import Workload
+from app_framework.distribution.written.peers import CATCH_UP, Peers, Workload
 from app_framework.distribution.written.progress import WatchedStore, tag_request
 from app_framework.distribution.written.requests import LogReply, LogRequest
 from app_framework.distribution.written.row_log import RowLog
 from app_framework.distribution.written.sender import RequestSender
 from app_framework.errors import ServiceUnavailableError
+from app_framework.messaging.errors import MessengerError
 from app_framework.olap import delete_where
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.written.committing import app
@@ -124,13 +125,14 @@ def test_a_busy_node_delays_each_kind_of_request_only_once(start, distribution):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("failures", [1, 2, 100])
+@pytest.mark.parametrize("failures", [pytest.param(1, marks=pytest.mark.promise), 2, 100])
 @pytest.mark.parametrize("route", ["rows", "commit"])
 def test_a_node_that_fails_to_read_the_log_shows_its_own_write(start, distribution, monkeypatch, route, failures):
     _, b, _ = start()
     distribution.advance("30s")
     log = core_of(b[Database]).log.log.joined.follower.log
     really_read = RowLog.read_head
+    really_call = Peers.call
     known, _ = b.run(log.read_head)
     errors = [ServiceUnavailableError("the store is overloaded")] * failures
 
@@ -142,11 +144,18 @@ def test_a_node_that_fails_to_read_the_log_shows_its_own_write(start, distributi
                 raise errors.pop()
         return found
 
+    async def lose_call(peers, node, endpoint, *arguments):
+        if (node, endpoint) == (b.name, CATCH_UP):
+            raise MessengerError("the call was lost")
+        return await really_call(peers, node, endpoint, *arguments)
+
     monkeypatch.setattr(RowLog, "read_head", read_head)
     rows = [{"id": 9, "amount": 1}]
     if route == "rows":
         write(b.client, rows)
     else:
+        # A commit reads the log by itself too. Beside the reading that the appender causes, one of them would succeed.
+        monkeypatch.setattr(Peers, "call", lose_call)
         b.client.post("/commit", json={"changes": [{"table": "plans", "rows": rows}]}).raise_for_status()
     assert read_total(b.client) == 7
 
