@@ -10,6 +10,7 @@ UserError
 │       └── TooManyViewerStreamsError      viewers have used up their share of them
 │   └── TooManyCommitsError                too many commits are waiting
 ├── InvalidRowsError       INVALID_ROWS  rows do not fit their table
+│   ├── InvalidKeysError                   keys are null or not unique
 │   └── TooManyRejectedError               more rows have problems than one commit may reject
 ├── RejectsFullError       TOO_LARGE   the files of rejected rows would become too large
 ├── NoSuchNameError (app_framework.errors)
@@ -254,6 +255,10 @@ class InvalidRowsError(UserError):
 
     def __str__(self) -> str:
         return f"Table {self.table!r} took no rows:\n" + "\n".join(str(problem) for problem in self.problems)
+
+
+class InvalidKeysError(InvalidRowsError):
+    """Raised when the key of a row is null, or several rows have the same one."""
 
 
 class TooManyRejectedError(InvalidRowsError):

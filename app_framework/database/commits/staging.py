@@ -11,7 +11,14 @@ from itertools import islice
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.text.row_json import include_index
-from app_framework.database.errors import DatabaseError, EngineError, InvalidRowsError, RowProblem, TooManyRejectedError
+from app_framework.database.errors import (
+    DatabaseError,
+    EngineError,
+    InvalidKeysError,
+    InvalidRowsError,
+    RowProblem,
+    TooManyRejectedError,
+)
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow
 from app_framework.database.model.quoting import ROW_NUMBER, names, quote
@@ -95,7 +102,10 @@ class Staging:
         self._refuse()
         if self.direct:
             return count
-        for problems in self._checks():
+        for problems in self._check_keys():
+            self._reject_rows(problems, BATCH)
+            self._refuse(InvalidKeysError)
+        for problems in self._check_references():
             self._reject_rows(problems, BATCH)
             self._refuse()
         return self._cursor.count(f"SELECT count(*) FROM {BATCH}")
@@ -208,16 +218,17 @@ class Staging:
             )
         self._refuse()
 
-    def _checks(self) -> Iterator[list[tuple[object, RowProblem]]]:
-        """Yield problems that only all rows together show: missing keys, and repeated keys or targets of references."""
-        key = self._table.key
+    def _check_keys(self) -> Iterator[list[tuple[object, RowProblem]]]:
+        """Yield the rows without a key, and then those that repeat one."""
         if self._keys_are_valid():
-            key = ()
-        for column in key:
+            return
+        for column in self._table.key:
             found = self._numbers(f"SELECT {ROW} FROM {BATCH} WHERE {quote(column)} IS NULL")
             yield [(row, RowProblem(row, column, "the key is null")) for row in found]
-        if key:
-            yield self._repeated(key, "the key")
+        yield self._repeated(self._table.key, "the key")
+
+    def _check_references(self) -> Iterator[list[tuple[object, RowProblem]]]:
+        """Yield the rows that would give a reference a second target."""
         for reference in self._references:
             columns = reference.target_columns
             yield self._repeated(columns, f"`{reference}` needs at most one row:")
@@ -301,10 +312,10 @@ class Staging:
         if len(self.rejected) + more > self._rejected_max:
             raise TooManyRejectedError(self._table.name, self._rejected_max)
 
-    def _refuse(self) -> None:
+    def _refuse(self, error_type: type[InvalidRowsError] = InvalidRowsError) -> None:
         if self._problems:
             problems = sorted(self._problems, key=lambda problem: problem.row)
-            raise InvalidRowsError(self._table.name, problems[:PROBLEMS_MAX])
+            raise error_type(self._table.name, problems[:PROBLEMS_MAX])
 
 
 def find_unique_references(table: TableSchema, references: Iterable[Reference]) -> list[Reference]:

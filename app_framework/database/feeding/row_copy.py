@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.system.machine import data_memory_bytes
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
-from app_framework.database.errors import EngineError, InvalidRowsError, RowProblem
+from app_framework.database.errors import EngineError, InvalidKeysError, InvalidRowsError, RowProblem
 from app_framework.database.model.changes import Change, Condition, Delete, Insert
 from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import VARCHAR, DataType
@@ -217,11 +217,13 @@ class RowCopy:
         key = names(self._table.key)
         complete = " AND ".join(f"{quote(name)} IS NOT NULL" for name in self._table.key)
         if self._cursor.count(f"SELECT count(*) FROM {READ} WHERE NOT ({complete})"):
-            raise self._refused("", f"the key ({', '.join(self._table.key)}) of a row is null")
+            reason = f"the key ({', '.join(self._table.key)}) of a row is null"
+            raise InvalidKeysError(self._table.name, [RowProblem(0, "", reason)])
         if self.count != self._cursor.count(f"SELECT count(*) FROM (SELECT DISTINCT {key} FROM {READ})"):
             twice = f"SELECT {key} FROM {READ} GROUP BY ALL HAVING count(*) > 1 LIMIT 1"
             values = ", ".join(map(str, self._cursor.rows(twice)[0]))
-            raise self._refused("", f"several rows have the key ({', '.join(self._table.key)}) = ({values})")
+            reason = f"several rows have the key ({', '.join(self._table.key)}) = ({values})"
+            raise InvalidKeysError(self._table.name, [RowProblem(0, "", reason)])
 
     def _refused(self, column: str, reason: str) -> InvalidRowsError:
         return InvalidRowsError(self._table.name, [RowProblem(0, column, reason)])

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import sqlite3
 
-from app_framework.database.errors import InvalidRowsError
+from app_framework.database.errors import InvalidKeysError, InvalidRowsError
 from app_framework.database.model.schema import TableSchema
 from app_framework.sql.copying.table_query import MissingColumnError, SourceUnavailableError
 from app_framework.sql.dialects.mysql import read_error_number
@@ -39,11 +39,10 @@ def describe_obstacle(error: Exception, table: TableSchema) -> str:
     """Return why the next copy will fail in the same way, or an empty text if it may succeed."""
     if isinstance(error, MissingColumnError):
         return str(error)
+    if isinstance(error, InvalidKeysError):
+        return f"the key ({', '.join(table.key)}) is null or not unique. Correct the rows or `key`"
     if isinstance(error, InvalidRowsError):
-        problem = error.problems[0]
-        if problem.reason.startswith(("the key", "several rows")):
-            return f"the key ({', '.join(table.key)}) is null or not unique. Correct the rows or `key`"
-        if column := table.columns.get(problem.column):
+        if column := table.columns.get(error.problems[0].column):
             return (
                 f"column {column.name!r} has a value that it cannot store as {column.type.name}. Correct the value, "
                 "convert it in the query, or set another type in `columns`"
