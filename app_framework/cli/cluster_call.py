@@ -79,11 +79,13 @@ class NoCommandResponseError(click.ClickException):
 
     exit_code = UNREACHABLE
 
-    def __init__(self, message: str) -> None:
-        super().__init__(message)
+    def __init__(self, error: Exception) -> None:
+        from app_framework._internal.system.authorities import describe_certificate_error
+
+        super().__init__(_end_sentence(str(error)))
         others = " or ".join(f"--url {quote_argument(url)} (node {name})" for name, url in _list_running_nodes())
         self.action = f"Add {others} to use a running node." if others else _START
-        if "certificate is not trusted" in message:
+        if describe_certificate_error(error):
             self.action = "Specify the CA certificate: --ca FILE (AF_CA)"
 
 
@@ -105,7 +107,7 @@ def cluster_call() -> Iterator[None]:
             refused = WithoutQuorumError if problem.code == "NO_QUORUM" else CommandRefusedError
             raise refused(problem) from error
         if isinstance(error, ServiceUnavailableError):
-            raise NoCommandResponseError(_end_sentence(str(error))) from error
+            raise NoCommandResponseError(error) from error
         raise
 
 

@@ -253,7 +253,8 @@ class FailoverClient:
         for node_failure in failures.values():
             if node_failure.problem is not None and node_failure.problem.code == "NO_QUORUM":
                 raise node_failure.problem  # it explains more than the failures of the other nodes
-        raise self._unreachable(failures)
+        # Callers find a refused certificate among the causes.
+        raise self._unreachable(failures) from next(filter(describe_certificate_error, failures.values()), None)
 
     def _note(self, request: Request, url: str, failure: NodeFailedError) -> None:
         """Remember that a node has failed, and raise the error of a request that may not be retried."""

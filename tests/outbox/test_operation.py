@@ -21,6 +21,7 @@ from app_framework.sql import Migrations
 from app_framework.sql.database import read_address
 from app_framework.sql.migrations.locks import lock_tables
 from app_framework.testing import Client, MessageTester, fresh_database
+from app_framework.web import WebServer
 from tests.outbox.shop import Invoices, OrderPlaced, Orders, create_tables, list_billed, make_runner, metadata, query
 
 
@@ -181,3 +182,19 @@ def test_a_dead_letter_shows_no_secret(sqlite: str, caplog: pytest.LogCaptureFix
         for path in ("/actuator/messages", "/actuator/messages/1"):
             assert "codes.sent" in (shown := client.get(path).text)
             assert "hunter2" not in shown + caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("exposed", "advice"), [("messages", "List them: af messages"), ("health", "Add `messages` to management")]
+)
+def test_the_command_distinguishes_an_unknown_name_from_a_missing_endpoint(
+    sqlite: str, exposed: str, advice: str
+) -> None:
+    settings = {"server.enabled": True, "server.port": 0, "management.endpoints.web.exposure.include": exposed}
+    with make_runner(sqlite, Invoices).properties(settings).run() as context:
+        url = context[WebServer].url
+        for words in ("show 7", "retry 7", "discard nobody", "retire nobody", "retire invoices --type none"):
+            result = CliRunner().invoke(program, ["messages", *words.split(), "--url", url])
+            assert result.exit_code == 1, words
+            assert advice in " ".join(result.output.split()), words

@@ -136,23 +136,38 @@ def _call(
 ) -> Any:
     if app is not None:
         return _call_without_node(Selection(app), letter, after, body)
-    path = "/" + f"{base_path.strip('/')}/messages/{letter}".strip("/") + (f"?after={after}" if after else "")
+    endpoint = "/" + f"{base_path.strip('/')}/messages".strip("/")
+    path = f"{endpoint}/{letter}".rstrip("/") + (f"?after={after}" if after else "")
     connection = use_configured_node(connection, click.get_current_context().params)
     try:
         with cluster_call(), connection.client() as client:
             return client.get_json(path, here=True) if body is None else client.post_json(path, body, here=True)
     except CommandRefusedError as error:
-        problem = problem_of(error.__cause__ or error)
-        if problem is not None and problem.detail.startswith(
-            ("there is no dead letter", "there is no target", "there is no type")
-        ):
+        if not _is_not_found(error):
+            raise
+        if (letter or body) and _has_endpoint(connection, endpoint):
             error.action = "List them: af messages"
-        elif problem is not None and problem.code == "NOT_FOUND":
+        else:
             error.action = (
                 "Add `messages` to management.endpoints.web.exposure.include. Only applications with a durable "
                 "listener or messaging.forward have this endpoint. Or use the database directly: --app main:app"
             )
         raise
+
+
+def _has_endpoint(connection: Connection, endpoint: str) -> bool:
+    """Return whether a node has the endpoint. Its absence and an unknown name in it have the same code."""
+    try:
+        with cluster_call(), connection.client() as client:
+            client.get_json(endpoint, here=True)
+    except CommandRefusedError as error:
+        return not _is_not_found(error)
+    return True
+
+
+def _is_not_found(error: CommandRefusedError) -> bool:
+    problem = problem_of(error.__cause__ or error)
+    return problem is not None and problem.code == "NOT_FOUND"
 
 
 def _call_without_node(selection: Selection, letter: str, after: int, body: object) -> Any:
