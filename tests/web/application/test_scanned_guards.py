@@ -110,6 +110,13 @@ def test_a_retired_router_beside_a_guarded_application_stops_the_start(project: 
     assert 'scan_exclude=["shop.export"]' in failure
 
 
+@pytest.mark.slow
+def test_the_refusal_says_where_an_application_without_a_variable_comes_from(project: Project) -> None:
+    main = "from shop.web import create\napp = Application(sources=[create()], scan='shop')"
+    write(project, main, web="def create(): return Login(FastAPI())", export=EXPORT)
+    assert "served beside the application of `sources` or a bean, without its" in refuse(project)
+
+
 def test_a_router_beside_an_unguarded_application_is_served_and_named(
     project: Project, caplog: pytest.LogCaptureFixture
 ) -> None:

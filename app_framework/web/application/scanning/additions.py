@@ -95,10 +95,9 @@ def _check_routers(routers: Sequence[object], applications: Sequence[object], co
     for application in applications:
         if guard := _find_guard(application):
             lines = [f"  {code.name(router)}: {_describe_routes([router])}" for router in routers]
-            description = (
-                f"Nothing includes these routers, so they would be served beside {code.name(application)}, "
-                f"without its {guard}:"
-            )
+            # The result of a factory has no variable.
+            name = code.name(application) if code.name_module(application) else "the application of `sources` or a bean"
+            description = f"Nothing includes these routers, so they would be served beside {name}, without its {guard}:"
             raise UndecidedRoutesError(
                 "\n".join([description, *lines]),
                 "Include them in the application with include_router(…), so that its guards apply. To serve them "
