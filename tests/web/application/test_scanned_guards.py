@@ -126,6 +126,7 @@ def test_a_router_beside_an_unguarded_application_is_served_and_named(
     (warning,) = read_warnings(caplog)
     assert "shop.export.router" in warning
     assert "GET /export" in warning
+    assert warning.index("none of the guards") < warning.index("Include it") < warning.index("`sources`")
 
 
 @pytest.mark.parametrize(
@@ -399,6 +400,7 @@ def test_the_warning_about_a_scanned_application_names_its_overrides(
     assert serve(project, "/orders") == [200]
     (warning,) = read_warnings(caplog)
     assert "It overrides the dependencies staff." in warning
+    assert warning.index("such as create_app()") < warning.index("with its overrides, write `from shop.dev import api`")
 
 
 def test_the_analysis_leaves_the_event_loop_free(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:

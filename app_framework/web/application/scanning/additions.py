@@ -72,10 +72,16 @@ def _is_unlisted_application(target: object, code: ProjectCode) -> bool:
 def _advise_sources(application: object, code: ProjectCode) -> str:
     name = code.name(application)
     overridden = [key for layer in _list_layers(application) for key in getattr(layer, "dependency_overrides", ())]
-    overrides = f"It overrides the dependencies {', '.join(map(_name_callable, overridden))}. " if overridden else ""
+    advice = f"Write {_write_sources(application, code)}."
+    if overridden:
+        advice = (
+            f"It overrides the dependencies {', '.join(map(_name_callable, overridden))}. If that is only for "
+            "development or tests, list the application that your server runs in `sources`, such as create_app(). "
+            f"To serve this one with its overrides, write {_write_sources(application, code)}."
+        )
     return (
         f"only the scan has found the application {name}, and a scan cannot prove that it has all its guards. "
-        f"{overrides}Write {_write_sources(application, code)}. {offer_to_ignore(name)}"
+        f"{advice} {offer_to_ignore(name)}"
     )
 
 
@@ -108,7 +114,8 @@ def _check_routers(routers: Sequence[object], applications: Sequence[object], co
         name = code.name(router)
         yield (
             f"nothing includes {name}, so the scan serves it beside the application: {_describe_routes([router])}. "
-            f"List it in `sources`, or leave it out with {write_exclusions([code.name_module(router)])}. "
+            "It has none of the guards that include_router(…) gives other routers. Include it like them, list it in "
+            f"`sources` to serve it as it is, or leave it out with {write_exclusions([code.name_module(router)])}. "
             f"{offer_to_ignore(name)}"
         )
 
