@@ -55,9 +55,9 @@ class Certificates:
         context.load_cert_chain(self.folder / "node.crt", self.folder / "node.key")
         server.socket = context.wrap_socket(server.socket, server_side=True)
 
-    def sign(self, name: str) -> None:
-        """Make `NAME.crt` and `NAME.key` for this machine, or replace them."""
-        names = "subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1"
+    def sign(self, name: str, hosts: str = "DNS:localhost,IP:127.0.0.1,IP:::1") -> None:
+        """Make `NAME.crt` and `NAME.key` for some hosts, or replace them."""
+        names = f"subjectAltName={hosts}"
         by = ("-CA", str(self.authority), "-CAkey", str(self.folder / "ca.key"))
         self._request(name, *by, "-subj", f"/CN={name}", "-addext", names, "-addext", "basicConstraints=CA:FALSE")
 

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 REFUSED = 1
 _CORRECT = "Fix the problem and try again."
+_RETRY = "Try again in a few seconds."
+_NAME_AUTHORITY = "Specify the certificate of the CA that has signed the node's: --ca FILE (AF_CA)"
 _START = "Start the node, or specify a running one: --url URL"
 _NODE_FILES = (".app/*/cluster/node.json", "*/cluster/node.json")
 """The files in which nodes that were started in this folder remember the other nodes of their cluster."""
@@ -34,16 +36,21 @@ _ACTIONS = {
     "NO_QUORUM": "Run af cluster status to see which nodes are down. If they are lost for good, run: af "
     "cluster recover",
     "NOT_LEADER": "Try again in a few seconds: a leader is being elected.",
-    "UNSTABLE": "Try again in a few seconds.",
+    "UNSTABLE": _RETRY,
     "NOT_FOUND": "List the members: af cluster status",
     "UNKNOWN_CUBE": "List the cubes: af cubes",
     "UNKNOWN_LEVEL": "Describe a cube: af cubes CUBE",
     "UNKNOWN_MEASURE": "Describe a cube: af cubes CUBE",
-    "OVERLOADED": "Try again in a few seconds.",
-    "SERVICE_UNAVAILABLE": "Try again in a few seconds.",
+    "OVERLOADED": _RETRY,
+    "SERVICE_UNAVAILABLE": _RETRY,
     "TIMEOUT": "Narrow the query, or allow more time.",
     "TOO_LARGE": "Request less.",
 }
+_CERTIFICATE_ACTIONS = {
+    **dict.fromkeys((9, 10), "Renew the certificate, and check the clocks of both machines."),
+    **dict.fromkeys((62, 64), "Use a host name or an address that the node's certificate names: --url URL"),
+}
+"""By the code of OpenSSL: not yet valid or expired, and for another host name or address."""
 
 
 class CommandRefusedError(click.ClickException):
@@ -58,6 +65,8 @@ class CommandRefusedError(click.ClickException):
     def __init__(self, problem: ProblemError) -> None:
         super().__init__(_describe_with_leader(problem))
         self.action = _ACTIONS.get(problem.code, _CORRECT)
+        if self.action == _RETRY and problem.facts.get("retryable") is False:
+            self.action = _CORRECT
         if problem.code == "NOT_FOUND" and "node" not in problem.facts:
             self.action = _CORRECT  # no member is missing, but a document or an entry
         if "missing" in problem.facts:
@@ -80,13 +89,13 @@ class NoCommandResponseError(click.ClickException):
     exit_code = UNREACHABLE
 
     def __init__(self, error: Exception) -> None:
-        from app_framework._internal.system.authorities import describe_certificate_error
+        from app_framework._internal.system.authorities import find_certificate_error
 
         super().__init__(_end_sentence(str(error)))
         others = " or ".join(f"--url {quote_argument(url)} (node {name})" for name, url in _list_running_nodes())
         self.action = f"Add {others} to use a running node." if others else _START
-        if describe_certificate_error(error):
-            self.action = "Specify the CA certificate: --ca FILE (AF_CA)"
+        if refusal := find_certificate_error(error):
+            self.action = _CERTIFICATE_ACTIONS.get(getattr(refusal, "verify_code", 0), _NAME_AUTHORITY)
 
 
 @contextlib.contextmanager

@@ -99,7 +99,9 @@ def _describe_error(error: Mapping[str, Any]) -> str:
     hint = did_you_mean(error.get("near") or ())
     detail = str(error.get("detail") or "")
     where = f"{field}: " if field and f" {field} " not in f" {detail}" else ""
-    return f"{where}{detail}" + (f" {hint}?" if hint and hint not in detail else "")
+    if not hint or hint in detail:
+        return f"{where}{detail}"
+    return f"{where}{detail}{'' if detail.endswith(('.', '?', '!')) else '.'} {hint}?"
 
 
 class UnavailableProblemError(ProblemError, ServiceUnavailableError):

@@ -19,7 +19,11 @@ import httpx
 
 from app_framework._internal.backoff import backoff
 from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
-from app_framework._internal.system.authorities import LazyWebContext, describe_certificate_error
+from app_framework._internal.system.authorities import (
+    LazyWebContext,
+    describe_certificate_error,
+    find_certificate_error,
+)
 from app_framework._internal.text.json_text import parse
 from app_framework.client.address import Credentials, header_of, is_same_node, may_follow
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
@@ -254,7 +258,7 @@ class FailoverClient:
             if node_failure.problem is not None and node_failure.problem.code == "NO_QUORUM":
                 raise node_failure.problem  # it explains more than the failures of the other nodes
         # Callers find a refused certificate among the causes.
-        raise self._unreachable(failures) from next(filter(describe_certificate_error, failures.values()), None)
+        raise self._unreachable(failures) from next(filter(find_certificate_error, failures.values()), None)
 
     def _note(self, request: Request, url: str, failure: NodeFailedError) -> None:
         """Remember that a node has failed, and raise the error of a request that may not be retried."""
@@ -503,6 +507,8 @@ def reason_of(error: httpx.HTTPError) -> str:
     if isinstance(error, httpx.ConnectError):
         if refusal := describe_certificate_error(error):
             return refusal
+        if "WRONG_VERSION_NUMBER" in text or "RECORD_LAYER_FAILURE" in text:  # by the version of OpenSSL
+            return "it does not speak https; write http:// before its name"
         is_refused = "refused" in text.lower() or "all connection attempts failed" in text.lower()
         return "nothing is listening there" if is_refused else text or "no connection"
     if isinstance(error, httpx.RemoteProtocolError) and str(error.request.url).startswith("http:"):

@@ -198,3 +198,12 @@ def test_the_command_distinguishes_an_unknown_name_from_a_missing_endpoint(
             result = CliRunner().invoke(program, ["messages", *words.split(), "--url", url])
             assert result.exit_code == 1, words
             assert advice in " ".join(result.output.split()), words
+        result = CliRunner().invoke(program, ["messages", "show", "7", "--base-path", "/manage", "--url", url])
+        assert "with --base-path" in " ".join(result.output.split())
+
+
+@pytest.mark.slow
+def test_the_command_suggests_a_similar_target(sqlite: str) -> None:
+    with make_runner(sqlite, Invoices).properties({"server.enabled": True, "server.port": 0}).run() as context:
+        result = CliRunner().invoke(program, ["messages", "retry", "invoice", "--url", context[WebServer].url])
+    assert "there is no target 'invoice'. Did you mean: invoices?" in result.output

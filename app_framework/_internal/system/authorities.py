@@ -83,15 +83,20 @@ def describe_certificate_error(error: BaseException) -> str:
     >>> describe_certificate_error(ssl.SSLCertVerificationError("certificate has expired"))
     'its certificate is not trusted: certificate has expired'
     """
+    if (refusal := find_certificate_error(error)) is None:
+        return ""
+    reason = getattr(refusal, "verify_message", None) or " ".join(map(str, refusal.args))
+    return f"its certificate is not trusted: {reason.rstrip('.')}"
+
+
+def find_certificate_error(error: BaseException) -> ssl.SSLCertVerificationError | None:
+    """Return the refusal of a certificate that has caused an error, if there is one."""
     cause: BaseException | None = error
     for _ in range(CAUSES_MAX):
-        if cause is None:
-            break
-        if isinstance(cause, ssl.SSLCertVerificationError):
-            reason = getattr(cause, "verify_message", None) or " ".join(map(str, cause.args))
-            return f"its certificate is not trusted: {reason.rstrip('.')}"
+        if cause is None or isinstance(cause, ssl.SSLCertVerificationError):
+            return cause
         cause = cause.__cause__ or cause.__context__
-    return ""
+    return None
 
 
 def _load_distribution_bundle(context: ssl.SSLContext) -> None:

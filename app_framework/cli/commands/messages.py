@@ -149,8 +149,9 @@ def _call(
             error.action = "List them: af messages"
         else:
             error.action = (
-                "Add `messages` to management.endpoints.web.exposure.include. Only applications with a durable "
-                "listener or messaging.forward have this endpoint. Or use the database directly: --app main:app"
+                "Add `messages` to management.endpoints.web.exposure.include, and name a changed path of the actuator "
+                "with --base-path. Only applications with a durable listener or messaging.forward have this endpoint. "
+                "Or use the database directly: --app main:app"
             )
         raise
 
