@@ -87,8 +87,8 @@ class WebSources:
         for target in served:
             if id(target) in nested and isinstance(target, Router | Starlette):
                 _logger.warning(
-                    "the %s with %s is a source, and another source includes or mounts it. It is also served by "
-                    "itself, without the prefix and the dependencies that it has there. Remove it from the sources",
+                    "the %s with %s is a source, and another source includes, mounts or wraps it. It is also served "
+                    "by itself, without the prefix and the guards that it has there. Remove it from the sources",
                     type(target).__name__,
                     next((route.path for route in reversed(target.routes) if hasattr(route, "path")), "no routes"),
                 )

@@ -158,7 +158,7 @@ def test_an_included_router_that_is_also_listed_is_served_with_a_warning(caplog:
     whole.include_router(admin, prefix="/admin", dependencies=[Depends(refuse)])
     with caplog.at_level(logging.WARNING), serving(whole, admin) as client:
         assert client.get("/users").status_code == 200
-    assert "the APIRouter with /users is a source, and another source includes" in caplog.text
+    assert "the APIRouter with /users is a source, and another source includes, mounts or wraps it" in caplog.text
 
 
 def pool() -> Iterator[object]:

@@ -634,3 +634,22 @@ def test_listing_an_overriding_module_is_not_the_first_fix(project: Project) -> 
     write(project, LISTED, web=API, dev=USE_API + OVERRIDE)
     failure = refuse(project)
     assert failure.index("Remove these changes") < failure.index("can switch a login off") < failure.index("sources=[")
+
+
+@pytest.mark.slow
+def test_the_warning_about_an_uncalled_factory_asks_for_the_guards_first(
+    project: Project, caplog: pytest.LogCaptureFixture
+) -> None:
+    web = "from shop.export import router\ndef create(): api = FastAPI(); api.include_router(router); return api"
+    write(project, SCANNED, export=EXPORT, web=web)
+    assert serve(project, "/export") == [404]
+    (warning,) = read_warnings(caplog)
+    assert warning.index("with all its guards") < warning.index("sources=[create()]")
+
+
+@pytest.mark.slow
+def test_serving_both_applications_is_the_last_fix(project: Project, caplog: pytest.LogCaptureFixture) -> None:
+    write(project, LISTED, web=API, dev="api = add(FastAPI(), '/debug')")
+    assert serve(project, "/debug") == [404]
+    (warning,) = read_warnings(caplog)
+    assert warning.index("list it instead") < warning.index('scan_exclude=["shop.dev"]') < warning.index("serve both")

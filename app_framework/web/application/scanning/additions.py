@@ -106,9 +106,10 @@ def _check_routers(routers: Sequence[object], applications: Sequence[object], co
             description = f"Nothing includes these routers, so they would be served beside {name}, without its {guard}:"
             raise UndecidedRoutesError(
                 "\n".join([description, *lines]),
-                "Include them in the application with include_router(…), so that its guards apply. To serve them "
-                "without its guards, list them in Application(sources=[…]). If they are not meant to be served, leave "
-                f"out their modules with {write_exclusions(map(code.name_module, routers))}.",
+                "Include them in the application with include_router(…), so that its guards apply, and with the "
+                "dependencies that its other routers have. To serve them without its guards, list them in "
+                "Application(sources=[…]). If they are not meant to be served, leave out their modules with "
+                f"{write_exclusions(map(code.name_module, routers))}.",
             )
     for router in routers:
         name = code.name(router)

@@ -126,7 +126,11 @@ def explain_left_out(
     use = findings.find_certain_use(target)
     level = logging.WARNING
     if use is None and is_application(target):
-        reason = "`sources` or a bean has another application. To serve both, add it to `sources`"
+        reason = (
+            "`sources` or a bean has another application. If it wraps that one, list it instead. If it is for "
+            f"development or tests, leave it out with {write_exclusions([code.name_module(target)])}. To serve both, "
+            "each with only its own guards, add it to `sources`"
+        )
     elif use is None:
         reason = (
             f"the analysis of the source code gave up after {findings.limit}. Include it in the application or list "
@@ -138,9 +142,12 @@ def explain_left_out(
         if use.place.is_conditional or (has_application and use.place.code in findings.running):
             level = logging.INFO  # it is switched off
         elif factories and use.place.code is not None and use.place.code.name:
-            reason += f". To serve that application, write sources=[{use.place.code.name}()]"
+            reason += (
+                ". List the application that your server runs in `sources`, with all its guards. If the server calls "
+                f"this factory without arguments, and adds nothing, that is sources=[{use.place.code.name}()]"
+            )
         elif not has_application:
-            reason += ". Add the application with that line to `sources`"
+            reason += ". List the application with that line in `sources`, as your server runs it, with all its guards"
     return level, f"{name} is not served, because {reason}. {offer_to_ignore(name)}"
 
 
