@@ -36,6 +36,7 @@ from app_framework.boot import (
     on_module,
 )
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.context import core_of as context_core_of
 from app_framework.boot.graph.definition import Definitions
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.cluster.decision_store import decision_store
@@ -505,6 +506,7 @@ async def open_distribution(
         distribution._log_store = log_store
         distribution._set_readiness = partial(_set_readiness, context)
         distribution._find_features = lambda: next(iter(context.all(ClusterFeatures)), None)  # type: ignore[type-abstract]
+        distribution._is_node_stopping = lambda: context_core_of(context).is_stopping
         distribution._local_tables = properties.local_tables
         if environment.contains("olap.max-rows"):  # its default must not undo a larger `distribution.limits.rows`
             distribution._answer_rows_max = environment.bind(OlapProperties).olap.max_rows

@@ -133,6 +133,7 @@ class Distribution(CubeSource):
         self._log_store: LogStore | None = None  # None without keyed tables
         self._set_readiness: Callable[[str], None] = lambda _: None  # see `ClusterLog`
         self._find_features: Callable[[], ClusterFeatures | None] = lambda: None
+        self._is_node_stopping: Callable[[], bool] = lambda: False
         self._answer_rows_max: int | None = None  # `olap.max-rows`, if it is set
         self._local_tables: Sequence[str] = ()  # those of `distribution.local-tables`
         self._shared: SharedTables | None = None  # None without placement
@@ -339,6 +340,7 @@ class Distribution(CubeSource):
             for name, cube in self._query_cubes.items():
                 cube._guard, cube._shared = self._guard, self._shared if self._is_private(name) else None
                 cube._answer_rows_max = self._answer_rows_max
+                cube._is_node_stopping = self._is_node_stopping
                 cube._has_own_parts = self._is_private(name)
                 if database is not None:
                     cube._connect(database, self._data_cubes.values)
@@ -575,6 +577,7 @@ class Distribution(CubeSource):
         cube.cluster = self._find_cluster(name)
         cube._guard = self._guard
         cube._shared = self._shared
+        cube._is_node_stopping = self._is_node_stopping
         cube._answer_rows_max = self._answer_rows_max
         cube._connect(cube.local.database, self._data_cubes.values)
 

@@ -151,4 +151,6 @@ def test_ctrl_c_prints_no_warning(demo: Demo) -> None:
     logged = demo.log()
     os.killpg(demo.process.pid, signal.SIGINT)
     assert demo.process.wait(timeout=DEADLINE_S) == 0
-    assert "majority" not in demo.log().removeprefix(logged)
+    printed = demo.log().removeprefix(logged)
+    assert "majority" not in printed
+    assert "does not respond" not in printed

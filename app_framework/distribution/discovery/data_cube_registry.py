@@ -449,7 +449,9 @@ class DataCubeRegistry:
         self.peers[id_] = after
         for effect in effects:
             if isinstance(effect, FailQueries):
-                _logger.warning("data cube '%s' does not respond to query cube %r", id_, self._query_cube)
+                # When all nodes stop together, the slowest one may miss that the others have left.
+                level = logging.DEBUG if self.context.is_node_stopping() else logging.WARNING
+                _logger.log(level, "data cube '%s' does not respond to query cube %r", id_, self._query_cube)
                 self.client.fail_queries(id_)
             elif isinstance(effect, Fetch):
                 self._cancel_fetch(id_)

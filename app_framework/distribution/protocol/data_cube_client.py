@@ -97,6 +97,7 @@ class QueryCubeContext:
     aggregations: Aggregations  # the aggregations that measures of data cubes may use
     has_rules: bool = False  # whether cube rules decide what users may read
     is_restricted: bool = False  # whether some users may read only a part
+    is_node_stopping: Callable[[], bool] = lambda: False  # whether its node has begun to stop
 
 
 @dataclass(eq=False, repr=False)
