@@ -113,6 +113,7 @@ class Demo:
 
     def __init__(self, ports: Sequence[int], folder: Path, arguments: Sequence[str]) -> None:
         self.folder = folder
+        self.is_stopping = False
         places = [(airport, port, folder / airport.lower()) for airport, port in zip(AIRPORTS, ports, strict=True)]
         founder = DemoNode(*places[0], arguments=arguments)
         self.nodes = (founder, *(DemoNode(*place, founder, arguments) for place in places[1:]))
@@ -137,7 +138,13 @@ class Demo:
             return max(0, *(node.process.wait() for node in self.nodes if node.process is not None))
 
     def stop(self) -> None:
+        """Let the nodes stop, unless they already do. A second signal would end them before they have cleaned up."""
+        if not self.is_stopping:
+            self.signal_nodes()
+
+    def signal_nodes(self) -> None:
         """Send every node the signal to stop."""
+        self.is_stopping = True
         for node in self.nodes:
             if node.process is not None and not node.ended:
                 node.process.request_stop()
@@ -145,21 +152,21 @@ class Demo:
     def pass_signals_on(self) -> None:
         """Pass signals that end the demo on to the nodes. After a second Ctrl+C they stop at once."""
 
-        def stop(_number: int, _frame: FrameType | None) -> None:
-            self.stop()
+        def pass_on(_number: int, _frame: FrameType | None) -> None:
+            self.signal_nodes()
 
         for number in (*STOP_SIGNALS, getattr(signal, "SIGHUP", signal.SIGTERM)):
-            signal.signal(number, stop)
+            signal.signal(number, pass_on)
 
     def wait_until_one(self) -> bool:
         """Wait until every node answers for all airports, and the cluster survives the death of one node.
 
-        If a node ends before that, it has printed the reason. The other nodes are then stopped, and the result is
-        False.
+        The result is False after Ctrl+C, or if a node ends before that. It has then printed the reason, and the other
+        nodes are stopped.
         """
         for node in self.nodes:
             while not node.ready_file.exists():
-                if self._one_ended():
+                if self._is_ending():
                     return False
                 time.sleep(LOOK_AGAIN_S)
             print(f"  {node.name} is ready", flush=True)
@@ -168,18 +175,17 @@ class Demo:
         silent = list(self.nodes)
         while silent or not survives_one_death(self.nodes[0].url):
             silent = [node for node in silent if not answers(node.url)]
-            if self._one_ended():
+            if self._is_ending():
                 return False
             if time.monotonic() > until_s:
                 break  # the nodes show the reason at /studio and /actuator/health
             time.sleep(LOOK_AGAIN_S)
-        return True
+        return not self.is_stopping
 
-    def _one_ended(self) -> bool:
+    def _is_ending(self) -> bool:
         if any(node.ended for node in self.nodes):
             self.stop()
-            return True
-        return False
+        return self.is_stopping
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -195,7 +201,8 @@ def main(arguments: Sequence[str]) -> int:
         print(f"End what uses them, or: make demo ARGS={PORT_OPTION}0", file=sys.stderr)
         return 1
     if port == 0:
-        with tempfile.TemporaryDirectory() as folder:
+        # After a second Ctrl+C, a NATS server may outlive its node for a moment, and write further files.
+        with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
             return Demo(ports, Path(folder), others).run()
     shutil.rmtree(KEPT_IN, ignore_errors=True)
     return Demo(ports, KEPT_IN, others).run()
