@@ -133,7 +133,10 @@ class Demo:
                 node.start()
             self.pass_signals_on()
             if self.wait_until_one():
-                add_examples(self.nodes[0].url)
+                failure = add_examples(self.nodes[0].url)
+                if failure and not self.is_stopping:
+                    print(f"Some examples of notes and events at gates are missing: {failure}", file=sys.stderr)
+            if not self.is_stopping:
                 print(signpost(self.nodes), flush=True)
             return max(0, *(node.process.wait() for node in self.nodes if node.process is not None))
 
@@ -223,15 +226,16 @@ def send(method: str, url: str, body: object) -> Any:
         return json.load(response)
 
 
-def add_examples(url: str) -> None:
-    """Write a few notes and events at gates, so that their cubes have something to show."""
+def add_examples(url: str) -> OSError | None:
+    """Write a few notes and events at gates, so that their cubes have something to show. Return a failure."""
     try:
         for id_, note in NOTES.items():
             send("PUT", f"{url}/databases/ops/docs/{id_}", note)
         for gate, events in GATE_EVENTS.items():
             send("PUT", f"{url}/tables/gates/entries/{gate}", {"value": events})
     except OSError as error:
-        print(f"Some examples of notes and events at gates are missing: {error}", file=sys.stderr)
+        return error
+    return None
 
 
 def answers(url: str) -> bool:

@@ -153,4 +153,4 @@ def test_ctrl_c_prints_no_warning(demo: Demo) -> None:
     assert demo.process.wait(timeout=DEADLINE_S) == 0
     printed = demo.log().removeprefix(logged)
     assert "majority" not in printed
-    assert "does not respond" not in printed
+    assert "data cube" not in printed

@@ -440,6 +440,10 @@ class DataCubeRegistry:
             self.writes.save_due(self.is_heard)
             self.audit.start_due()
 
+    def _warn_unless_stopping(self, message: str, *arguments: object) -> None:
+        """Log that a data cube is out of reach. When all nodes stop together, one may miss that another has left."""
+        _logger.log(logging.DEBUG if self.context.is_node_stopping() else logging.WARNING, message, *arguments)
+
     def _apply(self, id_: str, event: Event) -> None:
         before = self.peers.get(id_)
         if before is None and not isinstance(event, AnnouncementReceived):
@@ -449,9 +453,7 @@ class DataCubeRegistry:
         self.peers[id_] = after
         for effect in effects:
             if isinstance(effect, FailQueries):
-                # When all nodes stop together, the slowest one may miss that the others have left.
-                level = logging.DEBUG if self.context.is_node_stopping() else logging.WARNING
-                _logger.log(level, "data cube '%s' does not respond to query cube %r", id_, self._query_cube)
+                self._warn_unless_stopping("data cube '%s' does not respond to query cube %r", id_, self._query_cube)
                 self.client.fail_queries(id_)
             elif isinstance(effect, Fetch):
                 self._cancel_fetch(id_)
@@ -484,7 +486,7 @@ class DataCubeRegistry:
             _logger.error("the contribution of data cube '%s' cannot be used: %s", id_, error)
             self._apply(id_, Refused(fetch.stamp, str(error)))
         except (UserError, FrameworkError) as error:
-            _logger.warning("the contribution of data cube '%s' could not be fetched: %s", id_, error)
+            self._warn_unless_stopping("the contribution of data cube '%s' could not be fetched: %s", id_, error)
             self._unfetched.add(id_)
             self._note_unread(id_)
             self._apply(id_, FetchFailed())
