@@ -1,6 +1,7 @@
 """Under a steady load on tables of a steady size, a real node needs no more disk, memory or time than before."""
 
 import json
+import os
 import re
 import shutil
 import time
@@ -37,6 +38,8 @@ WARM_UP_ENTRIES = 50
 # DuckDB keeps a record of each freed buffer in one of several queues, and purges a queue only at 32,768 records. The
 # slowest needs 40,000 commits to get there. A refused memory limit empties them, so that any other growth shows.
 MAIN = """
+import ctypes
+import sys
 from contextlib import closing, suppress
 from uuid import uuid4
 
@@ -59,8 +62,15 @@ answer_cache.QUERIES_MAX = 20
 for _ in range(100_000):
     from_json(f'"{uuid4().hex}"')
 
+def release_free_pages():
+    # glibc retains up to 10 MB of free pages until a library happens to trim its heap, maybe after 25,000 commits.
+    # They pile up while DuckDB collects the names of its last 4,096 registered tables, which lie between them.
+    if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "malloc_trim"):
+        libc.malloc_trim(0)
+
 @router.post("/purge")
 def purge_and_count_spilled_bytes(database: Autowired[Database]) -> int:
+    release_free_pages()
     with closing(core_of(database).engine.cursor()) as cursor:
         with suppress(ResultTooLargeError):
             cursor.execute("SET GLOBAL memory_limit = '1kB'")
@@ -85,9 +95,10 @@ class Sample:
 def measure_disk_bytes(folder):
     """Return the size of a node's files, without the block that NATS is filling: it rises and falls too slowly."""
     sizes = {}
-    for file in folder.rglob("*"):
-        with suppress(FileNotFoundError):
-            sizes[file] = file.stat().st_size
+    for parent, _, names in os.walk(folder):  # unlike `rglob`, it skips a folder that the node has just removed
+        for file in (Path(parent, name) for name in names):
+            with suppress(FileNotFoundError):
+                sizes[file] = file.stat().st_size
     blocks = {int(file.stem): size for file, size in sizes.items() if file.match(f"{STREAM}/msgs/*.blk")}
     return sum(sizes.values()) - (min(blocks[max(blocks)], NATS_BLOCK_BYTES) if blocks else 0)
 
@@ -130,7 +141,8 @@ def run_scenario(http, draw, number):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("names", ["a", "abc"])
-def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, names):
+def test_disk_memory_and_the_time_of_a_commit_level_off(tmp_path, monkeypatch, names):
+    monkeypatch.setenv("ARROW_DEFAULT_MEMORY_POOL", "system")  # its own allocator takes 2 MB at a time, which is 1 %
     settings = configure(names) | {"cluster": {"id": "plans"}}
     settings["server"] = {"answer-cache": "50kB"}
     settings["management"]["endpoints"] = {"web": {"exposure": {"include": "*"}}}
