@@ -293,6 +293,19 @@ def test_code_that_has_not_run_may_use_a_scanned_application_only_in_harmless_wa
     assert "has not run, and may add a guard" in failure
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("server", "advice"),
+    [
+        ("api.add_middleware(Login)", "import server"),
+        ("def secure(): api.add_middleware(Login)", "call server.secure()"),
+    ],
+)
+def test_listing_is_not_enough_for_a_guard_that_has_not_run(project: Project, server: str, advice: str) -> None:
+    write(project, SCANNED, web=API, server=USE_API + server)
+    assert f"Listing it does not run the code that adds them, so run that first ({advice})" in refuse(project)
+
+
 @each_of(
     "code",
     [

@@ -54,11 +54,13 @@ def check_decided(roots: Sequence[object], findings: Findings, code: ProjectCode
             "modules of the others with scan_exclude=[…].",
         )
     first_uses = [(target, next(_list_doubts(target, findings, code), None)) for target in roots]
-    doubts = [f"  {code.name(target)}: {_describe_use(use)}" for target, use in first_uses if use is not None]
+    doubts = [(target, use) for target, use in first_uses if use is not None]
     if doubts:
+        lines = [f"  {code.name(target)}: {_describe_use(use)}" for target, use in doubts]
+        unrun_guard = next((use.place for _, use in doubts if use.effect is Effect.GUARDS), None)
         raise UndecidedRoutesError(
-            "\n".join(["It cannot be decided whether these are meant to be served by themselves:", *doubts]),
-            _advise_listing([target for target, use in first_uses if use is not None]),
+            "\n".join(["It cannot be decided whether these are meant to be served by themselves:", *lines]),
+            _advise_listing([target for target, _ in doubts], unrun_guard),
         )
     for application in applications:
         if not code.list_listed_modules(application):
@@ -107,9 +109,16 @@ def explain_limit(error: Exception, roots: Sequence[object], code: ProjectCode) 
     )
 
 
-def _advise_listing(undecided: Sequence[object]) -> str:
+def _advise_listing(undecided: Sequence[object], unrun_guard: Place | None = None) -> str:
     """Return the fixes for some objects. The first keeps both their routes and their guards."""
     fixes = [f"List your application in Application(sources=[…]). {_WHOLE_APPLICATION}"]
+    if unrun_guard is not None:
+        # The object is the same with and without that guard, so naming the object is not enough.
+        verb = "call" if unrun_guard.code and unrun_guard.code.name else "import"
+        fixes.append(
+            f"Listing it does not run the code that adds them, so run that first ({verb} {_name_code(unrun_guard)}), "
+            "if your server does."
+        )
     if not all(map(is_application, undecided)):
         fixes.append(
             "Include the routers in it with include_router(…). To serve a router without the guards and the prefix of "
