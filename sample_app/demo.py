@@ -38,6 +38,8 @@ PORT_OPTION = "--server.port="
 LOOK_AGAIN_S = 0.2
 ANSWER_S = 30.0
 JOIN_S = 120.0
+STOPPED_CODES = {128 + number for number in STOP_SIGNALS}
+"""The exit codes of a node that a signal has stopped during its start, or a second signal at once."""
 FLIGHTS = {"measures": ["flights"]}
 FLIGHT = '{"day": "2014-01-01", "origin": "JFK", "dest": "LAX", "carrier": "AA", "dep_time": 915, "dep_delay": 25}'
 NOTES = {
@@ -121,7 +123,7 @@ class Demo:
     def run(self) -> int:
         """Run until the user stops the demo.
 
-        Return the exit code of a node that failed, or 0, also for a killed node.
+        Return the exit code of a node that failed, or 0, also for a stopped or killed node.
         """
         print("Starting three nodes and loading their flights ...", flush=True)
         self.folder.mkdir(parents=True, exist_ok=True)
@@ -138,7 +140,8 @@ class Demo:
                     print(f"Some examples of notes and events at gates are missing: {failure}", file=sys.stderr)
             if not self.is_stopping:
                 print(signpost(self.nodes), flush=True)
-            return max(0, *(node.process.wait() for node in self.nodes if node.process is not None))
+            codes = [node.process.wait() for node in self.nodes if node.process is not None]
+            return max([0, *(code for code in codes if code not in STOPPED_CODES)])
 
     def stop(self) -> None:
         """Let the nodes stop, unless they already do. A second signal would end them before they have cleaned up."""

@@ -22,3 +22,11 @@ def test_the_end_of_a_node_during_the_start_adds_no_signal_to_those_of_the_user(
     quick.poll.return_value = 0
     assert not demo.wait_until_one()
     assert slow.request_stop.call_count == max(presses, 1)
+
+
+@pytest.mark.parametrize(("codes", "expected"), [((0, 143, 130), 0), ((1, 143, 143), 1), ((0, -9, 0), 0)])
+def test_a_node_that_was_stopped_during_its_start_has_not_failed(tmp_path, monkeypatch, codes, expected):
+    monkeypatch.setattr(signal, "signal", Mock())
+    processes = (Mock(**{"poll.return_value": code, "wait.return_value": code}) for code in codes)
+    monkeypatch.setattr("sample_app.demo.ChildProcess", Mock(side_effect=processes))
+    assert Demo([1, 2, 3], tmp_path, []).run() == expected
