@@ -423,8 +423,8 @@ def commands_page() -> str:
     """Return the help of every command."""
     intro = (
         "`af` is short for `app-framework`. Data goes to standard output, messages to standard error; the exit code is "
-        "0, 1 for what cannot be done, 2 for wrong usage. Any setting can be passed as an option: `af run "
-        "--server.port=0`."
+        "0, 1 for what cannot be done, 2 for wrong usage, 3 if no node responds. Any setting can be passed as an "
+        "option: `af run --server.port=0`."
     )
     with click.Context(program, info_name="af", **program.context_settings) as context:
         return _page("Commands", intro, *_helps(program, context))

@@ -6,6 +6,7 @@ import contextlib
 import json
 import socket
 from collections.abc import Iterator
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -24,6 +25,7 @@ _CORRECT = "Fix the problem and try again."
 _RETRY = "Try again in a few seconds."
 _NAME_AUTHORITY = "Specify the certificate of the CA that has signed the node's: --ca FILE (AF_CA)"
 _START = "Start the node, or specify a running one: --url URL"
+_CHECK_ADDRESS = "Check --url: it is the node's address without a path, and with the management port if it has one."
 _NODE_FILES = (".app/*/cluster/node.json", "*/cluster/node.json")
 """The files in which nodes that were started in this folder remember the other nodes of their cluster."""
 _NODES_ASKED = 10
@@ -69,6 +71,8 @@ class CommandRefusedError(click.ClickException):
             self.action = _CORRECT
         if problem.code == "NOT_FOUND" and "node" not in problem.facts:
             self.action = _CORRECT  # no member is missing, but a document or an entry
+        if is_wrong_address(problem):
+            self.action = _CHECK_ADDRESS
         if "missing" in problem.facts:
             self.action = "Correct the data on these nodes, or use --partial to get the answer with its marks."
         if "members" in problem.facts:
@@ -127,6 +131,11 @@ def problem_of(error: BaseException) -> ProblemError | None:
     except ModuleNotFoundError:
         return None
     return error if isinstance(error, ProblemError) else None
+
+
+def is_wrong_address(problem: ProblemError) -> bool:
+    """Return whether the request with which every connection begins has found nothing."""
+    return problem.status == HTTPStatus.NOT_FOUND and problem.url.endswith("/api/cluster")
 
 
 def _list_running_nodes() -> Iterator[tuple[str, str]]:

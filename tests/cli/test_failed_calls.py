@@ -60,3 +60,10 @@ def test_a_failure_that_lasts_is_no_reason_to_wait(af, tmp_path):
         text = read_text(af(*QUERY, node.addresses["http"], "--fresh"))
     assert "is null or not unique" in text
     assert "Action: Fix the problem" in text
+
+
+@pytest.mark.parametrize("command", [QUERY, ("messages", "list", "--url")])
+@pytest.mark.parametrize("path", ["/api/", "/studio/"])
+def test_a_path_in_the_address_is_named_as_the_cause(af, command, path):
+    with make_runner().run() as node:
+        assert "Action: Check --url" in read_text(af(*command, node.addresses["http"] + path))

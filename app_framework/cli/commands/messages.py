@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from app_framework._internal.system.terminal import quote_argument
-from app_framework.cli.cluster_call import CommandRefusedError, cluster_call, problem_of
+from app_framework.cli.cluster_call import CommandRefusedError, cluster_call, is_wrong_address, problem_of
 from app_framework.cli.connection import Connection, connecting, use_configured_node
 from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.lazy import CommandGroup
@@ -168,7 +168,7 @@ def _has_endpoint(connection: Connection, endpoint: str) -> bool:
 
 def _is_not_found(error: CommandRefusedError) -> bool:
     problem = problem_of(error.__cause__ or error)
-    return problem is not None and problem.code == "NOT_FOUND"
+    return problem is not None and problem.code == "NOT_FOUND" and not is_wrong_address(problem)
 
 
 def _call_without_node(selection: Selection, letter: str, after: int, body: object) -> Any:
