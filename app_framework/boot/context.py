@@ -271,6 +271,7 @@ class ApplicationContext:
         try:
             await self._start(self._core.runner)
         except BaseException as error:
+            self._core.is_stopping = True
             for sentence in self._core.lasting_changes:
                 error.add_note(sentence)
             await self._close()

@@ -35,7 +35,7 @@ class ContextState:
     Attributes:
         options: the inputs of this run.
         is_node: whether it runs as a node, and not for a script, a job or a command.
-        is_stopping: whether its stop has begun.
+        is_stopping: whether its stop has begun, also after a start that failed or was cancelled.
         assembly: the definitions of the components. Late components replace it, and the wiring.
         loop: the event loop on which it has been started.
         runner: stops and closes the components; None before the start and after the stop.

@@ -1,11 +1,14 @@
 """A lost majority is a fault only for a node that is meant to go on."""
 
 import asyncio
+from collections.abc import Iterator
 
 import pytest
 
 from app_framework import Application
-from app_framework.boot import Stopping
+from app_framework.boot import ApplicationContext, Stopping, bean, component, runner
+from app_framework.boot.context import core_of
+from app_framework.testing import ContextRunner
 
 WARNING = "no majority of the voting nodes can be reached"
 
@@ -22,3 +25,21 @@ def test_only_a_node_that_goes_on_warns_of_the_lost_majority(distribution, caplo
         distribution.stop(*others)
         distribution.advance(10)
     assert any(WARNING in record.message for record in caplog.records if record.levelname == "WARNING") != stops_too
+
+
+def test_a_start_that_is_given_up_is_a_stop_too():
+    stopping = []
+
+    @bean
+    def watch(context: ApplicationContext) -> Iterator[list[bool]]:
+        yield stopping
+        stopping.append(core_of(context).is_stopping)
+
+    @component
+    class Failing:
+        @runner
+        def fail(self):
+            raise RuntimeError("the start ends here")
+
+    assert "the start ends here" in ContextRunner().sources(watch, Failing).fails().to_text()
+    assert stopping == [True]
