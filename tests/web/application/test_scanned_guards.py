@@ -293,17 +293,30 @@ def test_code_that_has_not_run_may_use_a_scanned_application_only_in_harmless_wa
     assert "has not run, and may add a guard" in failure
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("server", "advice"),
+@each_of(
+    "server",
     [
-        ("api.add_middleware(Login)", "import server"),
-        ("def secure(): api.add_middleware(Login)", "call server.secure()"),
+        "api.add_middleware(Login)",
+        "if __name__ == '__main__': api.add_middleware(Login)",
+        "class Server:\n    def run(self): api.add_middleware(Login)",
     ],
 )
-def test_listing_is_not_enough_for_a_guard_that_has_not_run(project: Project, server: str, advice: str) -> None:
+def test_the_refusal_says_that_listing_does_not_add_a_guard(project: Project, server: str) -> None:
     write(project, SCANNED, web=API, server=USE_API + server)
-    assert f"Listing it does not run the code that adds them, so run that first ({advice})" in refuse(project)
+    assert "Listing alone adds no guard" in refuse(project)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("server", "main"),
+    [
+        ("api.add_middleware(Login)", "import server"),
+        ("def secure(): api.add_middleware(Login)", "import server\nserver.secure()"),
+    ],
+)
+def test_a_guard_that_is_added_before_the_listing_applies(project: Project, server: str, main: str) -> None:
+    write(project, f"{main}\n{LISTED}", web=API, server=USE_API + server)
+    assert serve(project, "/orders") == [401]
 
 
 @each_of(

@@ -57,10 +57,10 @@ def check_decided(roots: Sequence[object], findings: Findings, code: ProjectCode
     doubts = [(target, use) for target, use in first_uses if use is not None]
     if doubts:
         lines = [f"  {code.name(target)}: {_describe_use(use)}" for target, use in doubts]
-        unrun_guard = next((use.place for _, use in doubts if use.effect is Effect.GUARDS), None)
+        may_lack_guard = any(use.effect is Effect.GUARDS for _, use in doubts)
         raise UndecidedRoutesError(
             "\n".join(["It cannot be decided whether these are meant to be served by themselves:", *lines]),
-            _advise_listing([target for target, _ in doubts], unrun_guard),
+            _advise_listing([target for target, _ in doubts], may_lack_guard=may_lack_guard),
         )
     for application in applications:
         if not code.list_listed_modules(application):
@@ -109,15 +109,14 @@ def explain_limit(error: Exception, roots: Sequence[object], code: ProjectCode) 
     )
 
 
-def _advise_listing(undecided: Sequence[object], unrun_guard: Place | None = None) -> str:
+def _advise_listing(undecided: Sequence[object], *, may_lack_guard: bool = False) -> str:
     """Return the fixes for some objects. The first keeps both their routes and their guards."""
     fixes = [f"List your application in Application(sources=[…]). {_WHOLE_APPLICATION}"]
-    if unrun_guard is not None:
+    if may_lack_guard:
         # The object is the same with and without that guard, so naming the object is not enough.
-        verb = "call" if unrun_guard.code and unrun_guard.code.name else "import"
         fixes.append(
-            f"Listing it does not run the code that adds them, so run that first ({verb} {_name_code(unrun_guard)}), "
-            "if your server does."
+            "Listing alone adds no guard, so every line that adds one must run first: import its module, call its "
+            'function, or move it out of `if __name__ == "__main__"`.'
         )
     if not all(map(is_application, undecided)):
         fixes.append(
