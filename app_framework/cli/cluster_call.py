@@ -25,7 +25,9 @@ _CORRECT = "Fix the problem and try again."
 _RETRY = "Try again in a few seconds."
 _NAME_AUTHORITY = "Specify the certificate of the CA that has signed the node's: --ca FILE (AF_CA)"
 _START = "Start the node, or specify a running one: --url URL"
-_CHECK_ADDRESS = "Check --url: it is the node's address without a path, and with the management port if it has one."
+_CHECK_ADDRESS = (
+    "Check --url (AF_URL). Use the node's management port if it has one, and no path except the prefix of a proxy."
+)
 _NODE_FILES = (".app/*/cluster/node.json", "*/cluster/node.json")
 """The files in which nodes that were started in this folder remember the other nodes of their cluster."""
 _NODES_ASKED = 10
@@ -134,7 +136,7 @@ def problem_of(error: BaseException) -> ProblemError | None:
 
 
 def is_wrong_address(problem: ProblemError) -> bool:
-    """Return whether the request with which every connection begins has found nothing."""
+    """Return whether the address leads to no node. Every node serves this path, and a client requests it first."""
     return problem.status == HTTPStatus.NOT_FOUND and problem.url.endswith("/api/cluster")
 
 

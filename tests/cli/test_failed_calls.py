@@ -63,7 +63,7 @@ def test_a_failure_that_lasts_is_no_reason_to_wait(af, tmp_path):
 
 
 @pytest.mark.parametrize("command", [QUERY, ("messages", "list", "--url")])
-@pytest.mark.parametrize("path", ["/api/", "/studio/"])
-def test_a_path_in_the_address_is_named_as_the_cause(af, command, path):
-    with make_runner().run() as node:
-        assert "Action: Check --url" in read_text(af(*command, node.addresses["http"] + path))
+@pytest.mark.parametrize(("settings", "path"), [({}, "/api/"), ({}, "/studio/"), ({"management.server.port": 0}, "")])
+def test_a_wrong_path_or_port_in_the_address_is_named_as_the_cause(af, command, settings, path):
+    with make_runner().properties(settings).run() as node:
+        assert "Action: Check --url (AF_URL)" in read_text(af(*command, node.addresses["http"] + path))
