@@ -39,7 +39,7 @@ LOOK_AGAIN_S = 0.2
 ANSWER_S = 30.0
 JOIN_S = 120.0
 STOPPED_CODES = {128 + number for number in STOP_SIGNALS}
-"""The exit codes of a node that a signal has stopped during its start, or a second signal at once."""
+"""The exit codes of a node that was stopped by a signal during its start, or by a second signal."""
 FLIGHTS = {"measures": ["flights"]}
 FLIGHT = '{"day": "2014-01-01", "origin": "JFK", "dest": "LAX", "carrier": "AA", "dep_time": 915, "dep_delay": 25}'
 NOTES = {
