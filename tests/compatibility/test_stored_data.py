@@ -27,15 +27,17 @@ from tests.compatibility.releases import list_releases
 from tests.examples import sample
 
 WITH_EVERYTHING = list_releases(last="0.8.0")
-"""The releases whose folders have everything that they store. Those of 0.9 have only what it stores newly."""
+"""The releases whose folders have everything that they store. Later ones have only what they store newly."""
 WITH_INVENTORY = list_releases("0.6.0", "0.8.0")
 """These also remember the former types of columns."""
 WITH_LOGS = list_releases("0.7.0", "0.8.0")
 """These also store the logs of written tables and the models of opened data."""
 WITH_RENAMES = list_releases("0.8.0", "0.8.0")
 """These also store renames, digests of loaded files, and one log with all scenarios."""
-WITH_FORMER_NAMES = list_releases("0.9.0")
+WITH_FORMER_NAMES = list_releases("0.9.0", "0.9.0")
 """These store former names, the file of each row, keys by user, accepted warnings, and the records for approvals."""
+WITH_TOKENS = list_releases("0.10.0")
+"""These store tokens of branches and viewers, markers of settlements, rounds of subscriptions and ids of warnings."""
 
 NODES = ("node-a", "node-b", "node-c")
 LONG_TIMEOUTS = (
@@ -157,9 +159,7 @@ def test_the_folders_of_three_nodes_open(release: Path, tmp_path: Path) -> None:
 def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path, tmp_path: Path) -> None:
     stored = unpacked(release / "three.tar.xz", tmp_path)
     shutil.rmtree(stored / "backups" / "nodes" / "node-c")  # now only the logs have its rows
-    folders = {name: tmp_path / name for name in NODES}
-    for name, folder in folders.items():
-        shutil.copytree(stored / name, folder, ignore=shutil.ignore_patterns("state", "*.duckdb*"))
+    folders = copy_configurations(stored, tmp_path)
     with start_cluster(folders, "--restore-from", str(stored / "backups")) as urls:
         if release in WITH_RENAMES:
             assert wrong_answers(stored, urls) == []
@@ -172,8 +172,13 @@ def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path,
             check_logs_continue(urls)
 
 
+with_opened_files = pytest.mark.parametrize(
+    "release", WITH_TOKENS + WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name
+)
+
+
 @pytest.mark.processes
-@pytest.mark.parametrize("release", WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name)
+@with_opened_files
 def test_a_saved_application_has_its_model_and_its_views(release: Path, tmp_path: Path) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
     with started({"one": folder / "saved"}, "run", "--server.port=0") as urls:
@@ -181,7 +186,7 @@ def test_a_saved_application_has_its_model_and_its_views(release: Path, tmp_path
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name)
+@with_opened_files
 def test_opening_the_same_files_finds_their_views_and_corrections(release, tmp_path, monkeypatch) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
     corrections = folder / "model-of-af-open.json"
@@ -189,14 +194,16 @@ def test_opening_the_same_files_finds_their_views_and_corrections(release, tmp_p
     digest = hashlib.sha256(repr([str((folder / name).resolve()) for name in files]).encode()).hexdigest()
     views = tmp_path / "state" / "app-framework" / "views" / f"{digest[:32]}.json"
     views.parent.mkdir(parents=True)
-    shutil.copy(folder / "views-of-af-open.json", views)
+    if release not in WITH_TOKENS:
+        shutil.copy(folder / "views-of-af-open.json", views)
     if corrections.exists():
         shutil.copy(corrections, views.with_suffix(".model.json"))
     (folder / "application.yml").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     with started({"": folder}, "open", *files, "--no-browser", "--port", "0") as urls:
-        names = [view["name"] for view in httpx.get(f"{urls['']}/studio/views/file").json()]
-        assert names == ["Dateien" if release in WITH_FORMER_NAMES else "Umsätze"]
+        if release not in WITH_TOKENS:
+            names = [view["name"] for view in httpx.get(f"{urls['']}/studio/views/file").json()]
+            assert names == ["Dateien" if release in WITH_FORMER_NAMES else "Umsätze"]
         if corrections.exists():
             assert wrong_answers(folder, urls) == []
 
@@ -263,13 +270,63 @@ def test_three_nodes_decide_approvals_and_know_keys_and_receipts(release: Path, 
     options: list[str] = []
     if origin == "restored":
         options = ["--restore-from", str(stored / "backups")]
-        for name in NODES:
-            folders[name] = tmp_path / name
-            shutil.copytree(stored / name, folders[name], ignore=shutil.ignore_patterns("state", "*.duckdb*"))
-            write_amounts(folders[name] / "fees.csv", [(1, 7)])
+        folders = copy_configurations(stored, tmp_path)
+        for folder in folders.values():
+            write_amounts(folder / "fees.csv", [(1, 7)])
     with start_cluster(folders, *options) as urls:
         assert wrong_answers(stored, urls, origin) == []
         check_return_to_backup(stored, urls, "../earlier-backups", "--database", "slots")
+
+
+with_tokens = pytest.mark.parametrize("release", WITH_TOKENS, indirect=True, ids=lambda path: path.name)
+
+
+@pytest.mark.processes
+@with_tokens
+def test_tokens_markers_rounds_and_the_ids_of_events_are_known(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
+    with started({"": folder}, "run", "events:app", "--server.port=0") as urls:
+        assert wrong_answers(folder, urls) == []
+
+
+@pytest.mark.processes
+@with_tokens
+def test_a_former_name_from_a_list_is_refused_after_its_setting_was_removed(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
+    edit_configuration(folder, {"net: bigint": "amount: bigint", "sum: net": "sum: amount"})
+    done = run_af(folder, "run", "events:app", "--server.port=0")
+    assert (done.returncode, "renamed-from: net" in " ".join(done.stderr.split())) == (1, True), done.stderr
+
+
+@pytest.mark.processes
+@with_tokens
+def test_followed_tables_have_their_rows_while_their_source_is_away(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "followed"
+    with started({"": folder}, "run", "--server.port=0") as urls:
+        assert wrong_answers(folder, urls) == []
+
+
+@pytest.mark.acceptance
+@with_tokens
+@pytest.mark.parametrize("origin", ["archived", "restored"])
+def test_three_nodes_accept_the_tokens_of_scenarios_and_viewers(release: Path, tmp_path: Path, origin: str) -> None:
+    """The restored nodes have only the backup of the log and of the documents."""
+    stored = unpacked(release / "three.tar.xz", tmp_path)
+    folders = {name: stored / name for name in NODES}
+    options: list[str] = []
+    if origin == "restored":
+        options = ["--restore-from", str(stored / "backups")]
+        folders = copy_configurations(stored, tmp_path)
+    with start_cluster(folders, *options) as urls:
+        assert wrong_answers(stored, urls, origin) == []
+
+
+def copy_configurations(stored: Path, folder: Path) -> dict[str, Path]:
+    """Return the folders of new nodes, which have the files of the stored ones but none of their data."""
+    folders = {name: folder / name for name in NODES}
+    for name, copy in folders.items():
+        shutil.copytree(stored / name, copy, ignore=shutil.ignore_patterns("state", "*.duckdb*"))
+    return folders
 
 
 def unpacked(archive: Path, folder: Path) -> Path:
@@ -466,8 +523,8 @@ def wrong_answers(folder: Path, urls: Mapping[str, str], origin: str = "archived
     has_one_log = (folder / "backups" / "tables" / "_rows--all").exists()
     wrong = []
     for case in cases:
-        # A node may be behind a log, but a change that is marked `once` must be right at the first attempt.
-        if (has_one_log or case.get("log")) and not case.get("once"):
+        # A node may be behind a log or a listener, but a change that is marked `once` must be right at once.
+        if (has_one_log or case.get("log") or case.get("later")) and not case.get("once"):
             wait_for_response(case, urls[case["node"]])
         elif not is_answered(case, urls[case["node"]]):
             wrong.append(case)
@@ -520,11 +577,13 @@ def is_answered(case: Mapping[str, Any], url: str) -> bool:
     if "hex" in case:
         return (response.status_code, response.content.hex()) == (case["status"], case["hex"])
     name, count = case.get("count", ("", 0))
+    # Some of the known texts have the spaces that Python's `json` writes.
+    texts = (response.text, json.dumps(response.json(), ensure_ascii=False))
     return (
         response.status_code == case["status"]
         and contains(response.json(), case.get("answer", {}))
-        and all(text in response.text for text in case.get("has", ()))
-        and not any(text in response.text for text in case.get("lacks", ()))
+        and all(any(known in text for text in texts) for known in case.get("has", ()))
+        and not any(known in text for text in texts for known in case.get("lacks", ()))
         and all(text in str(response.json()[field]) for field, text in case.get("has_in", {}).items())
         and not any(text in str(response.json()[field]) for field, text in case.get("lacks_in", {}).items())
         and (not name or len(response.json()[name]) == count)
