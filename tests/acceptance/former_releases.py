@@ -11,8 +11,19 @@ import pytest
 from tests.new_environment import NewEnvironment
 
 ROOT = Path(__file__).parents[2]
-PREVIOUS = "d19ceeda"
-OLDER = ("15a6fd36", "1df27f17", "b68f82db", "c95dbd22", "7fca3526", "22e24a60", "2bc56839", "9775bd7", "1611a89")
+PREVIOUS = "4b2e92fd"
+OLDER = (
+    "d19ceeda",
+    "15a6fd36",
+    "1df27f17",
+    "b68f82db",
+    "c95dbd22",
+    "7fca3526",
+    "22e24a60",
+    "2bc56839",
+    "9775bd7",
+    "1611a89",
+)
 """The commits of the releases before the previous one, the newest first."""
 
 

@@ -15,7 +15,7 @@ from tests.acceptance.cluster import cluster, until
 from tests.acceptance.former_releases import former_af as former_af
 from tests.distribution.written import committing
 from tests.distribution.written.comparison import Comparison
-from tests.distribution.written.planning import TABLES, configure, configure_notes, read_total, save, write
+from tests.distribution.written.planning import TABLES, configure, read_total, save, write
 
 pytestmark = pytest.mark.acceptance
 
@@ -61,13 +61,13 @@ def await_health(nodes, member):
 
 
 @contextmanager
-def run_members(folder, former_af, tables=TABLES, settings=None):
+def run_members(folder, former_af, tables=TABLES):
     """Yield a healthy cluster of an earlier release, and its members."""
     with cluster(folder) as nodes, ExitStack() as clients:
         members = []
         for name in NAMES:
             (folder / name).mkdir()
-            save(folder / name, (settings or configure(NAMES, tables)) | {"cluster": {"id": "plans"}})
+            save(folder / name, configure(NAMES, tables) | {"cluster": {"id": "plans"}})
             shutil.copy(committing.__file__, folder / name / "main.py")
             peers = ("--peer", nodes["node1"].url) if members else ()
             member = Member(nodes.start(name, "main:app", *peers, program=former_af, environ={"PYTHONPATH": ""}))
@@ -220,7 +220,7 @@ def test_scenarios_of_release_0_8_are_approved_and_restored_or_refused_if_unclea
 
 
 @pytest.mark.parametrize("former_af", ["d19ceeda"], indirect=True)
-def test_beside_release_0_9_only_the_approvals_that_it_would_apply_differently_are_refused(tmp_path, former_af):
+def test_scenarios_of_release_0_9_are_approved_exactly(tmp_path, former_af):
     def create(name, table, *bodies):
         a.client.post("/database/branches", json={"name": name, "follow": True}).raise_for_status()
         for body in bodies:
@@ -236,28 +236,14 @@ def test_beside_release_0_9_only_the_approvals_that_it_would_apply_differently_a
     def read_totals(table, branch):
         return {read_total(member.client, table, branch=branch, fresh=True) for member in members}
 
-    def upgrade(member):
-        member.upgrade()
-        member.start()
-        await_health(nodes, member)
-
-    with run_members(tmp_path, former_af, settings=configure_notes(NAMES)) as (nodes, members):
+    with run_members(tmp_path, former_af) as (nodes, members):
         a, b, c = members
         write(a.client, [{"id": 1, "amount": 100}], "events")
         for name, amount in (("offer", 120), ("rival", 130)):
             create(name, "events", {"where": {"id": 1}}, [{"id": 1, "amount": amount}])
         write(a.client, [{"id": 1, "amount": 100}], "events")
-        upgrade(b)  # the preferred appender stays behind
+        upgrade_in_one_step(nodes, members)
         token = read_token(b, "offer")
-        assert "runs release 0.9" in approve("offer", token=token).text
-        create("plain", "plans", [{"id": 1, "amount": 1}])
-        assert approve("plain", token=read_token(b, "plain")).is_success
-        write(a.client, [{"id": 2, "amount": 20}], params={"branch": "plain"})
-        write(c.client, [{"id": 1, "amount": 7}], "notes", params={"branch": "plain"})
-        assert "'notes', which has no log" in approve("plain").text
-        assert (read_totals("plans", "master"), read_totals("plans", "plain")) == ({1}, {21})
-        upgrade(a)
-        upgrade(c)
         assert {read_token(member, "offer") for member in members} == {token}
         assert approve("offer", token=token).is_success
         assert "no longer has" in approve("rival").text

@@ -44,13 +44,10 @@ def test_the_outcomes_that_earlier_releases_have_stored_are_found():
 
 
 @pytest.mark.promise
-def test_the_user_of_a_handler_arrives_with_its_write_also_from_release_0_9():
+def test_the_user_of_a_handler_arrives_with_its_write():
     write = TableWrite("plans", "master", "json", b"[]", caller=Caller.of(ANA, is_direct=False), request_id="k")
     write = replace(write, key_owner=identify_user(ANA))
-    header, body = write_message(write)
-    fields = json.loads(header)
-    former_header = json.dumps(fields | {"caller": None, "indirect_caller": fields["caller"]}).encode() + b"\n"
-    assert read_message(TableWrite, [header, body]) == read_message(TableWrite, [former_header, body]) == write
+    assert read_message(TableWrite, write_message(write)) == write
     assert write.identify().former_id == name_request(None, "k")
 
 

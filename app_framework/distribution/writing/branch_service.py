@@ -13,7 +13,7 @@ from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.database.model.schema import is_elsewhere
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json, write_json
-from app_framework.distribution.writing.table_write import SentCaller
+from app_framework.distribution.writing.table_write import Caller
 from app_framework.olap.scenarios.local_branches import describe_change
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class BranchRequest:
     """One step of a change on one node."""
 
     change: BranchChange
-    caller: SentCaller
+    caller: Caller | None  # None for the application's own work
     is_trial: bool  # whether it only finds out if the change would be refused
     # The tables of which all nodes need one state. A trial lets them read their sources.
     frozen: tuple[str, ...] = ()

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
-
-from pydantic import AliasChoices, Field
+from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework._internal.current_user import identify_user
 from app_framework._internal.text.row_json import include_index, write_values
@@ -65,10 +63,6 @@ class Caller:
         return Author(user, self.is_direct)
 
 
-SentCaller = Annotated[Caller | None, Field(validation_alias=AliasChoices("indirect_caller", "caller"))]
-"""The field `caller` of a message; None for the application's own work. Release 0.9 sends a handler's user apart."""
-
-
 def list_sent_fields(message: object) -> dict[str, object]:
     """Return the fields of a message without its body."""
     fields = fields_of(message)
@@ -86,7 +80,7 @@ class TableWrite:
     body: bytes = b""  # the rows, or the filters as JSON
     encoding: str = ""
     unpacked_max: int | None = None  # the most bytes of compressed rows after unpacking
-    caller: SentCaller = None
+    caller: Caller | None = None  # None for the application's own work
     # ``place`` returns the rows and their members, and ``try`` only finds out whether ``commit`` would be refused.
     # ``find`` counts the rows of a delete. For a table of keys, it returns the number of the first that the node has.
     # With `levels`, it counts only rows whose key could be on another node, where the same filters would not find it.

@@ -42,7 +42,6 @@ from app_framework.olap.execution.row_formats import RowFormatError, UnreadableB
 from app_framework.olap.model.aggregation import AGGREGATIONS
 
 if TYPE_CHECKING:
-    from app_framework._internal.features import ClusterFeatures
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.database.feeding.log_store import LogStore
@@ -88,7 +87,6 @@ class ClusterLog:
         limits: DistributionLimits,
         read_records: Callable[[], Mapping[str, NodeRecord]],
         set_readiness: Callable[[str], None],
-        find_features: Callable[[], ClusterFeatures | None],
     ) -> None:
         self.node = node
         self.copy = LocalCopy(database)
@@ -96,7 +94,6 @@ class ClusterLog:
         self.membership: Membership | None = None
         self.read_records = read_records
         self._set_readiness = set_readiness
-        self._find_features = find_features
         self._store = WatchedStore(store)
         self._messenger = messenger
         self._guard = guard
@@ -142,13 +139,10 @@ class ClusterLog:
             self._limits.written_bytes_max,
             self.read_records,
             lambda: follower.obstacles,
-            self._find_features(),
         )
         appender = Appender(follower, resolver, compactor, self.catch_up, self._update_copies)
         feeds = {name: LoggedTableFeed(name, follower) for name in self.tables}
-        sender = RequestSender(
-            peers, self._append, self.copy.database.limits.commit_timeout_s, resolver.list_former_nodes
-        )
+        sender = RequestSender(peers, self._append, self.copy.database.limits.commit_timeout_s)
         requests = BackgroundTasks("requests to the log", expected=(Exception,))
         running = self._running
         running.push_async_callback(follower.stop)

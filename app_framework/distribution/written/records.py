@@ -17,8 +17,7 @@ from app_framework.database.versions.branches import MASTER
 FORMAT = 2
 """The newest format of the log. Increase it for a new kind of step, and use that only when all members know it.
 
-A head gets format 2 with the first step that `removes_oldest`. A node of release 0.9 that nobody knew of then stays
-behind, instead of removing other rows.
+A head gets format 2 with the first step that `removes_oldest`.
 """
 Columns = Mapping[str, str]
 """Types in SQL, by the name of their column. The names of types in results would lose nanoseconds."""
@@ -62,7 +61,7 @@ class Step:
     blob: Blob | None = None  # its payload, unless that is in the blob of the entry
     start: int = 0
     end: int = 0
-    # Release 0.9 neither writes nor reads the other fields. Their defaults are its behaviour.
+    # Entries that release 0.9 has stored lack the other fields. Their defaults are its behaviour.
     removes_oldest: bool = False  # whether a `subtract` removes the oldest of equal rows, and not the newest
     settles_at_once: bool = True  # for a `change` of a following branch; see `Settlement`
     ends_commit: bool = False  # whether no further `change` of such a commit concerns this table

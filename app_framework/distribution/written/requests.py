@@ -18,7 +18,7 @@ from app_framework.database.errors import (
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.protocol.json_documents import read_json, write_json
-from app_framework.distribution.writing.table_write import SentCaller, TableWrite, list_sent_fields
+from app_framework.distribution.writing.table_write import Caller, TableWrite, list_sent_fields
 from app_framework.errors import UserError
 from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.olap.partial.query import CHUNK_BYTES
@@ -68,7 +68,7 @@ class LogRequest:
     id: str  # with it, the request counts once however often it is sent
     branch: str = MASTER
     writes: tuple[TableWrite, ...] = ()
-    caller: SentCaller = None
+    caller: Caller | None = None  # None for the application's own work
     receipt: Receipt | None = None
     new_version: bool = False
     follow: bool = False

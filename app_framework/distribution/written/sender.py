@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -62,7 +62,6 @@ class RequestSender:
     peers: Peers
     append_here: Callable[[LogRequest], Awaitable[LogReply]]
     default_timeout_s: float  # for a request without a timeout, in addition to the time for its size
-    list_former_nodes: Callable[[], Collection[str]] = tuple  # returns the members that run release 0.9
 
     async def send(self, request: LogRequest, timeout_s: float = math.inf) -> LogReply:
         """Carry out a request once, on the first node that can append it.
@@ -81,7 +80,7 @@ class RequestSender:
             self.peers.listed[0], "no node with the table responds"
         )
         while True:
-            nodes = self._list_appending(request)
+            nodes = self.peers.list_appending(request.tables)
             lacking = 0
             for node in nodes:
                 if loop_time_s() >= schedule.end_s:
@@ -104,12 +103,6 @@ class RequestSender:
             if loop_time_s() + RETRY_S >= schedule.end_s:
                 raise failure
             await asyncio.sleep(RETRY_S)
-
-    def _list_appending(self, request: LogRequest) -> list[str]:
-        """Return the nodes for a request. Release 0.9 gets an approval only if no other node can check it."""
-        nodes = self.peers.list_appending(request.tables)
-        former = self.list_former_nodes() if request.action == "fast-forward" else ()
-        return [node for node in nodes if node not in former] or nodes
 
     async def _send_to(self, node: str, request: LogRequest, schedule: _Schedule) -> LogReply:
         try:

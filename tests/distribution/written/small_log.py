@@ -57,13 +57,13 @@ class MemoryStore(LogStore):
 class SmallNode:
     """`copies_s` is the time that other nodes need for an entry."""
 
-    def __init__(self, database, store, features):
+    def __init__(self, database, store):
         self.database = database
         self.copies_s = 0
         copy = LocalCopy(database)
         alone = SimpleNamespace(node="a", list_statuses=lambda _: {})
         self.follower = LogFollower(copy, RowLog(store), alone, lambda: None)
-        resolver = Resolver(copy, WriteGuard(CubeRules()), 1 << 20, dict, tuple, features)
+        resolver = Resolver(copy, WriteGuard(CubeRules()), 1 << 20, dict, tuple)
         compactor = LogCompactor(self.follower)
         self.appender = Appender(self.follower, resolver, compactor, self.follower.follow, self._update_copies)
 
@@ -86,9 +86,9 @@ class SmallNode:
 
 
 @asynccontextmanager
-async def run_small_node(store, features=None):
+async def run_small_node(store):
     with Database.open(tables=[PLANS], inline=True) as database:
-        node = SmallNode(database, store, features)
+        node = SmallNode(database, store)
         await node.follower.follow()
         appending = asyncio.create_task(node.appender.run())
         try:

@@ -1,7 +1,6 @@
 """The log approves a following branch only with complete records, and no write to a branch stays on one node."""
 
 import asyncio
-from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -88,30 +87,14 @@ def test_all_nodes_remove_the_hidden_one_of_equal_rows():
     asyncio.run(scenario())
 
 
-def test_beside_release_0_9_only_an_approval_that_it_would_apply_differently_is_refused():
+def test_a_commit_that_writes_and_deletes_a_row_does_not_settle_its_conflict():
     async def scenario():
         store = MemoryStore()
-        async with run_small_node(store, SimpleNamespace(lacking=lambda _: ["b"])) as node:
-            await replace_in_rivals(node)
-            with pytest.raises(BranchConflictError, match=r"node 'b' runs release 0\.9"):
-                await send(node, "fast-forward")
-            await edit(node, "rival", -1)  # it now hides both copies
-            await send(node, "fast-forward")
-            assert node.read_ids() == [1, 10]
-        assert '"format":1' in store.values["head"]
-
-    asyncio.run(scenario())
-
-
-@pytest.mark.parametrize("former", [[], ["b"]])
-def test_a_commit_settles_as_in_release_0_9_while_that_is_a_member(former):
-    async def scenario():
-        store = MemoryStore()
-        async with run_small_node(store, SimpleNamespace(lacking=lambda _: former)) as first:
+        async with run_small_node(store) as first:
             await delete_in_both(first)
             await edit(first, "offer", 1, -1)
         async with run_small_node(store) as second:
-            with nullcontext() if former else pytest.raises(BranchConflictError, match="no longer has"):
+            with pytest.raises(BranchConflictError, match="no longer has"):
                 await send(second, "fast-forward")
 
     asyncio.run(scenario())

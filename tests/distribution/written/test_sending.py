@@ -41,11 +41,7 @@ from tests.distribution.written.small_log import PLACEMENT, PLANS, MemoryStore, 
 pytestmark = pytest.mark.promise
 FEED = SimpleNamespace(obstacle="", state=SimpleNamespace(is_caught_up=True, error=None))
 APPENDED = LogReply((1,), {"b": 7})
-TEXTS_OF_0_9 = {
-    MemoryLimitError(None, "commit"): "The commit needs more memory than `database.memory-limit` allows. Raise the "
-    "limit, or change fewer rows at once.",
-    UnreadableBodyError.of(RowFormatError("csv", "is empty")): "the body is empty",
-}
+NAMED_REFUSALS = (MemoryLimitError(None, "commit"), UnreadableBodyError.of(RowFormatError("csv", "is empty")))
 
 
 @pytest.mark.parametrize(
@@ -110,20 +106,15 @@ def test_a_write_that_may_count_is_never_reported_as_refused(failure, outcome):
     [
         (RemoteError("append", "FORBIDDEN", "not for you"), WriteRefusedError),
         (RemoteError("append", "TOO_LARGE", "the body is too large"), WriteRefusedError),
-        *((RemoteError("append", error.code, "other words", facts_of(error)), type(error)) for error in TEXTS_OF_0_9),
-        *((RemoteError("append", error.code, text), type(error)) for error, text in TEXTS_OF_0_9.items()),
+        *((RemoteError("append", error.code, "other words", facts_of(error)), type(error)) for error in NAMED_REFUSALS),
     ],
 )
 def test_a_refused_write_is_not_offered_to_the_next_node(failure, outcome):
     assert send(b=failure, c=APPENDED) == (outcome, "b")
 
 
-def test_release_0_9_still_recognizes_our_refusals_by_their_texts():
-    assert [str(error) for error in TEXTS_OF_0_9] == list(TEXTS_OF_0_9.values())
-
-
 def open_access(database):
-    log = ClusterLog("a", database, MemoryStore(), None, None, DistributionLimits(), dict, print, lambda: None)
+    log = ClusterLog("a", database, MemoryStore(), None, None, DistributionLimits(), dict, print)
     return DatabaseAccess(log, can_freeze=True)
 
 
