@@ -158,5 +158,5 @@ class RequestSender:
                 timer.cancel()
 
     def _has_idle_preferred(self, request: LogRequest) -> bool:
-        preferred = self._list_appending(request)[:1]
+        preferred = self.peers.list_appending(request.tables)[:1]
         return any(not self.peers.find_workload(node).is_occupied for node in preferred)
