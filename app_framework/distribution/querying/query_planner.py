@@ -1,8 +1,8 @@
-"""Plans queries to a query cube on the federated model, with the members that its data cubes have."""
+"""Plans queries to a query cube on the federated model."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
@@ -27,7 +27,6 @@ from app_framework.olap.protected_tables import list_looked_up
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.querying.member_finder import MemberFinder
     from app_framework.olap.execution.drillthrough import Drillthrough
     from app_framework.olap.query import CubeQuery
 
@@ -40,12 +39,10 @@ class QueryPlanner:
 
     Args:
         registry: the registry of data cubes.
-        members: finds default members.
     """
 
-    def __init__(self, registry: DataCubeRegistry, members: MemberFinder) -> None:
+    def __init__(self, registry: DataCubeRegistry) -> None:
         self._registry = registry
-        self._members = members
         self._long: RecentValues[object, tuple[View, CubeQuery, QueryPlan]] = RecentValues(LONG_PLANS_MAX)
 
     def plan(self, view: View, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> QueryPlan:
@@ -99,9 +96,12 @@ class QueryPlanner:
             )
             raise
 
-    async def split(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> Split:
-        """Return the requests for a plan, with a limit if the nodes can apply it."""
-        found = split(await self.with_defaults(view, plan, query, deadline_s))
+    def split(self, view: View, plan: QueryPlan, first: Mapping[str, object]) -> Split:
+        """Return the requests for a plan, with a limit if the nodes can apply it.
+
+        `first` has the first member of each slicing hierarchy without a default, by the full name of its first level.
+        """
+        found = split(resolve_defaults(plan, lambda level: first[level.full_name]))
         names = {name for aggregate in plan.aggregates for name in aggregate.applications}
         if plan.limit is None or len(names) != 1:
             return found
@@ -114,15 +114,6 @@ class QueryPlanner:
         return (
             push_limit(found, has_whole_cells=is_whole) if keys <= application.published_model.levels.keys() else found
         )
-
-    async def with_defaults(self, view: View, plan: QueryPlan, query: CubeQuery, deadline_s: float) -> QueryPlan:
-        """Return a plan with the default members of slicing hierarchies: the first ones over all nodes."""
-        wanted: dict[str, object] = {}
-        resolve_defaults(plan, lambda level: wanted.setdefault(level.full_name))
-        if not wanted:
-            return plan
-        found = {level: await self._members.first(view, level, query, deadline_s) for level in wanted}
-        return resolve_defaults(plan, lambda level: found[level.full_name])
 
     def _check_undiscovered(self, view: View, error: QueryError) -> None:
         """Raise an error if a data cube without a known contribution may have the unknown name or column."""

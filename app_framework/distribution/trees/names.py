@@ -60,7 +60,7 @@ class NodeNamer:
                 return self._readable.keep(key, ())
         levels = [level.full_name for level in list_levels(view.federated.model, tree)]
         try:
-            found = await all_of(self._members.find_paths(view, level, query, until_s) for level in levels)
+            found = await all_of(self._members.find_paths(view, [level], query, until_s) for level in levels)
         except DataNodeUnavailableError:
             if query.unavailable == "fail":
                 raise
