@@ -48,6 +48,8 @@ class BaseCube:
     """Runs a coroutine in an event loop where it can query the cube, and blocks this thread until it ends."""
     reads_here: Callable[[CubeQuery | None], bool] = lambda query: True
     """Returns whether this node computes a query as it is. Only a proxy over whole copies may pass it on."""
+    keeps_versions: bool = True
+    """Whether a query can name the `versions` of an earlier result. An engine has only its present rows."""
     forwarder: WriteForwarder | None = None
     """The sender of writes, if other nodes have the rows."""
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.model.quoting import quote
+from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery
@@ -120,7 +121,7 @@ def list_members(cube: Queryable, level: str, versions: Mapping[str, int], query
 
 
 def _readable(cube: Queryable, versions: Mapping[str, int]) -> Mapping[str, int] | None:
-    return None if isinstance(cube, Cube) and cube.outside is not None else versions  # engines keep no versions
+    return versions if as_base(cube).keeps_versions else None
 
 
 class GatheredCube:

@@ -18,9 +18,9 @@ from app_framework.olap.builder.row_formulas import Part, split_formulas
 from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL, UNKNOWN_MEASURE, QueryProblem
 from app_framework.olap.long_queries import has_long_definitions
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations
-from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.cube_model import AggregateMeasure, applications_of
 from app_framework.olap.model.hidden_columns import find_hidden_columns
-from app_framework.olap.model.language import LOOKUP, PYTHON
+from app_framework.olap.model.language import LOOKUP, PYTHON, ROWS_BEHIND
 from app_framework.olap.model.reader import MeasureReader
 from app_framework.olap.model.tree import find_owner
 
@@ -157,6 +157,11 @@ class DefinedMeasures:
                         "no application has all of these columns; define a measure for each, and a formula over them."
                     )
                     problems.append(ModelProblem(definition.path, "NOT_DISTRIBUTABLE", text))
+        for name in (definition.name for definition in definitions if definition.name.startswith(ROWS_BEHIND)):
+            count = measures[name]
+            counted = name.removeprefix(ROWS_BEHIND)
+            if isinstance(count, AggregateMeasure) and counted in measures:
+                measures[name] = replace(count, applications=count.applications & applications_of(counted, measures))
         return replace(model, measures=MappingProxyType(measures)), problems
 
     def _explained(self, problem: ModelProblem) -> ModelProblem:

@@ -1,7 +1,7 @@
 // The dialog that explains a change: the members that moved a measure between two periods, by level.
 import { el } from "../dom.js";
 import { writerOf } from "../model/format.js";
-import { describeMissing } from "../query/answer.js";
+import { describeMissing, listHints } from "../query/answer.js";
 import { post } from "../query/queries.js";
 import { loadStyles } from "../style_sheets.js";
 
@@ -31,6 +31,7 @@ export const explainChange = async (cell, { names: [from, to], ...question }) =>
     if (Math.abs(answer.after - own) > 1e-9 * Math.abs(own)) throw new Error(`${field.caption} also depends on rows outside of this cell, as a share or a running total does, so its change cannot be broken down.`);
     note.replaceChildren(`${from}: `, el("strong", {}, write(answer.before) || "none"), ` \u2192 ${to}: `, el("strong", {}, write(answer.after) || "none"), `. Change: ${change(answer.change)}. The effect of a member is its contribution to this change.`);
     if (answer.partial) note.append(` These numbers are partial. ${describeMissing(answer)}`);
+    if (answer.hints) note.after(el("p", { class: "notice", "data-testid": "change-hints" }, listHints([answer]).join(" ")));
     const line = (name, { before, after, effect }) => el("tr", {}, el("th", { scope: "row" }, name), [before === undefined ? "" : write(before), after === undefined ? "" : write(after), change(effect)].map((text) => el("td", { class: "number" }, text)));
     const tables = ({ levels }) => levels.filter(({ members }) => members.length).map(({ level, members, rest }) => {
       const known = cube.fields.get(level) ?? { caption: level, type: "", role: "level" };
