@@ -37,7 +37,7 @@ def write_checksums(sql: str, sent: Mapping[str, QueryColumn], table: TableSchem
     there = []
     here = []
     for name, column in table.columns.items():
-        texts = _write_value(quote(name), sent[name].type, column.type) if name in sent else None
+        texts = _write_column(quote(name), sent[name], column.type) if name in sent else None
         if texts is None:
             return None
         there.append(f"coalesce({texts[0]}, '')")
@@ -51,11 +51,17 @@ def write_checksums(sql: str, sent: Mapping[str, QueryColumn], table: TableSchem
     )
 
 
+def _write_column(name: str, sent: QueryColumn, stored: DataType) -> tuple[str, str] | None:
+    if sent.is_padded and stored.family == "text":
+        return _add_quotes(f'{name}::text COLLATE "C"'), _add_quotes(f"{name}::VARCHAR")
+    return _write_value(name, sent.type, stored)
+
+
 def _write_value(name: str, sent: DataType | None, stored: DataType) -> tuple[str, str] | None:
     """Return the SQL for the text of a value in PostgreSQL and in DuckDB. It is null only for null."""
     family = "decimal" if sent is None else sent.family
     if stored.family == "text" and (sent is None or family in ("text", "uuid")):
-        # `concat` writes what COPY sends. A cast would remove the spaces of a char(n), and add the mask of an inet.
+        # `concat` writes what COPY sends. A cast would add the mask of an inet.
         sent_text = f'CASE WHEN num_nulls({name}) = 0 THEN concat({name}) COLLATE "C" END'
         return _add_quotes(sent_text), _add_quotes(f"{name}::VARCHAR")
     if family in ("integer", "decimal") and stored.family in ("integer", "decimal"):

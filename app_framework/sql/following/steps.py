@@ -19,6 +19,7 @@ class SourceState:
     changes: CopiedChanges
     relations: Sequence[int]  # the tables and views that the query reads
     catalogue: str  # their fingerprint
+    is_unpadded: bool = True  # False for the rows of an earlier release, which has stored the padding of `char(n)`
 
 
 @dataclass(frozen=True, slots=True)

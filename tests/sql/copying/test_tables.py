@@ -404,9 +404,8 @@ def test_changes_are_recorded_by_the_key_of_the_table(followed: Engine) -> None:
         until(lambda: rows(context, "SELECT amount FROM orders WHERE number = 100") == [(1000,)])
 
 
-@pytest.mark.parametrize(("kind", "start"), [("char(5)", ""), ("inet", "10.0.0.")])
-def test_a_key_whose_text_has_two_forms_needs_a_cast(followed: Engine, kind: str, start: str) -> None:
-    run(followed, f"ALTER TABLE orders ALTER id TYPE {kind} USING ('{start}' || id)::{kind}")
+def test_a_key_whose_text_has_two_forms_needs_a_cast(followed: Engine) -> None:
+    run(followed, "ALTER TABLE orders ALTER id TYPE inet USING ('10.0.0.' || id)::inet")
     assert 'Write `cast("id" as text) as "id"`' in str(following(followed).fails().analysis)
     with following(followed, sql="select cast(id as text) as id, amount from orders").run() as context:
         run(followed, "UPDATE orders SET amount = 0 WHERE amount > 1", "DELETE FROM orders WHERE amount = 1")

@@ -25,7 +25,7 @@ from app_framework.sql.following.checksum import ChecksumQueries
 from app_framework.sql.health import SqlTablesHealth
 from app_framework.testing import ContextRunner, fresh_database
 from tests.examples import sample
-from tests.sql.copying.copied_tables import rows, until
+from tests.sql.copying.copied_tables import copying, rows, until
 from tests.sql.following.followed_source import PLAIN, ROWS, Source, await_agreement, feed_of, source as source, started
 from tests.sql.replication import run_server
 
@@ -541,3 +541,50 @@ def test_a_logical_subscriber_can_be_followed(shape: str) -> None:
             subscriber.run("ALTER TABLE orders ENABLE TRIGGER USER")
             until(lambda: "as it is for its subscription" in str(health(context).details.get("reason")))
         subscriber.run("DROP SUBSCRIPTION shop")
+
+
+# -- char(n) -----------------------------------------------------------------------------------------------------------
+
+PADDED = """
+    CREATE TABLE orders (id char(4) PRIMARY KEY, country char(3));
+    INSERT INTO orders VALUES ('a', 'AT'), ('b', 'USA'), ('c', '')"""
+UNPADDED = "select id::text, country::text from orders"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("follows", [False, True])
+def test_a_copy_has_no_padding(source: Source, follows: bool) -> None:
+    source.create(PADDED)
+    with (source.application() if follows else copying(source.address)).run() as context:
+        until(lambda: source.is_copied(context, UNPADDED))
+        source.run("UPDATE orders SET country = 'DE' WHERE id = 'a'; DELETE FROM orders WHERE id = 'b'")
+        until(lambda: source.is_copied(context, UNPADDED))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kind", "expected_reads"), [("char(3)", 2), ("text", 1)])
+def test_only_a_copy_with_stored_padding_is_read_whole_and_only_once(
+    source: Source,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    full_reads: list[str],
+    kind: str,
+    expected_reads: int,
+) -> None:
+    source.create(f"CREATE TABLE orders (id int PRIMARY KEY, country {kind}); INSERT INTO orders VALUES (1, 'AT')")
+    application = source.application().properties({"database.path": str(tmp_path / "rows.db")})
+    write_receipt = following_feed.FollowingFeed.write_receipt
+
+    def write_former_receipt(feed: following_feed.FollowingFeed, position: dict[str, object]) -> object:
+        return write_receipt(feed, {key: value for key, value in position.items() if key != "is_unpadded"})
+
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("app_framework.sql.copying.table_query._select_for_csv", lambda name, _: name)
+        earlier_release.setattr(following_feed.FollowingFeed, "write_receipt", write_former_receipt)
+        with started(application) as context:
+            assert source.is_copied(context)
+    for number in (2, 3):
+        source.run(f"INSERT INTO orders VALUES ({number}, 'AT')")
+        with started(application) as context:
+            until(lambda: source.is_copied(context, "select id, country::text from orders"))
+    assert len(full_reads) == expected_reads
