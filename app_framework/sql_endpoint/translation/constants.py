@@ -49,6 +49,17 @@ def reads_columns(node: object) -> bool:
     return node.get("class") == "COLUMN_REF" or any(reads_columns(node[key]) for key in node if key != "subquery")
 
 
+def list_columns(node: object) -> list[str]:
+    """Return the names of the columns that an expression reads."""
+    if isinstance(node, list):
+        return [name for item in node for name in list_columns(item)]
+    if not isinstance(node, dict):
+        return []
+    if node.get("class") == "COLUMN_REF":
+        return [node["column_names"][-1]]
+    return [name for key, value in node.items() if key != "subquery" for name in list_columns(value)]
+
+
 class Constants:
     """Computes expressions without columns.
 

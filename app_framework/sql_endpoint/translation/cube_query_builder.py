@@ -12,10 +12,18 @@ from app_framework.database.expressions.functions import FUNCTIONS, OPERATORS
 from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.query_measures import GROWING, JOINING
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, name_of
-from app_framework.sql_endpoint.translation.constants import Constants, select_of
+from app_framework.sql_endpoint.translation.constants import Constants, list_columns, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, FirstRows
-from app_framework.sql_endpoint.translation.filters import ALL_ROWS, NO_ROWS, Filter, FilterReader, Unfit, parts_of
+from app_framework.sql_endpoint.translation.filters import (
+    ALL_ROWS,
+    NO_ROWS,
+    Filter,
+    FilterReader,
+    Unfit,
+    intersect_filters,
+    parts_of,
+)
 from app_framework.sql_endpoint.typing.calls import AGGREGATE
 from app_framework.sql_endpoint.typing.dialect import sql_of
 
@@ -38,6 +46,8 @@ class CubeQueryBuilder:
     where: dict[str, Filter] = field(default_factory=dict)  # its filters
     define: dict[str, Mapping[str, object]] = field(default_factory=dict)  # the levels and measures that it defines
     left: list[Node] = field(default_factory=list)  # the conditions that are not among the filters
+    # The same, if they read only one level with `through`, by its column. No level can be computed from such a level.
+    on_bridges: dict[str, list[Node]] = field(default_factory=dict)
 
     def measures_of(self, read: CubeRead) -> list[str]:
         """Return the name of each measure of a read in the query."""
@@ -47,6 +57,8 @@ class CubeQueryBuilder:
             if read_measure.where is not None:
                 own = CubeQueryBuilder(self.cube, self.constants, self.connection, self.time_zone, define=self.define)
                 own.filter(parts_of(read_measure.where))
+                for name in own.on_bridges:
+                    own.where[self.cube.levels[name]] = []  # the cube refuses every such filter in a measure
                 measure = self.defined({"filter": measure, "where": own.where}) if own.where else measure
             measures.append(measure)
         return measures
@@ -70,9 +82,15 @@ class CubeQueryBuilder:
                 if isinstance(before, dict) and isinstance(filter_, dict) and _are_apart(before, filter_):
                     self.where[levels[name]] = {**before, **filter_}
                     continue
+                if self.cube.has_many(name):
+                    _, self.where[levels[name]] = intersect_filters([(name, before), found])
+                    continue
             except Unfit:
                 pass
-            if self.defines:
+            columns = list(dict.fromkeys(list_columns(condition)))
+            if len(columns) == 1 and self.cube.has_many(columns[0]):
+                self.on_bridges.setdefault(columns[0], []).append(condition)
+            elif self.defines:
                 self.where[self._expression(condition)] = [True]
             else:
                 self.left.append(condition)

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import count
 from typing import TypeVar
 
@@ -38,7 +39,7 @@ from app_framework.sql_endpoint.errors import (
 from app_framework.sql_endpoint.limits.values import REFUSAL, read_rows
 from app_framework.sql_endpoint.settings import name_zone
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, all_of, column, limited_nesting
-from app_framework.sql_endpoint.translation.constants import Constants, select_of
+from app_framework.sql_endpoint.translation.constants import Constants, list_columns, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
 from app_framework.sql_endpoint.translation.cube_query_builder import ROW_COUNT, CubeQueryBuilder
 from app_framework.sql_endpoint.translation.cube_reads import GROUPING_SET, CubeRead, FirstRows, LevelRead
@@ -275,6 +276,7 @@ class CubeResults:
     async def _run_query(
         self, builder: CubeQueryBuilder, measures: Sequence[str], columns: Sequence[str], first: FirstRows | None = None
     ) -> pa.Table:
+        await self._choose_members(builder)
         order, places = builder.order(measures, columns, first) if first is not None else ([], [])
         limit = None if first is None or not builder.levels else first.count
         levels = list(dict.fromkeys(builder.levels))  # different expressions can be the same after folding
@@ -297,6 +299,18 @@ class CubeResults:
         found = [*map(levels.index, builder.levels), *(table.column_names.index(measure) for measure in measures)]
         return pa.table([table.column(place) for place in found[: len(columns)]], names=list(columns))
 
+    async def _choose_members(self, builder: CubeQueryBuilder) -> None:
+        """Turn the conditions on each level with `through` into the list of the members that meet them."""
+        for name, conditions in builder.on_bridges.items():
+            level = builder.cube.levels[name]
+            listing = CubeQueryBuilder(builder.cube, self.constants, self._cursor.connection, self._zone)
+            listing.levels = [level]
+            if level in builder.where:
+                listing.where[level] = builder.where[level]
+            members = await self._run_query(listing, [listing.defined(ROW_COUNT)], [name])
+            passing = await self.in_thread(partial(self._passing, members, conditions))
+            builder.where[level] = passing.column(name).to_pylist()
+
     def _choose_zone(self, builder: CubeQueryBuilder) -> str | None:
         """Return the zone of the connection, which decides in SQL; None if the cube has the same."""
         return None if self._zone == builder.cube.time_zone else self._zone
@@ -305,7 +319,8 @@ class CubeResults:
         """Return rows of the cube. Of its measures, only sums and counts have values."""
         cube = read.cube
         builder = await self.in_thread(lambda: self._begin_query(read, read.conditions, defines=False))
-        needed = {name for condition in builder.left for name in _list_columns(condition)}
+        await self._choose_members(builder)
+        needed = {name for condition in builder.left for name in list_columns(condition)}
         columns = [name for name in read.columns if name not in read.null_levels]
         levels = [name for name in dict.fromkeys([*columns, *sorted(needed)]) if name in cube.levels]
         levels = levels or [cube.first_level]
@@ -376,13 +391,3 @@ class CubeResults:
         for name, part in zip([groups, *names], [main, *parts], strict=True):
             self.register(name, part)
         return self.rows(write_aggregates(read, groups, names))
-
-
-def _list_columns(node: object) -> list[str]:
-    if isinstance(node, list):
-        return [name for item in node for name in _list_columns(item)]
-    if not isinstance(node, dict):
-        return []
-    if node.get("class") == "COLUMN_REF":
-        return [node["column_names"][-1]]
-    return [name for value in node.values() for name in _list_columns(value)]

@@ -78,7 +78,7 @@ class FilterReader:
             return ALL_ROWS if self._constants.value(condition) is wanted else NO_ROWS
         if condition["class"] == "CONJUNCTION":
             found = [self.read(child, wanted=wanted) for child in children]
-            return _intersect_filters(found) if (kind == "CONJUNCTION_AND") == wanted else _unite_filters(found)
+            return intersect_filters(found) if (kind == "CONJUNCTION_AND") == wanted else _unite_filters(found)
         if condition["class"] == "COMPARISON":
             return self._comparison(condition, wanted)
         if kind == "COMPARE_BETWEEN" and wanted:
@@ -188,10 +188,15 @@ def _unite_filters(found: Sequence[LevelFilter]) -> LevelFilter:
     found = [level_filter for level_filter in found if level_filter[1] != []]
     if len(found) < 2:
         return found[0] if found else NO_ROWS
-    return _negate_filter(_intersect_filters([_negate_filter(level_filter) for level_filter in found]))
+    return _negate_filter(intersect_filters([_negate_filter(level_filter) for level_filter in found]))
 
 
-def _intersect_filters(found: Sequence[LevelFilter]) -> LevelFilter:
+def intersect_filters(found: Sequence[LevelFilter]) -> LevelFilter:
+    """Return the filter for the members that pass all of some filters.
+
+    Raises:
+        Unfit: no filter says that.
+    """
     if NO_ROWS in found:
         return NO_ROWS
     found = [level_filter for level_filter in found if level_filter != ALL_ROWS]
