@@ -12,6 +12,7 @@ from app_framework._internal.features import ClusterFeatures
 from app_framework.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.errors import near_matches
+from app_framework.olap.access.part_filters import keep_known_filters
 from app_framework.olap.aggregates.limits import AggregateLimits
 from app_framework.olap.builder.admission import CheckModels, admit_models, log_warnings
 from app_framework.olap.builder.advice import list_undeclared_calendars
@@ -205,9 +206,8 @@ class Modeler:
             if after.get(name) is not cube:
                 cube.close()
         for name in (*change.added, *change.changed):
-            if self._rules and self._rules._list_limiting(name):
-                for warning in list_undeclared_calendars(after[name].model):
-                    _log.warning("cube %r: %s", name, warning)
+            if self._rules:
+                _adopt_model(self._rules, after[name].model)
         instead = {name: cube for source in self._sources for name, cube in source._take_over(cubes).items()}
         return build_catalogs(catalogs, [instead.get(cube.name, cube) for cube in (*cubes, *others)]), change
 
@@ -248,6 +248,16 @@ class Modeler:
                 if name not in names
             ),
         ]
+
+
+def _adopt_model(rules: CubeRules, model: CubeModel) -> None:
+    """Give the rules the levels of a new model, and warn of rules that do not do what they seem to."""
+    rules._fit_to_part(model.name, partial(keep_known_filters, model))
+    for warning in rules._describe_open_rules(model.name):
+        _log.warning("%s", warning)
+    if rules._list_limiting(model.name):
+        for warning in list_undeclared_calendars(model):
+            _log.warning("cube %r: %s", model.name, warning)
 
 
 def _names(cubes: Iterable[Queryable]) -> list[str]:
