@@ -1,7 +1,8 @@
 """Writes a log line for logins, reads of cubes with rules, changes of data, refusals and administrative requests.
 
 The logger is ``app_framework.audit``. Refusals are warnings, all other lines have the level INFO. No line contains a
-secret: members in filters, headers and bodies are left out, and so are names of users that do not exist.
+secret: members in filters, headers and bodies are left out, and so are names of users that do not exist. The name
+of a viewer is unique only in its tenant, so its lines have both.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ logger = logging.getLogger("app_framework.audit")
 
 REFUSALS = frozenset({401, 403})
 NAME_SHOWN_MAX = 64
+TENANT_SHOWN_MAX = 255
 REASON_SHOWN_MAX = 300
 
 
@@ -67,13 +69,23 @@ class Audit:
         return route is not None and route.use.changes
 
     def wrote(
-        self, who: str, source: str, method: str, path: str, status: int, facts: Mapping[str, object] | None = None
+        self,
+        who: str,
+        source: str,
+        method: str,
+        path: str,
+        status: int,
+        facts: Mapping[str, object] | None = None,
+        *,
+        tenant: str = "",
     ) -> None:
         """Log a request that changes data, with facts such as its number of rows. See `refused` for the others."""
         more = "".join(f" {name}={_format_word(str(value))}" for name, value in (facts or {}).items())
-        logger.info("%s%s", _line("write", who, source, method, path, status, ""), more)
+        logger.info("%s%s", _line("write", who, source, method, path, status, "", tenant), more)
 
-    def refused(self, who: str, source: str, method: str, path: str, status: int, reason: str) -> None:
+    def refused(
+        self, who: str, source: str, method: str, path: str, status: int, reason: str, *, tenant: str = ""
+    ) -> None:
         """Log a refused request.
 
         Args:
@@ -83,24 +95,24 @@ class Audit:
             path: the path as received, percent-encoded.
             status: the HTTP status of the response.
             reason: the reason for the refusal.
+            tenant: the tenant of a viewer.
         """
-        logger.warning("%s", _line("refused", who, source, method, path, status, reason))
+        logger.warning("%s", _line("refused", who, source, method, path, status, reason, tenant))
 
     def administered(self, who: str, source: str, method: str, path: str, status: int) -> None:
         """Log an administrative request with the status of its response. The parameters are those of `refused`."""
         logger.info("%s", _line("administered", who, source, method, path, status, ""))
 
-    def read(self, who: str, source: str, method: str, path: str, read: AuditedRead) -> None:
+    def read(self, who: str, source: str, method: str, path: str, read: AuditedRead, *, tenant: str = "") -> None:
         """Log what somebody has read of a cube, if its reads are logged. See `refused` for the other parameters."""
         if self._cubes is not None and read.cube not in self._cubes:
             return
-        facts = {"user": who[:NAME_SHOWN_MAX], "from": source, "method": method, "path": path, "cube": read.cube}
+        facts = {**_name_user(who, tenant), "from": source, "method": method, "path": path, "cube": read.cube}
         listed = {kind: ",".join(names)[:REASON_SHOWN_MAX] for kind, names in read.names.items()}
-        line = " ".join(f"{key}={_format_word(text)}" for key, text in {**facts, **listed}.items())
-        logger.info("read %s rows=%d", line, read.count())
+        logger.info("read %s rows=%d", _format_facts({**facts, **listed}), read.count())
 
 
-def log_session(what: str, who: str, source: str, way: str) -> None:
+def log_session(what: str, who: str, source: str, way: str, *, tenant: str = "") -> None:
     """Log that a person or a tool has logged in or out, or was refused.
 
     Args:
@@ -109,9 +121,10 @@ def log_session(what: str, who: str, source: str, way: str) -> None:
         source: the client's address.
         way: ``users`` for a user of this application, ``company`` for one of the identity provider, ``sql`` for both if
             a tool connects with the PostgreSQL protocol.
+        tenant: the tenant of a viewer.
     """
     level = logging.WARNING if what.startswith("refused") else logging.INFO
-    logger.log(level, "%s user=%s from=%s by=%s", what, _format_word(who[:NAME_SHOWN_MAX]), _format_word(source), way)
+    logger.log(level, "%s %s", what, _format_facts({**_name_user(who, tenant), "from": source, "by": way}))
 
 
 def log_missing_role(who: str, groups: Collection[str]) -> None:
@@ -121,7 +134,7 @@ def log_missing_role(who: str, groups: Collection[str]) -> None:
     logger.warning("no role user=%s reason=%s", _format_word(who[:NAME_SHOWN_MAX]), reason)
 
 
-def _line(what: str, who: str, source: str, method: str, path: str, status: int, reason: str) -> str:
+def _line(what: str, who: str, source: str, method: str, path: str, status: int, reason: str, tenant: str = "") -> str:
     """Return the log line as names and values.
 
     >>> print(_line("refused", "ana", "10.0.0.7", "POST", "/api/cluster/stop", 403, "needs the role 'admin'"))
@@ -129,15 +142,18 @@ def _line(what: str, who: str, source: str, method: str, path: str, status: int,
     >>> print(_line("administered", "", "127.0.0.1", "POST", "/actuator/loggers/x", 204, ""))
     administered user=- from=127.0.0.1 method=POST path=/actuator/loggers/x status=204
     """
-    facts = {
-        "user": _format_word(who[:NAME_SHOWN_MAX]),
-        "from": _format_word(source),
-        "method": method,
-        "path": path,
-        "status": status,
-    }
-    line = " ".join([what, *(f"{name}={value}" for name, value in facts.items())])
+    sender = _format_facts({**_name_user(who, tenant), "from": source})
+    line = f"{what} {sender} method={method} path={path} status={status}"
     return f"{line} reason={json.dumps(reason[:REASON_SHOWN_MAX], ensure_ascii=True)}" if reason else line
+
+
+def _name_user(who: str, tenant: str) -> dict[str, str]:
+    user = {"user": who[:NAME_SHOWN_MAX]}
+    return {**user, "tenant": tenant[:TENANT_SHOWN_MAX]} if tenant else user
+
+
+def _format_facts(facts: Mapping[str, str]) -> str:
+    return " ".join(f"{name}={_format_word(text)}" for name, text in facts.items())
 
 
 def _format_word(text: str) -> str:

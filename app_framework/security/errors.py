@@ -42,6 +42,7 @@ class UnauthenticatedError(UserError):
 
     code = "UNAUTHENTICATED"
     field = "Authorization"
+    _tenant = ""  # of a refused viewer, for the audit log
 
     def __init__(self, reason: str, name: str = "", *, needs: str | None = None, door: str = "") -> None:
         self.reason = reason
@@ -59,6 +60,14 @@ class UnauthenticatedError(UserError):
         return f"{self.reason}; send the name and password of a user (Basic) or a token (Bearer)"
 
 
+class RefusedViewerError(UnauthenticatedError):
+    """Raised when a viewer is known, but cannot log in."""
+
+    def __init__(self, reason: str, viewer: Principal) -> None:
+        super().__init__(reason, viewer.name)
+        self._tenant = viewer.tenant
+
+
 class ForbiddenError(UserError):
     """Raised when an authenticated user does not have the role that a request needs.
 
@@ -71,6 +80,7 @@ class ForbiddenError(UserError):
 
     code = "FORBIDDEN"
     field = "Authorization"
+    _tenant = ""  # of a refused viewer, for the audit log
 
     def __init__(self, name: str, needs: str, roles: Collection[str], door: str) -> None:
         self.name = name

@@ -11,7 +11,7 @@ from uuid import UUID
 from typing_extensions import override
 
 from app_framework.security.authenticator import Authenticator
-from app_framework.security.errors import UnauthenticatedError
+from app_framework.security.errors import RefusedViewerError, UnauthenticatedError
 from app_framework.security.password import encoded
 from app_framework.security.principal import Principal
 from app_framework.security.secret import ClusterSecret
@@ -109,7 +109,7 @@ class ViewerAuthenticator(Authenticator):
         if viewer is None:
             raise UnauthenticatedError("a viewer's token that is damaged, or of another secret or application")
         if viewer.expires_s <= time.time():
-            raise UnauthenticatedError("a viewer's token that has expired")
+            raise RefusedViewerError("a viewer's token that has expired", viewer)
         return viewer
 
 

@@ -158,3 +158,28 @@ def test_typescript_gets_only_the_names_of_a_viewer(node, golden):
     )
     assert result.exit_code == 0, result.output
     golden("model.d.ts", result.stdout)
+
+
+@pytest.mark.promise
+def test_the_audit_lines_of_a_viewer_name_its_tenant(node, caplog):
+    token = issue(tenant="Alp Ltd")
+    address = node.addresses["http"].replace("http", "ws", 1)
+    with caplog.at_level(logging.INFO, "app_framework.audit"):
+        with connect(
+            f"{address}/cubes/sales/stream", additional_headers={"Authorization": f"Bearer {token}"}
+        ) as socket:
+            socket.send(json.dumps({"type": "register", "id": "1", "query": QUERY}))
+            socket.recv(30)
+        with connect_as(node, token) as client:
+            client.post("/cubes/sales/query", json=QUERY)
+            client.post("/cubes/sales/drillthrough", json={"columns": ["cost"]})
+            client.get("/cubes/sales/rules")
+            client.get("/cubes", headers={"Authorization": f"Bearer {issue(tenant='Alp Ltd', lifetime_s=1e-9)}"})
+            client.post("/cubes/sales/query", json=QUERY, headers={"Authorization": "Bearer reader"})
+            client.get("/cubes")  # a line is written after its response
+    lines = [record.getMessage() for record in caplog.records if record.name == "app_framework.audit"]
+    assert sorted(line.partition(" from=")[0] for line in lines) == [
+        *['read user=ana tenant="Alp Ltd"'] * 2,
+        "read user=rea",
+        *['refused user=ana tenant="Alp Ltd"'] * 3,
+    ]

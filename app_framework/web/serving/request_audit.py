@@ -28,7 +28,8 @@ class RequestAudit:
         audit = self._audit
         status = context.status or DISCONNECTED
         for read in context.reads:  # all of their rows were sent
-            audit.read(_get_user_name(context), _get_client_address(scope), method, shown_path(scope), read)
+            who = _get_user_name(context)
+            audit.read(who, _get_client_address(scope), method, shown_path(scope), read, tenant=_get_tenant(context))
         if context.wrong_password is not None:
             self.record_password(scope, method, context, status)
         elif status in REFUSALS:
@@ -39,19 +40,22 @@ class RequestAudit:
                 shown_path(scope),
                 status,
                 _get_refusal_reason(context),
+                tenant=_get_tenant(context),
             )
         elif method not in SAFE_METHODS and self._administers(method, path, context):
             audit.administered(_get_user_name(context), _get_client_address(scope), method, shown_path(scope), status)
         elif method not in SAFE_METHODS and context.principal is not None and audit.logs_write(method, path):
             who = _get_user_name(context)
             source = _get_client_address(scope)
-            audit.wrote(who, source, method, shown_path(scope), status, context.written)
+            audit.wrote(who, source, method, shown_path(scope), status, context.written, tenant=_get_tenant(context))
 
     def record_password(self, scope: Scope, method: str, context: RequestContext, status: int) -> None:
         """Write the wrong password of a request that was passed on to the audit log."""
         if (error := context.wrong_password) is not None:
             source = _get_client_address(scope)
-            self._audit.refused(error.name, source, method, shown_path(scope), int(status), error.reason)
+            self._audit.refused(
+                error.name, source, method, shown_path(scope), int(status), error.reason, tenant=error._tenant
+            )
 
     def _administers(self, method: str, path: str, context: RequestContext) -> bool:
         own = None if context.destination.is_node else self._application_rules
@@ -63,6 +67,13 @@ def _get_user_name(context: RequestContext) -> str:
     if context.principal is not None:
         return context.principal.name
     return context.error.name if isinstance(context.error, UnauthenticatedError | ForbiddenError) else ""
+
+
+def _get_tenant(context: RequestContext) -> str:
+    """Return the tenant of a viewer, also of one who was not admitted."""
+    if context.principal is not None:
+        return context.principal.tenant
+    return context.error._tenant if isinstance(context.error, UnauthenticatedError | ForbiddenError) else ""
 
 
 def _get_refusal_reason(context: RequestContext) -> str:
