@@ -26,7 +26,7 @@ from app_framework.engines.clickhouse_tables import BY_PARTITION, Definition, fi
 from app_framework.engines.clickhouse_values import split_values
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine, EngineSettings
-from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, RowsReadError
+from app_framework.engines.errors import EngineAwayError, EngineFailedError, EngineUnavailableError, RowsReadError
 from app_framework.engines.number_types import DIGITS_MAX
 from app_framework.engines.sent_tables import ZONED, SentTable
 from app_framework.engines.translation import (
@@ -181,7 +181,7 @@ class ClickHouse(CellEngine):
                 raise EngineError(f"engine {name!r}", reason, "value") from error
             if isinstance(error, OperationalError | OSError) and code is None:
                 raise EngineAwayError(name, reason) from error
-            raise EngineUnavailableError(f"engine {name!r}: {reason}") from error
+            raise EngineFailedError(name, reason) from error
 
     def _connected(self) -> Any:
         with self._opening:

@@ -25,11 +25,23 @@ class EngineUnavailableError(ServiceUnavailableError):
     """Raised when an engine refuses a query, or does not respond."""
 
 
-class EngineAwayError(EngineUnavailableError):
+class EngineFailedError(EngineUnavailableError):
+    """Raised with a reason from an engine or its driver, which may name hosts, ports, roles and databases.
+
+    Attributes:
+        summary: the message without this reason.
+    """
+
+    def __init__(self, engine: str, reason: str, what: str = "") -> None:
+        super().__init__(f"engine {engine!r}{what and ' '}{what}: {reason}")
+        self.summary = f"engine {engine!r} {what or 'has refused the query'}"
+
+
+class EngineAwayError(EngineFailedError):
     """Raised when an engine does not respond."""
 
     def __init__(self, engine: str, reason: str) -> None:
-        super().__init__(f"engine {engine!r} does not respond: {reason}")
+        super().__init__(engine, reason, "does not respond")
 
 
 class RowsReadError(UserError):

@@ -12,6 +12,8 @@ from app_framework.engines.errors import EngineUnavailableError
 class EngineHealth(HealthIndicator):
     """UP while the engine responds."""
 
+    reveals_data = True  # an error names the address and the role
+
     def __init__(self, engine: CellEngine) -> None:
         self._engine = engine
 

@@ -18,7 +18,7 @@ from sqlglot import exp
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.conversions import TEXTS
 from app_framework.engines.engine import CellEngine, EngineSettings
-from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, InexactError, UntranslatableError
+from app_framework.engines.errors import EngineAwayError, EngineFailedError, InexactError, UntranslatableError
 from app_framework.engines.number_types import FLOATS, WHOLE, has_type
 from app_framework.engines.sent_tables import ZONED, SentTable
 from app_framework.engines.translation import (
@@ -305,7 +305,7 @@ class Spark(CellEngine):
                 raise EngineError(f"engine {self.settings.name!r}", reason, "value") from error
             if away := re.search(r'details = "(?:.*: )?([^"]*)"', str(error)):
                 raise EngineAwayError(self.settings.name, away[1]) from error
-            raise EngineUnavailableError(f"engine {self.settings.name!r}: {reason}") from error
+            raise EngineFailedError(self.settings.name, reason) from error
 
     def _session(self, time_zone: str) -> SparkSession:
         """Return the session of a time zone, which is a setting of the session."""

@@ -33,12 +33,14 @@ class ReadableManager(Manager):
     Args:
         whole: the manager with the whole cubes.
         part_of: returns the readable parts.
+        is_restricted: whether cube rules take something from the users, in any cube.
     """
 
-    def __init__(self, whole: Manager, part_of: PartOf) -> None:
+    def __init__(self, whole: Manager, part_of: PartOf, *, is_restricted: bool = False) -> None:
         super().__init__((), name=whole.name, batch_max=whole.batch_max, batch_rows_max=whole.batch_rows_max)
         self._whole = whole
         self._part_of = part_of
+        self._is_restricted = is_restricted
         self._check_change: CheckChange = lambda change: None
         self._read: tuple[Mapping[str, Catalog], dict[str, Queryable]] = ({}, {})
 
@@ -101,7 +103,13 @@ class ReadableManager(Manager):
         return {} if self.restricts(cube) else self._whole._about(cube)
 
     def _readable(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
-        return _ReadableCubes(cubes, self._part_of, self._made(), self._guard)
+        return _ReadableCubes(cubes, self._part_of, self._made(), self._restrict)
+
+    def _restrict(self, cube: Queryable, part: ReadablePart) -> Queryable:
+        """Return a cube as the user gets it."""
+        # Only a readable part keeps the address of its engine out of errors.
+        hides_engine = self._is_restricted and isinstance(cube, Cube) and cube.outside is not None
+        return self._guard(cube if _is_whole(cube, part) and not hides_engine else cube.readable(part), part)
 
     def _guard(self, cube: Queryable, part: ReadablePart) -> Queryable:
         """Return the readable part of a cube behind the checks of the user's requests."""
@@ -205,9 +213,9 @@ class _ReadableCubes(Mapping[str, Queryable]):
         whole: Mapping[str, Queryable],
         part_of: PartOf,
         made: dict[str, Queryable],
-        guard: Callable[[Queryable, ReadablePart], Queryable],
+        restrict: Callable[[Queryable, ReadablePart], Queryable],
     ) -> None:
-        self._guard = guard
+        self._restrict = restrict
         self._whole = whole
         self._part_of = part_of
         self._made = made
@@ -218,7 +226,7 @@ class _ReadableCubes(Mapping[str, Queryable]):
             part = self._part_of(name)
             if part is None:
                 raise KeyError(name)
-            self._made[name] = self._guard(cube if _is_whole(cube, part) else cube.readable(part), part)
+            self._made[name] = self._restrict(cube, part)
         return self._made[name]
 
     def __iter__(self) -> Iterator[str]:

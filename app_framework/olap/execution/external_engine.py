@@ -36,8 +36,11 @@ class OutsideRows(ABC):
         """A number that changes when results are outdated."""
 
     @abstractmethod
-    def sharing_snapshot(self, cursor: Cursor) -> AbstractContextManager[object]:
-        """Return a block in which all statements for a cursor see the same rows, if the engine has snapshots."""
+    def sharing_snapshot(self, cursor: Cursor, model: CubeModel) -> AbstractContextManager[object]:
+        """Return a block in which all statements for a cursor see the same rows, if the engine has snapshots.
+
+        If the model is that of a restricted user, errors of the block say nothing about the engine's address or role.
+        """
 
     @abstractmethod
     def aggregating(self, cursor: Cursor, timeout_s: float, model: CubeModel) -> AbstractContextManager[AggregateRows]:
