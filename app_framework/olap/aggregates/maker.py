@@ -157,7 +157,7 @@ class AggregateMaker:
         measures = tuple(measure for measure in self._list_measures(shape) if measure.stored_state is not None)
         parts = tuple(part for part, _ in shape.parts.values())
         rewriter = ScanRewriter(self.optimizer, cursor.rows, DataView(version))
-        facts = rewriter.rewrite(Scan(self.model.joins, shape.levels, (), measures, parts=parts, is_in_utc=True))
+        facts = rewriter.rewrite(Scan(self.model.joins, shape.levels, (), measures, parts=parts, time_zone=""))
         attempt.has_rewritten = bool(rewriter.applied)
         return groups_of_scan(shape, facts), rewriter.array_bits
 

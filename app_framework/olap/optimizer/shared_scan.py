@@ -233,7 +233,7 @@ class SharedScan:
             self.common,
             tuple(measures.values()),
             self.flags,
-            is_in_utc=not plan.time_zone,
+            time_zone=plan.time_zone,
         )
 
     def write(self, facts: RowSource) -> tuple[str, list[object]]:

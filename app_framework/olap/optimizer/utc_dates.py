@@ -8,6 +8,8 @@ numbers of the years before 1. Such rows keep the original expression.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.dimension import JoinTree
@@ -46,6 +48,37 @@ def list_zoned_columns(tree: JoinTree) -> frozenset[str]:
 def write_in_utc(sql: str, zoned: frozenset[str]) -> str:
     """Return an expression with the same value in UTC, which computes the parts of the columns `zoned` faster."""
 
+    def write(call: ZonedCall) -> str:
+        fast = call.write_over(f"make_timestamp(epoch_us({call.column}))")
+        if call.returns_zoned:
+            fast = f"make_timestamptz(epoch_us({fast}))"
+        return f"CASE WHEN {call.column} {_ORDINARY} THEN {fast} ELSE {call.sql} END"
+
+    return rewrite_zoned_calls(sql, zoned, write)
+
+
+@dataclass(frozen=True, slots=True)
+class ZonedCall:
+    """A call that computes a part of a column with a time zone."""
+
+    sql: str
+    column: str  # as quoted SQL
+    place: tuple[int, int]  # the span of the column in `sql`
+    returns_zoned: bool
+
+    @property
+    def truncates(self) -> bool:
+        """Whether it rounds the time down, be it only as a first step."""
+        return "trunc(" in self.sql[: self.place[0]].lower()
+
+    def write_over(self, time: str) -> str:
+        """Return the same call with another argument in the place of the column."""
+        return f"{self.sql[: self.place[0]]}{time}{self.sql[self.place[1] :]}"
+
+
+def rewrite_zoned_calls(sql: str, zoned: Collection[str], write: Callable[[ZonedCall], str]) -> str:
+    """Return an expression in which `write` has replaced each call for a part of one of the columns `zoned`."""
+
     def rewrite(token: re.Match[str]) -> str:
         call = token[0]
         argument = _ARGUMENT.search(call) if token["plain"] or token["zoned"] else None
@@ -54,9 +87,6 @@ def write_in_utc(sql: str, zoned: frozenset[str]) -> str:
         column = ".".join(name if name.startswith('"') else quote(name) for name in argument.groups())
         if column not in zoned:
             return call
-        fast = f"{call[: argument.start()]}make_timestamp(epoch_us({column})){call[argument.end() :]}"
-        if token["zoned"]:
-            fast = f"make_timestamptz(epoch_us({fast}))"
-        return f"CASE WHEN {column} {_ORDINARY} THEN {fast} ELSE {call} END"
+        return write(ZonedCall(call, column, argument.span(), returns_zoned=bool(token["zoned"])))
 
     return _TOKEN.sub(rewrite, sql) if zoned else sql
