@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
+    from app_framework.olap.access.own_rows import OwnRows
     from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
     from app_framework.olap.relative_dates import RelativeDates
@@ -52,6 +53,10 @@ class BaseCube:
     """Whether a query can name the `versions` of an earlier result. An engine has only its present rows."""
     forwarder: WriteForwarder | None = None
     """The sender of writes, if other nodes have the rows."""
+    find_own_rows: Callable[[], OwnRows | None] = lambda: None
+    """Returns the only rows that can affect the results of its user, None if every commit may."""
+    read_lasting_condition: Callable[[], str | None] = lambda: None
+    """Returns `read_condition` without the parts that change with the versions; None if it has none, or needs them."""
 
 
 class FrameworkCube(ABC):

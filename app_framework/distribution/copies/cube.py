@@ -48,6 +48,8 @@ class CopiedCube(CubeProxy):
             find_dates=lambda: self._dates,
             has_same_rows=self._has_same_rows,
             catch_up=self._catch_up,
+            find_own_rows=lambda: self._choose_base().find_own_rows(),
+            read_lasting_condition=lambda: self._choose_base().read_lasting_condition(),
             list_branches=lambda: self._choose_base().list_branches(),
             open_batch=self._open_batch,
             run_from_thread=lambda work: self._choose_base().run_from_thread(work),

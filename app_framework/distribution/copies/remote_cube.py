@@ -112,6 +112,8 @@ class RemoteCube:
             read_condition=self._read_condition,
             has_same_rows=lambda query, old, new: False,
             catch_up=self._catch_up,
+            find_own_rows=lambda: None,
+            read_lasting_condition=lambda: None,
             list_branches=self._list_branches,
             run_from_thread=self._run_from_thread,
         )

@@ -39,6 +39,7 @@ class FollowerState:
     answer: CellSet | None = None  # the result that it has; None if it has none
     version: int = 0  # the newest version for which it knows that its result is true
     failure: Exception | None = None  # the failure that was reported to it
+    awaited_runs: int = 0  # the number of runs that must end before its first message
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +76,10 @@ class FollowerEvent:
 
 class Subscribed(FollowerEvent):
     """A follower was added."""
+
+
+class SubscribedToOutdated(Subscribed):
+    """A follower was added while the data is newer than the result. It gets that of a run that begins later."""
 
 
 class Unsubscribed(FollowerEvent):
@@ -196,7 +201,9 @@ def step(watch: Watch, event: Event, now_s: float) -> tuple[Watch, tuple[Effect,
 def _apply_follower_event(watch: Watch, event: FollowerEvent) -> Watch:
     followers = dict(watch.followers)
     known = followers.get(event.follower)
-    if isinstance(event, Subscribed):
+    if isinstance(event, SubscribedToOutdated):
+        followers[event.follower] = FollowerState(awaited_runs=2 if watch.running else 1)
+    elif isinstance(event, Subscribed):
         followers[event.follower] = FollowerState()
     elif known is None:  # it has left in the meantime
         return watch
@@ -227,7 +234,11 @@ def _drop_irrelevant_news(watch: Watch) -> Watch:
 
 
 def _finish_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float) -> Watch:
-    watch = replace(watch, running=False, next_s=now_s + watch.pace_s)
+    followers = {
+        name: replace(its, awaited_runs=its.awaited_runs - 1) if its.awaited_runs else its
+        for name, its in watch.followers.items()
+    }
+    watch = replace(watch, followers=MappingProxyType(followers), running=False, next_s=now_s + watch.pace_s)
     if isinstance(event, Failed):
         if not event.passing:
             return replace(watch, failure=event.error, failures=0)
@@ -246,7 +257,8 @@ def _schedule_run(watch: Watch, now_s: float) -> tuple[Watch, tuple[Effect, ...]
     """Run the query if there is a reason and no run is active, or wake up later."""
     failed = watch.failures > 0
     first = watch.answer is None and watch.failure is None
-    if watch.running or not watch.wanted or not (first or failed or watch.news is not None):
+    awaited = any(its.awaited_runs for its in watch.followers.values())
+    if watch.running or not watch.wanted or not (first or failed or awaited or watch.news is not None):
         return watch, ()
     if now_s < watch.next_s and not first:
         return watch, (SetTimer(watch.next_s),)
@@ -261,7 +273,7 @@ def _send_messages(watch: Watch) -> tuple[Watch, tuple[Effect, ...]]:
     followers = dict(watch.followers)
     effects = list[Effect]()
     for name, its in watch.followers.items():
-        if its.paused or its.busy:
+        if its.paused or its.busy or its.awaited_runs:
             continue
         if watch.failure is not None:
             if its.failure is not watch.failure:
