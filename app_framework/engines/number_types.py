@@ -19,6 +19,7 @@ FLOATS = {"FLOAT", "DOUBLE"}
 NUMBERS = INTEGERS | FLOATS | {"DECIMAL"}
 DIGITS_MAX = 38
 _PLAIN_NUMBER = re.compile(r"-?\d+(\.\d*)?|-?\.\d+", re.ASCII)
+_WHOLE_NUMBER = re.compile(r"-?\d{1,18}", re.ASCII)
 _COMPARISONS = (
     exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Between, exp.In,
 )  # fmt: skip
@@ -85,6 +86,10 @@ def _simplify_cast(node: exp.Cast) -> None:
         node.set("this", test)
     elif not isinstance(value, exp.Literal):
         return
+    elif has_type(node, INTEGERS) and value.is_string and _WHOLE_NUMBER.fullmatch(value.name):
+        number = exp.Literal.number(int(value.name))
+        number.type = exp.DataType.build("BIGINT")
+        node.set("this", number)
     elif has_type(node, FLOATS) and has_type(value, {"DECIMAL"}):
         value.type = exp.DataType.build("DOUBLE")
     elif has_type(node, {"DECIMAL"}) and _PLAIN_NUMBER.fullmatch(value.name):  # ClickHouse would cut off digits

@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -30,11 +30,11 @@ class SentColumn:
 SentTable = Mapping[str, SentColumn]
 
 
-def read_sent_table(cursor: Cursor, sql: str, types: Collection[str]) -> SentTable:
+def read_sent_table(cursor: Cursor, sql: str, types: Collection[str], bound: Sequence[object] = ()) -> SentTable:
     """Return the rows of a query for an engine that has some types of DuckDB, and decimals."""
-    columns = {str(name): str(kind) for name, kind, *_ in cursor.rows(f"DESCRIBE {sql}")}
+    columns = {str(name): str(kind) for name, kind, *_ in cursor.rows(f"DESCRIBE {sql}", bound)}
     values = [f"epoch_us({quote(name)})" if kind == ZONED else quote(name) for name, kind in columns.items()]
-    rows = cursor.rows(f"SELECT {', '.join(f'list(CAST({value} AS VARCHAR))' for value in values)} FROM ({sql})")
+    rows = cursor.rows(f"SELECT {', '.join(f'list(CAST({value} AS VARCHAR))' for value in values)} FROM ({sql})", bound)
     table = {}
     for (name, kind), texts in zip(columns.items(), rows[0], strict=True):
         is_known = kind in types or kind.startswith("DECIMAL")

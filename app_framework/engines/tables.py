@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,8 @@ from app_framework.engines.rows import EngineRows
 from app_framework.engines.translation import EngineTable
 from app_framework.errors import near_matches
 from app_framework.olap.execution.external_engine import OutsideTables
+from app_framework.olap.model.calculation import Lookup
+from app_framework.olap.model.cube_model import CalculatedMeasure
 from app_framework.olap.planner.plan import plan_members, plan_query
 from app_framework.olap.planner.statement import write_sql
 from app_framework.olap.query import CubeQuery
@@ -27,6 +30,7 @@ from app_framework.olap.query import CubeQuery
 if TYPE_CHECKING:
     from app_framework.database.model.schema import Table
     from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.model.dimension import Level
 
 _log = logging.getLogger(__name__)
 
@@ -115,6 +119,7 @@ class EngineTables(TableQueries, OutsideTables):
         _refuse_parts(model, engine)
         referenced = [join for join in model.joins.joins.values() if join.path and not join.is_bridge]
         keys = {join.table.name: join.table.key for join in referenced if join.table != model.joins.base}
+        tables += [lookup.table for lookup in _list_lookups(model) if lookup._engine == engine]
         rows = EngineRows(self.engines[engine], {name: partial(self._open_table, name) for name in tables}, keys, model)
         if problems := [*_find_problems(model, rows)]:
             raise ModelError(problems)
@@ -122,6 +127,27 @@ class EngineTables(TableQueries, OutsideTables):
             text = "cube %r: `aggregates` has no effect, because its rows are in engine %r. Remove it, or copy the rows"
             _log.warning(text, model.name, engine)
         return rows
+
+
+@dataclass(frozen=True, slots=True)
+class _Trial:
+    """Translates the queries for an engine, and runs none of them."""
+
+    rows: EngineRows
+    model: CubeModel
+    has_members: bool = False  # whether they join a table that only a real query has
+
+    def __call__(self, sql: str, values: Sequence[object]) -> str:
+        return sql if self.has_members else self.rows.translated(self.model, sql, values)
+
+    def with_members(self, level: Level, sql: str, values: Sequence[object]) -> _Trial:
+        return replace(self, has_members=True)
+
+
+def _list_lookups(model: CubeModel) -> Iterator[Lookup]:
+    for measure in model.measures.values():
+        if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Lookup):
+            yield measure.calculation
 
 
 def _refuse_parts(model: CubeModel, engine: str) -> None:
@@ -145,7 +171,7 @@ def _find_problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]
     parts += [("measure", name, partial(plan_query, model, CubeQuery([name]))) for name in model.measure_names]
     for kind, name, planned in parts:
         try:
-            write_sql(planned(), aggregate=partial(rows.translated, model))
+            write_sql(planned(), aggregate=_Trial(rows, model))
         except EngineAwayError:
             return  # queries are refused instead
         except InexactError as error:

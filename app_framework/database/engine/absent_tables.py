@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework.database.engine.stand_ins import list_read_tables
 from app_framework.database.model.schema import whole_copy_of
 from app_framework.errors import UserError
 
@@ -33,18 +34,7 @@ def refuse_absent_tables(cursor: Cursor, sql: str, tables: Iterable[TableSchema]
     """Raise `AbsentTableError` if a query names a table of which this node has no copy."""
     absent = {table.name: copy.nodes for table in tables if (copy := whole_copy_of(table)) and not copy.is_stored}
     if absent:
-        named = {*_list_table_names(cursor.parse(sql))}
+        named = {*list_read_tables(cursor.parse(sql))}
         for name, nodes in absent.items():
             if name.lower() in named:
                 raise AbsentTableError(name, nodes)
-
-
-def _list_table_names(tree: object) -> Iterator[str]:
-    left = [tree]
-    while left:
-        if isinstance(node := left.pop(), list):
-            left += node
-        elif isinstance(node, dict):
-            left += node.values()
-            if node.get("type") == "BASE_TABLE":
-                yield node["table_name"].lower()

@@ -56,6 +56,7 @@ _KINDS = {
     UUID: "UUID",
 }  # fmt: skip
 _PASSED_ON = "passed_on"
+_JOINED_AS = "joined_as"
 _HAS_FILTER = "has_filter"
 _IS_FINITE = "is_finite"
 
@@ -71,10 +72,21 @@ def _prepare(tree: exp.Expr, tables: Mapping[str, EngineTable]) -> None:
     for scope in traverse_scope(tree):  # inner ones first
         for column in scope.columns:
             column.meta[FORM] = column.meta.get(FORM) or _find_form(column, scope, tables)
+            if isinstance(column.parent, exp.NullSafeEQ) and _is_in_join(column) and _is_sent(column, scope, tables):
+                column.parent.meta[_JOINED_AS] = column.type
         select = scope.expression
         if scope.is_derived_table and not select.args.get("group") and not select.args.get("distinct"):
             for shown in select.expressions:
                 shown.unalias().meta[_PASSED_ON] = True
+
+
+def _is_in_join(node: exp.Expr) -> bool:
+    return isinstance(node.find_ancestor(exp.Join, exp.Select), exp.Join)
+
+
+def _is_sent(column: exp.Column, scope: Scope, tables: Mapping[str, EngineTable]) -> bool:
+    source = scope.sources.get(column.table)
+    return isinstance(source, exp.Table) and source.name in tables and bool(tables[source.name].query)
 
 
 def _find_form(column: exp.Column, scope: Scope, tables: Mapping[str, EngineTable]) -> object:
@@ -103,6 +115,14 @@ def _join(node: exp.Join) -> exp.Expr:
     if condition := node.args.get("on"):
         node.set("on", keep_indexes(condition))
     return node
+
+
+def _same(node: exp.NullSafeEQ) -> exp.Expr:
+    """Return whether two values are equal or both null. A join needs arrays for that, or compares all pairs of rows."""
+    if _JOINED_AS not in node.meta:
+        return node
+    kind = write_type(node.meta[_JOINED_AS])
+    return write(f"ARRAY[CAST({{0}} AS {kind})] = ARRAY[CAST({{1}} AS {kind})]", node.this, node.expression)
 
 
 def _grouping(node: exp.Grouping) -> exp.Expr:
@@ -147,7 +167,7 @@ def _column(node: exp.Column) -> exp.Expr:
 def _may_hide_nan(node: exp.Column) -> bool:
     """Return whether a NaN could change a result without being in it, where the node would notice it."""
     user = node.parent
-    if isinstance(user, exp.EQ) and isinstance(node.find_ancestor(exp.Join, exp.Select), exp.Join):
+    if isinstance(user, exp.EQ) and _is_in_join(node):
         return False
     if not isinstance(user, exp.Sum):
         return True
@@ -519,6 +539,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Grouping: _grouping,
     exp.Ordered: _sorted,
     exp.Join: _join,
+    exp.NullSafeEQ: _same,
     exp.Where: _where,
     exp.Literal: _constant,
     exp.Column: _column,

@@ -62,7 +62,7 @@ class LookupBuilder:
         if len(latest) > 1:
             self._reader.add((*path, "by"), "INVALID_SHAPE", "only one column of a lookup can be `latest`.")
             return None
-        lookup = Lookup(table.name, found.name, known_keys, known, "".join(latest))
+        lookup = Lookup(table.name, found.name, known_keys, known, "".join(latest), _engine=table._engine)
         constraint = _build_unique_constraint(
             lookup, table, [column.name for _, column in known_keys], {*map(str, fixed)}
         )

@@ -99,7 +99,7 @@ class Survey:
 
     @cached_property
     def is_empty(self) -> bool:
-        """Whether the table has no rows yet."""
+        """Whether the table has no rows yet, or none that this node knows."""
         if self.join is None:
             return False
         self.read.add(self.join.table.name)
@@ -220,6 +220,8 @@ class Survey:
 
     def _ask(self, sql: str) -> Sequence[Any]:
         """Return the first row of a result; nothing if it has none, or if an expression fails on some row."""
+        if self.join is not None and any(join.table._engine for join in self.tree.joins.values()):
+            return ()  # it is judged like a table whose rows come later
         try:
             rows = self.run(sql.replace(DAY, f"CAST({self.day} AS DATE)") if self.day else sql)
         except EngineError as error:

@@ -13,9 +13,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
+from app_framework.database.engine.stand_ins import StandInError
 from app_framework.database.errors import EngineError, ResultTooLargeError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import (
+    INVALID_QUERY,
+    QueryError,
     QueryProblem,
 )
 from app_framework.olap.execution.attempt import Attempt
@@ -91,7 +94,11 @@ class CubeReader(ABC):
             aggregate = inputs.enter_context(self._aggregating(query, cursor, plan.tree.node_names))
             limit = rows_max if bounded else None
             statement = write_sql(plan, limit, counted=counted, run_functions=run, aggregate=aggregate)
-            version = self._admit_statement(cursor, view, statement)
+            try:
+                cursor.check_tables(statement.text)
+            except StandInError as error:
+                raise QueryError.of([QueryProblem(INVALID_QUERY, "measures", str(error))]) from None
+            version = self._find_read_version(view)
             yield PreparedStatement(version, plan, statement, tuple(run.statements) if run else (), caches)
 
     def read(
@@ -194,8 +201,8 @@ class CubeReader(ABC):
         """Return the function that aggregates rows which are not in the database."""
 
     @abstractmethod
-    def _admit_statement(self, cursor: Cursor, view: DataView, statement: Statement) -> int:
-        """Return the version that a statement will read, or refuse it."""
+    def _find_read_version(self, view: DataView) -> int:
+        """Return the version that a statement will read."""
 
     @abstractmethod
     def _open_rows(self, stream: RowStream, view: DataView, plan: RowPlan, query: CubeQuery) -> RowSet:

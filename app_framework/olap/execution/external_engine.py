@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from app_framework.database.model.model_constraint import ModelConstraint
     from app_framework.olap.execution.drillthrough import CellRowInput
     from app_framework.olap.model.cube_model import CubeModel
+    from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.planner.stages import AggregateRows
 
 
@@ -53,15 +54,7 @@ class OutsideRows(ABC):
         """
 
     @abstractmethod
-    def check(self, cursor: Cursor, sql: str) -> None:
-        """Refuse a statement that needs more of this database than cells.
-
-        Raises:
-            QueryError: it reads a table whose rows are in the engine.
-        """
-
-    @abstractmethod
-    def reading(self, stream: RowStream, model: CubeModel) -> CellRowInput:
+    def reading(self, stream: RowStream, model: CubeModel, cell: QueryPlan) -> CellRowInput:
         """Return what reads the rows of a cell. It is closed with the stream."""
 
 

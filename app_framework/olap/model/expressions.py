@@ -90,7 +90,8 @@ class ExpressionReader:
 
     def check_constraint(self, constraint: ModelConstraint, path: ConfigurationPath, code: str) -> None:
         """Refuse a model whose rows violate a constraint. The problem has the code and examples."""
-        if not self.checks_rows:
+        # The rows in an engine may change at any time, so each query checks them.
+        if not self.checks_rows or any(self.database.tables[table]._engine for table in constraint.tables):
             return
         try:
             violations = [str(row[0]) for row in core_of(self.database).submit_stored(constraint.sql).result()]
