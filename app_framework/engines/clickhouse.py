@@ -20,7 +20,8 @@ from sqlglot import exp
 
 from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
 from app_framework._internal.text.time_zones import is_offset
-from app_framework.database.errors import EngineError, QueryTimeoutError
+from app_framework.database.engine.result_size import check_size, find_transfer_limit
+from app_framework.database.errors import EngineError, QueryTimeoutError, ResponseTooLargeError
 from app_framework.engines.clickhouse_sql import TRANSLATOR, ZONE
 from app_framework.engines.clickhouse_tables import BY_PARTITION, Definition, find_definitions, merges_across_partitions
 from app_framework.engines.clickhouse_values import split_values
@@ -72,6 +73,7 @@ SILENCE_S = 60
 PING_S = 5
 TIME_IS_OVER = {159, 160}
 TOO_MANY_ROWS = 158
+RESULT_TOO_LARGE = 396
 VALUE_DOES_NOT_FIT = {69, 70, 321, 395, 407}
 """Codes of errors in ClickHouse."""
 _TYPES = {
@@ -103,12 +105,23 @@ class ClickHouse(CellEngine):
         if self.settings.rows_read_max:
             limits["max_rows_to_read"] = self.settings.rows_read_max
         with self._errors(timeout_s) as client:
+            if (bytes_max := self._find_result_limit()) is not None:
+                limits["max_result_bytes"] = bytes_max
             text, values = split_values(query)
             if ZONE in text:
                 values["zone"] = zone
             found = client.query_arrow(text, parameters=values, settings=self._fixed | limits)
+            check_size(found.nbytes, find_transfer_limit())  # the server may not have counted them
             _check_texts(found)
             return _narrow_decimals(found)
+
+    def _find_result_limit(self) -> int | None:
+        """Return the most bytes of cells for a viewer, unless the profile of ClickHouse's user decides about them."""
+        limit = find_transfer_limit()
+        own = self._client.server_settings.get("max_result_bytes")
+        if limit is None or own is None or own.readonly or 0 < int(own.value) < limit:
+            return None
+        return limit
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
@@ -177,6 +190,8 @@ class ClickHouse(CellEngine):
                 raise QueryTimeoutError(timeout_s) from error
             if code == TOO_MANY_ROWS and self.settings.rows_read_max:
                 raise RowsReadError(name, self.settings.rows_read_max) from error
+            if code == RESULT_TOO_LARGE and "max bytes" in reason and (limit := self._find_result_limit()):
+                raise ResponseTooLargeError(limit) from error
             if code in VALUE_DOES_NOT_FIT or isinstance(error, pa.ArrowInvalid):
                 raise EngineError(f"engine {name!r}", reason, "value") from error
             if isinstance(error, OperationalError | OSError) and code is None:

@@ -6,8 +6,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
+from app_framework.database.engine.result_size import find_transfer_limit
 from app_framework.database.model.quoting import quote
 
 if TYPE_CHECKING:
@@ -34,11 +35,11 @@ def read_sent_table(cursor: Cursor, sql: str, types: Collection[str], bound: Seq
     """Return the rows of a query for an engine that has some types of DuckDB, and decimals."""
     columns = {str(name): str(kind) for name, kind, *_ in cursor.rows(f"DESCRIBE {sql}", bound)}
     values = [f"epoch_us({quote(name)})" if kind == ZONED else quote(name) for name, kind in columns.items()]
-    rows = cursor.rows(f"SELECT {', '.join(f'list(CAST({value} AS VARCHAR))' for value in values)} FROM ({sql})", bound)
+    selected = ", ".join(f"CAST({value} AS VARCHAR)" for value in values)
+    rows = cursor.rows(f"SELECT {selected} FROM ({sql})", bound, bytes_max=find_transfer_limit())
     table = {}
-    for (name, kind), texts in zip(columns.items(), rows[0], strict=True):
+    for position, (name, kind) in enumerate(columns.items()):
+        texts = cast("list[str | None]", [row[position] for row in rows])
         is_known = kind in types or kind.startswith("DECIMAL")
-        table[name] = SentColumn(
-            kind if is_known else "VARCHAR", texts if isinstance(texts, list) else [], not is_known
-        )
+        table[name] = SentColumn(kind if is_known else "VARCHAR", texts, not is_known)
     return table

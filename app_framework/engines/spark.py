@@ -6,7 +6,7 @@ import json
 import re
 import warnings
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from threading import Event, Lock, Timer
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -15,6 +15,7 @@ from uuid import uuid4
 
 from sqlglot import exp
 
+from app_framework.database.engine.result_size import check_size, find_transfer_limit
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.engines.conversions import TEXTS
 from app_framework.engines.engine import CellEngine, EngineSettings
@@ -38,7 +39,7 @@ from app_framework.engines.translation import (
 
 if TYPE_CHECKING:
     import pyarrow as pa
-    from pyspark.sql import SparkSession
+    from pyspark.sql import DataFrame, SparkSession
 
 # The client warns whenever one of its modules is imported. Cells are read as Arrow, without pandas.
 warnings.filterwarnings("ignore", "PySpark does not yet fully support pandas", FutureWarning)
@@ -251,7 +252,7 @@ class Spark(CellEngine):
     def run(self, query: EngineQuery, timeout_s: float, time_zone: str) -> pa.Table:
         """Return the rows of a query, whose calendar is that of a time zone."""
         values = {name: _bind(value) for name, value in query.values.items()}
-        return self._ask(lambda it: it.sql(query.text, args=values).toArrow(), timeout_s, time_zone)
+        return self._ask(lambda it: _read_cells(it.sql(query.text, args=values)), timeout_s, time_zone)
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
@@ -323,6 +324,27 @@ class Spark(CellEngine):
                     session.conf.set(name, value)
                 self._sessions[time_zone] = session
             return self._sessions[time_zone]
+
+
+def _read_cells(frame: DataFrame) -> pa.Table:
+    """Return the rows of a query. Those for a viewer are counted while they arrive, which `toArrow` cannot do."""
+    import pyarrow as pa
+    from pyspark.sql.pandas.types import to_arrow_schema
+
+    bytes_max = find_transfer_limit()
+    if bytes_max is None:
+        return frame.toArrow()
+    client = frame.sparkSession.client
+    pieces = []
+    size = 0
+    with closing(client.to_table_as_iterator(frame._plan.to_proto(client), {})) as arriving:
+        for piece in arriving:
+            if isinstance(piece, pa.Table):
+                size += piece.nbytes
+                check_size(size, bytes_max)
+                pieces.append(piece)
+    schema = to_arrow_schema(frame.schema, timezone="UTC")
+    return pa.concat_tables(pieces).cast(schema) if pieces else schema.empty_table()
 
 
 @contextmanager

@@ -164,6 +164,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "notebook",
         "backup.storage",
         "database.commits.small_inserts",
+        "database.engine.result_size",
         "database.feeding.new_lines",
         "database.files.remote",
         "database.lakes",

@@ -8,8 +8,9 @@ from random import Random
 
 import pytest
 
+from app_framework._internal.concurrency.tenants import Tenant, working_for
 from app_framework.boot import ApplicationContext
-from app_framework.database.errors import QueryTimeoutError
+from app_framework.database.errors import QueryTimeoutError, ResultTooLargeError
 from app_framework.engines.comparison import are_equal, compare
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.spark import Spark
@@ -155,3 +156,15 @@ def test_two_executors_compute_the_cells_of_a_cube(address: str) -> None:
     assert parts.keys() == {"all", "worker0", "worker1"}
     assert parts["all"] == (sum(range(6400)), 7)
     assert parts["worker0"][0] + parts["worker1"][0] == parts["all"][0]
+
+
+def test_the_cells_for_a_viewer_are_counted_while_they_arrive(spark: ApplicationContext) -> None:
+    def run(text: str) -> object:
+        return spark[CellEngine].run(EngineQuery(text, {}), START_S, "Europe/Vienna")
+
+    typed = "SELECT id, CAST(id AS DECIMAL(9, 2)) AS d, timestamp_micros(id) AS t, array(id) AS a FROM range({})"
+    expected = [run(typed.format(count)) for count in (0, 3)]
+    with working_for(Tenant("alp", 1)):
+        assert [run(typed.format(count)) for count in (0, 3)] == expected
+        with pytest.raises(ResultTooLargeError, match=r"security\.viewers\.max-response-size"):
+            run("SELECT repeat(CAST(id AS STRING), 100) FROM range(0, 1000000, 1, 100)")

@@ -9,6 +9,8 @@ from contextlib import suppress
 from contextvars import Context
 from typing import Any, TypeVar
 
+from app_framework._internal.concurrency.tenants import working_for
+
 T = TypeVar("T")
 _logger = logging.getLogger("app_framework.background")
 
@@ -28,7 +30,8 @@ class BackgroundTasks:
 
     def start(self, work: Coroutine[Any, Any, T], name: str, context: Context | None = None) -> asyncio.Task[T]:
         """Run a coroutine until it ends or `stop` is called."""
-        task = asyncio.get_running_loop().create_task(work, name=f"{name} of {self._owner}", context=context)
+        with working_for(None):  # others may need the work that a viewer's request happens to start
+            task = asyncio.get_running_loop().create_task(work, name=f"{name} of {self._owner}", context=context)
         self._running.add(task)
         task.add_done_callback(self._ended)
         return task

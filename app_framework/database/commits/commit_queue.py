@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework._internal.concurrency.daemon_threads import DaemonTimer
+from app_framework._internal.concurrency.tenants import Tenant
 from app_framework.database.commits.request import CommitRequest
 from app_framework.database.commits.writer import Writer
 from app_framework.database.engine.inline import InlinePool
@@ -55,9 +56,12 @@ class CommitQueue(QueryPool):
         self._idle_timer: DaemonTimer | None = None
         self._wakes_s = math.inf  # the time of that timer
 
-    def submit(self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False) -> PendingResult[T]:
+    def submit(
+        self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False, tenant: Tenant | None = None
+    ) -> PendingResult[T]:
         """Put a job into the queue that shares no transaction."""
         assert not own_cursor
+        assert tenant is None, "viewers change nothing"
         return self._enqueue(job, timeout_s, None)
 
     def submit_commit(self, request: CommitRequest, timeout_s: float) -> PendingResult[Commit]:

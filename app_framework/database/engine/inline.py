@@ -15,6 +15,7 @@ from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
+    from app_framework._internal.concurrency.tenants import Tenant
     from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
@@ -23,13 +24,16 @@ T = TypeVar("T")
 class InlinePool(QueryPool):
     """Runs each job before `submit` returns, instead of in a thread."""
 
-    def submit(self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False) -> PendingResult[T]:
+    def submit(
+        self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False, tenant: Tenant | None = None
+    ) -> PendingResult[T]:
         """Run the job now.
 
         Args:
             job: a function of a cursor.
             timeout_s: ignored.
             own_cursor: whether the job keeps the cursor.
+            tenant: ignored, because no job waits.
         """
         if self._closed:
             raise ServiceUnavailableError("The database is closed.")

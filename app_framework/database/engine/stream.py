@@ -6,11 +6,13 @@ import math
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.concurrency.daemon_threads import DaemonTimer
 from app_framework._internal.text.time_zones import write_duckdb_zone
+from app_framework.database.engine.duckdb import FETCHED_AT_ONCE
+from app_framework.database.engine.result_size import ROWS_AT_ONCE, join_batches, join_rows
 from app_framework.database.errors import DatabaseError, EngineError, QueryTimeoutError
 from app_framework.database.model.quoting import literal
 from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
@@ -20,6 +22,8 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
+TakeTurn = Callable[[Callable[[], object]], AbstractContextManager[None]]
+"""Waits for a turn to compute rows. Its argument raises an error when they are no longer wanted."""
 
 
 class RowStream:
@@ -40,6 +44,7 @@ class RowStream:
         self._batches: Generator[object] | None = None
         self._closed: list[Callable[[], None]] = []
         self._overdue = False
+        self._take_turn: TakeTurn | None = None  # set if the rows are for viewers
         self._lock = threading.Lock()
         cursor.execute("BEGIN TRANSACTION")
         self._timer: DaemonTimer | None = None
@@ -72,6 +77,13 @@ class RowStream:
         with self._lock:
             yield self._open_cursor()
 
+    def _read_for_tenant(self, take_turn: TakeTurn) -> None:
+        """Compute each batch in a turn of a tenant, although no thread of the pool does it.
+
+        Batches are also bounded in bytes.
+        """
+        self._take_turn = take_turn
+
     def use_time_zone(self, name: str) -> None:
         """Use a time zone instead of UTC for calendars of times with a zone. An empty name changes nothing."""
         if name:
@@ -84,11 +96,33 @@ class RowStream:
 
     def rows(self, sql: str, parameters: Sequence[object] = ()) -> Iterator[list[Row]]:
         """Yield the rows of the last statement in batches, then close."""
-        return self._read(lambda cursor: cursor.stream(sql, parameters))
+        if self._take_turn is None:
+            return self._read(lambda cursor: cursor.stream(sql, parameters))
+        return self._read(lambda cursor: join_rows(cursor.stream(sql, parameters, ROWS_AT_ONCE), FETCHED_AT_ONCE))
 
     def arrow(self, sql: str, parameters: Sequence[object], batch_rows: int) -> Iterator[ArrowBatch]:
         """Yield the rows of the last statement in batches of Arrow, then close."""
-        return self._read(lambda cursor: cursor.stream_arrow(sql, parameters, batch_rows))
+        if self._take_turn is None:
+            return self._read(lambda cursor: cursor.stream_arrow(sql, parameters, batch_rows))
+        return self._read(
+            lambda cursor: join_batches(cursor.stream_arrow(sql, parameters, ROWS_AT_ONCE), batch_rows, None)
+        )
+
+    def _read_whole(
+        self, sql: str, parameters: Sequence[object], batch_rows: int, bytes_max: int
+    ) -> Iterator[ArrowBatch]:
+        """Yield batches like `arrow`, but read all before the first, so that too many bytes can still be refused.
+
+        The stream stays open until the last batch is taken, so the limit of streams also bounds their memory.
+        """
+
+        def read(cursor: Cursor) -> Generator[ArrowBatch]:
+            with closing(cursor.stream_arrow(sql, parameters, ROWS_AT_ONCE)) as small:
+                batches = [*join_batches(small, batch_rows, bytes_max)]
+            self._take_turn = None  # nothing is left to compute
+            yield from batches
+
+        return self._read(read)
 
     def when_closed(self, told: Callable[[], None]) -> None:
         """Call `told` when the stream is closed."""
@@ -121,7 +155,7 @@ class RowStream:
 
     def _next(self, batches: Iterator[T]) -> T | None:
         self.active_s = time.monotonic()
-        with self._lock:
+        with self._take_turn(self._open_cursor) if self._take_turn else nullcontext(), self._lock:
             self._open_cursor()
             return next(batches, None)
 

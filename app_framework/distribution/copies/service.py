@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from app_framework._internal.concurrency.tenants import working_for
 from app_framework.distribution.copies.cube_copies import OTHER_RULES, STATES, CopyHost, CubeCopies
 from app_framework.distribution.copies.messages import (
     Request,
@@ -16,7 +17,7 @@ from app_framework.distribution.copies.messages import (
 )
 from app_framework.distribution.errors import PartTooLargeError
 from app_framework.distribution.placement.copies import LOADING
-from app_framework.distribution.protocol.data_cube_requests import REPLIES
+from app_framework.distribution.protocol.data_cube_requests import REPLIES, read_tenant_header
 from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import QueryError
@@ -40,7 +41,8 @@ async def handle_forwarded_read(cluster: CopyHost, call: Call) -> bytes:
     if not copies.fits(request.model, request.rules):
         raise ServiceUnavailableError(f"it {OTHER_RULES}")
     try:
-        pieces = await _read(copies, request, is_long=is_long)
+        with working_for(read_tenant_header(call.headers)):
+            pieces = await _read(copies, request, is_long=is_long)
     except QueryError as error:
         pieces = [write_problems(error)]
     return await REPLIES.pack(cluster.messenger, pieces)

@@ -8,6 +8,7 @@ from contextlib import aclosing, contextmanager
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from app_framework.database.engine.result_size import check_size, find_transfer_limit
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.errors import InvalidContributionError, PartTooLargeError
@@ -18,6 +19,7 @@ from app_framework.distribution.protocol.data_cube_requests import (
     REFRESH,
     REPLIES,
     ContributionRequest,
+    write_tenant_header,
 )
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.query_spans import BYTES, ROWS, VERSION, answer_attributes, request_span
@@ -330,6 +332,7 @@ class DataCubeClient:
                 size += len(piece)
                 if size > self._limits.bytes_max:
                     raise PartTooLargeError(self._limits.bytes_max, data_cube.node, "bytes")
+                check_size(size, find_transfer_limit())  # the last release does not know the limit of viewers
                 pieces.append(piece)
         return pieces
 
@@ -342,7 +345,7 @@ class DataCubeClient:
         headers: Mapping[str, str] | None = None,
     ) -> bytes:
         subject = self.context.subjects.of_data(data_cube.node, data_cube.cube, endpoint)
-        sent = {**(headers or {}), **({HAS_RULES: "true"} if self.context.has_rules else {})}
+        sent = {**(headers or {}), **write_tenant_header(), **({HAS_RULES: "true"} if self.context.has_rules else {})}
         return (await self.context.messenger.request(subject, data, timeout_s=timeout_s, headers=sent)).data
 
     def _meaning(self, contribution: Contribution, error: RemoteError, timeout_s: float) -> Exception:

@@ -6,8 +6,11 @@ and 1 if a ticket for the download follows.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from urllib.parse import quote, unquote
 
+from app_framework._internal.concurrency.tenants import CURRENT_TENANT, Tenant
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.protocol.json_documents import Text, Whole
 from app_framework.messaging.packing import Packing
@@ -16,10 +19,28 @@ INCARNATION = "Af-Incarnation"
 """The header with the incarnation of the data cube that a request is for."""
 HAS_RULES = "Af-Cube-Rules"
 """The header of a query cube that has cube rules. Data cubes with rules refuse all others."""
+TENANT = "Af-Tenant"
+"""The header with the tenant for whose viewer a request reads: the largest response in bytes, and the encoded name."""
 REPLIES = Packing(ticket=b"\1", inline=b"\0")
 ENDPOINTS = ("contribution", "partial", "rows", "told")
 REFRESH = "refresh"
 """The endpoint that reads the sources of a data cube, and responds with its version."""
+
+
+def write_tenant_header() -> dict[str, str]:
+    """Return the header with the current tenant, if there is one. The last release ignores it."""
+    tenant = CURRENT_TENANT.get()
+    if tenant is None:
+        return {}
+    return {TENANT: f"{tenant.response_bytes_max} {quote(tenant.name, errors='surrogatepass')}"}
+
+
+def read_tenant_header(headers: Mapping[str, str]) -> Tenant | None:
+    """Return the tenant for which another node sends a request."""
+    if TENANT not in headers:
+        return None
+    size, _, name = headers[TENANT].partition(" ")
+    return Tenant(unquote(name, errors="surrogatepass"), int(size))
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from sqlglot import exp
 from typing_extensions import override
 
+from app_framework._internal.concurrency.tenants import CURRENT_TENANT
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.model.quoting import quote
 from app_framework.engines.conversions import ENCODED
@@ -85,7 +86,7 @@ class PostgreSQL(CellEngine):
 
     @override
     def _begin_reading(self, check_wanted: Callable[[], None]) -> AbstractContextManager[Reading]:
-        return closing(Transaction(self._connections, check_wanted))
+        return closing(Transaction(self._connections, check_wanted, tenant=CURRENT_TENANT.get()))
 
     @override
     def columns(self, table: str) -> Mapping[str, str]:

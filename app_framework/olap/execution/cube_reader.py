@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
+from app_framework.database.engine.result_size import find_response_limit
 from app_framework.database.engine.stand_ins import StandInError
 from app_framework.database.errors import EngineError, ResultTooLargeError
 from app_framework.errors import ServiceUnavailableError
@@ -42,7 +43,16 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
-Fetch = Callable[[str, Sequence[object], int | None], T]
+Rows_co = TypeVar("Rows_co", covariant=True)
+
+
+class Fetch(Protocol[Rows_co]):
+    """`Cursor.rows` or `Cursor.arrow`."""
+
+    def __call__(
+        self, sql: str, parameters: Sequence[object], rows_max: int | None, /, *, bytes_max: int | None
+    ) -> Rows_co:
+        """Run a statement with its values, and return its rows unless they are too many or too large."""
 
 
 class CubeAttributes(Protocol):
@@ -104,7 +114,7 @@ class CubeReader(ABC):
     def read(
         self, cursor: Cursor, plan: QueryPlan, query: CubeQuery, fetch: Fetch[T], *, bounded: bool = False
     ) -> Reading[T]:
-        """Run a plan in a job. `fetch` runs a statement with its values, and returns its rows up to a maximum."""
+        """Run a plan in a job, and fetch its rows."""
         attempt = Attempt()
 
         def read(view: DataView) -> tuple[PreparedStatement, T]:
@@ -112,7 +122,9 @@ class CubeReader(ABC):
                 self.prepare(cursor, view, plan, query, attempt, bounded=bounded) as prepared,
                 cursor.grouping_in_arrays(prepared.plan.array_bits),
             ):
-                return prepared, fetch(prepared.statement.text, prepared.statement.parameters, self._cube.rows_max)
+                statement = prepared.statement
+                rows = fetch(statement.text, statement.parameters, self._cube.rows_max, bytes_max=find_response_limit())
+                return prepared, rows
 
         with cursor.in_time_zone(plan.time_zone):
             try:

@@ -9,6 +9,7 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
+from app_framework.database.engine.result_size import find_transfer_limit
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.days import DAYS_MAX, Bind, pack, valued_column, write_list
 from app_framework.olap.model.dimension import FirstMember
@@ -101,5 +102,6 @@ class MemberReader:
             conditions.append(f"({keys[i]} IN ({listed}){f' OR {keys[i]} IS NULL' * (None in members)})")
         groups = select_cells(columns, facts.source(join.path for join in plan.joins), conditions, ", ".join(keys))
         texts = ", ".join(f"CAST({sql} AS VARCHAR)" for sql in (*self._types, *map(has_value, values)))
-        rows = self._cursor.rows(f"SELECT {texts} FROM ({groups}) LIMIT {DAYS_MAX + 1}", where.parameters)
+        sql = f"SELECT {texts} FROM ({groups}) LIMIT {DAYS_MAX + 1}"
+        rows = self._cursor.rows(sql, where.parameters, bytes_max=find_transfer_limit())
         return {row[: len(keys)]: row[len(keys) :] for row in cast("list[Texts]", rows)}

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.result_warnings import describe_warning
 from app_framework._internal.text.format import FormatError, NumberFormat
+from app_framework.database.engine.result_size import find_response_limit, limit_rows
 from app_framework.olap import CellSet
 from app_framework.olap.cellset import NOT_AVAILABLE, ROLLED_UP, CellColumn, value_text
 from app_framework.web.errors import NotInWorkbookError
@@ -86,7 +87,7 @@ def workbook_of_rows(rows: RowSet) -> bytes:
         NotInWorkbookError: a worksheet cannot contain the rows.
     """
     with rows, _Book() as book:
-        pieces = rows.pieces()
+        pieces = limit_rows(rows.pieces(), find_response_limit())
         first = next(pieces, [])
         columns = [CellColumn(column.name, "level", column.type) for column in rows.columns]
         sheet = book.add_sheet(f"{'PARTIAL ' * rows.partial}{rows.cube} rows", columns, first[:WIDTH_ROWS])
