@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
@@ -21,6 +22,7 @@ from app_framework.olap.continuous.state import (
     SetTimer,
     Skip,
     Subscribed,
+    SubscribedToOutdated,
     TimerExpired,
     Unsubscribed,
     Untouched,
@@ -56,6 +58,17 @@ def test_commits_while_it_is_asked_are_one_more_asking() -> None:
     assert [type(each) for each in effects] == [SendAnswer]
     watch, effects = after(watch, Answered(cells(2), 2, READ))
     assert effects[0] == RunQuery(2, frozenset({"sales"}))
+
+
+@pytest.mark.promise
+def test_a_follower_that_comes_after_newer_data_waits_for_a_run_that_begins_later() -> None:
+    watch, _ = after(Watch(), Subscribed("ana"), SubscribedToOutdated("bo"))
+    watch, effects = after(watch, Answered(old := cells(1), 1, READ))
+    assert effects == [RunQuery(), SendAnswer("ana", None, old, 1)]
+    watch, effects = after(watch, Answered(new := cells(2), 2, READ))
+    assert effects == [SendAnswer("bo", None, new, 2)]
+    watch, effects = after(watch, SubscribedToOutdated("cy"), Untouched(3))
+    assert effects == [RunQuery(), Skip(), SendAnswer("cy", None, new, 3)]
 
 
 def test_what_concerns_others_is_only_noted() -> None:
