@@ -6,6 +6,7 @@ import json
 import time
 from base64 import urlsafe_b64decode
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from uuid import UUID
 
 from typing_extensions import override
@@ -86,7 +87,7 @@ class ViewerTokens:
         payload, _, proof = token.removeprefix(_PREFIX).partition(".")
         if not any(secret.verify(self._purpose, payload.encode(), proof) for secret in self._secrets):
             return None
-        return Principal.viewer(**json.loads(decode_base64url(payload)))
+        return replace(Principal.viewer(**json.loads(decode_base64url(payload))), _is_issued=True)
 
     def __repr__(self) -> str:
         return "<ViewerTokens>"

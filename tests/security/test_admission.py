@@ -20,6 +20,7 @@ from app_framework.security import (
     Token,
     UnauthenticatedError,
     User,
+    ViewerTokens,
     login_watch,
 )
 from app_framework.security.authorization import Authorization
@@ -173,6 +174,31 @@ def test_a_connection_ends_with_its_login_or_its_rights(monkeypatch, present, ex
         assert (watch.has_ended, ended.is_set()) == (ends, ends)
 
     run_virtually(main)
+
+
+@pytest.mark.parametrize(("is_issued", "checks"), [(True, 3), (False, 70)])
+def test_only_an_issued_token_is_checked_rarely_and_it_ends_on_time(monkeypatch, is_issued, checks):
+    tokens = ViewerTokens([ClusterSecret(TOKEN)], "shops")
+    rights = {"tenant": "alp", "groups": ["customer"]}
+    viewer = tokens._read(tokens.issue("ana", **rights)) if is_issued else Principal.viewer("ana", **rights)
+    checked = []
+
+    async def check():
+        checked.append(viewer)
+        return viewer
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        monkeypatch.setattr(login_watch, "time", SimpleNamespace(time=loop.time))
+        expires_s = loop.time() + 70.5
+        ended = asyncio.Event()
+        watch = login_watch.LoginWatch(replace(viewer, expires_s=expires_s), check, ended.set)
+        await ended.wait()
+        watch.cancel()
+        assert 0 <= loop.time() - expires_s < 1
+
+    run_virtually(main)
+    assert len(checked) == checks
 
 
 def test_a_login_is_checked_again_and_again_but_never_twice_at_once():

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.shared_places import NoPlaceError, SharedPlaces
+from app_framework._internal.system.machine import raise_file_limit
 from app_framework.boot import Lifecycle, Metrics
 from app_framework.errors import UserError
 from app_framework.web.access import access_of, principal_of
@@ -32,6 +33,10 @@ if TYPE_CHECKING:
 
 STOP_S = 2.0
 """Seconds that clients have to close their connections when the node stops."""
+
+FILES_PER_CONNECTION = 7
+"""A page holds its WebSocket, and for a while after each load the six connections that a browser opens to a host."""
+OTHER_FILES = 1_024
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +116,8 @@ class CubeStreams(Lifecycle):
             evicted.evict()
 
     async def start(self) -> None:
-        """Do nothing, because the first connection creates what is needed."""
+        """Permit enough open files. The first connection creates everything else."""
+        raise_file_limit(OTHER_FILES + FILES_PER_CONNECTION * self.settings.connections_max)
         self._stopping = False
 
     async def stop(self) -> None:

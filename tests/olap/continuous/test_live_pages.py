@@ -69,13 +69,14 @@ class Story:
     def _make_row(self, table, id_):
         pick = self._chance.randrange
         day = f"2025-01-0{pick(1, 5)}"
+        fact = {"customer": pick(5), "day": day}
         return {
-            "orders": {"shop": pick(3), "customer": pick(5), "category": 0, "currency": "e", "day": day, "total": pick(99)},
-            "payments": {"customer": pick(5), "day": day, "amount": pick(99)},
+            "orders": fact | {"shop": pick(3), "category": 0, "currency": "e", "total": pick(99)},
+            "payments": fact | {"amount": pick(99)},
             "customers": {"account": pick(3), "name": f"name {pick(99)}"},
             "accounts": {"tenant": self._chance.choice("abc")},
             "products": {"kind": f"kind {pick(99)}"},
-        }[table] | {"id": id_}  # fmt: skip
+        }[table] | {"id": id_}
 
     async def commit_rows(self):
         """Insert and delete rows. A replaced one may move to another tenant, with all facts that refer to it."""

@@ -8,6 +8,7 @@ import contextlib
 import gc
 import json
 import socket
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
@@ -90,6 +91,20 @@ def test_a_view_and_then_changes(node: ApplicationContext) -> None:
         assert changes["grouping"] == [0, 0]
 
     talking(node, talk)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no limit of open files")
+def test_the_start_permits_the_open_files_of_all_pages() -> None:
+    import resource
+
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    streams = CubeStreams(lambda: Manager(()), StreamSettings(connections_max=400), FollowLimits)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (1_024, before[1]))
+    try:
+        asyncio.run(streams.start())
+        assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] > 7 * 400
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
 def test_a_version_without_a_change_is_reported(node: ApplicationContext) -> None:
