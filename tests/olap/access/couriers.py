@@ -100,10 +100,11 @@ def write_world(folder, world, settings):
 
 
 @contextmanager
-def run_node(folder, world, **properties):
-    """Run one node with a real server."""
+def run_node(folder, world, model=None, **properties):
+    """Run one node with a real server, by default with the model of `couriers.yml`."""
     studio = {"views-file": "views.json", "embed": {"dashboards": {"Parcels": "firms"}}}
-    write_world(folder, world, read_model() | {"server": {"port": 0}, "sql-endpoint": {"port": 0}, "studio": studio})
+    servers = {"server": {"port": 0}, "sql-endpoint": {"port": 0}, "studio": studio}
+    write_world(folder, world, (model or read_model()) | servers)
     cards = [{"cube": "platform", "title": "Shipped", "layout": "#values=shipped"}]
     (folder / "views.json").write_text(json.dumps([{"cube": "*", "name": "Parcels", "layout": {"cards": cards}}]))
     runner = ContextRunner([*AUTO, McpAutoConfiguration, SqlEndpointAutoConfiguration]).directory(folder)
@@ -141,11 +142,16 @@ class Node:
         self.client = client
         self.url = str(client.base_url)
 
-    def send(self, request, user="ant"):
+    def fetch(self, request, user="ant", accept="*/*"):
+        """Return the response as it is."""
         path, body = request
         token = self.viewer_token if user == "viewer" else find_token(user)
-        headers = {"Authorization": f"Bearer {token}"}
-        response = self.client.request("GET" if body is None else "POST", path, json=body, headers=headers)
+        headers = {"Authorization": f"Bearer {token}", "Accept": accept}
+        return self.client.request("GET" if body is None else "POST", path, json=body, headers=headers)
+
+    def send(self, request, user="ant"):
+        path, _ = request
+        response = self.fetch(request, user)
         text = response.text.replace(self.url.rstrip("/"), "")
         content = json.loads(text) if "json" in response.headers.get("content-type", "") else text
         if "drillthrough" in path and "rows" in content:
