@@ -58,7 +58,9 @@ def add_firm(tables, firm, number, world):
         node = {"id": first_id + n, "above": first_id if n else None, "label": label}
         tables["ledgers"].append({**node, "sign": 1 - 2 * (n == 2), "place": draw.randrange(50)})
     for n in range(8):
-        period = {"id": first_id + n, "firm": firm, "note": f"{mark} note {n}", "starts": NEW_YEAR + timedelta(n // 2)}
+        # Only in world 1, a note of another firm comes first, and so would be a default member.
+        note = f"a {mark} note {n}" if world and not is_own else f"{mark} note {n}"
+        period = {"id": first_id + n, "firm": firm, "note": note, "starts": NEW_YEAR + timedelta(n // 2)}
         tables["work_periods"].append(period)
     offset = 0 if is_own else 2 * number + world
     special_days = [NEW_YEAR + timedelta(9 * n + offset) for n in range(-1, 2)]
