@@ -17,7 +17,7 @@ from app_framework.boot.actuator.endpoint import (
     Show,
     UnknownNameError,
 )
-from app_framework.boot.config.binding import plain_output
+from app_framework.boot.config.bound_values import plain_output
 from app_framework.boot.config.environment import Environment, UnknownPropertyError
 from app_framework.boot.config.errors import MASK, ConfigurationError
 from app_framework.boot.config.properties import ConfigProperties, prefix_of

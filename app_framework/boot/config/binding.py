@@ -11,30 +11,34 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from pathlib import Path, PurePath
-from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, TypeVar, get_type_hints
 
 from pydantic import BaseModel, SecretStr, TypeAdapter, ValidationError
 from pydantic.errors import PydanticSchemaGenerationError, PydanticUserError
-from pydantic_core import ErrorDetails, InitErrorDetails, to_jsonable_python
+from pydantic.fields import FieldInfo
+from pydantic_core import ErrorDetails, InitErrorDetails
 
 from app_framework.boot.config.errors import MASK, ConfigProblem, scrub
+from app_framework.boot.config.nested_defaults import NestedDefaults
 from app_framework.boot.config.properties import (
     DURATION_HINT,
     ConfigProperties,
     Located,
-    format_duration,
     kebab,
     parse_duration,
     prefix_of,
 )
-from app_framework.boot.config.property_source import Binary, ConfigValue, KeyPath, dotted, text_of_bytes
+from app_framework.boot.config.property_source import Binary, ConfigValue, KeyPath, dotted
 from app_framework.boot.config.shape import Shape, key_of, shape_of_models, unknown_key, written_key
 from app_framework.boot.origin import Origin, describe, locate
 from app_framework.errors import near_matches
 
+M = TypeVar("M", bound=BaseModel)
+
 _VALUE_LENGTH_MAX = 60
 _LENGTH = re.compile(r"\w+ should have (?P<bound>at (least|most) \d+ \w+)")
 _VERBS = ("is ", "must ", "has ", "does ", "needs ", "cannot ", "may ", "names ")
+_KEY = "[key]"  # pydantic ends the place of an error about a key with it
 _TYPE_ERRORS = ("_type", "_parsing", "_attributes_type", "_from_float", "_size")
 
 
@@ -66,25 +70,29 @@ def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
     shape = shape_of_models([model]).at(prefix) or Shape(models=(model,))
     data = plain_input(section, shape, context.directory) if section else {}
     base = {"directory": context.directory}
+    nested = NestedDefaults(lambda inner, values: _validate_model(inner, values, base))
     try:
-        instance = _validate_model(model, data, base)
+        instance = _validate_model(model, nested.complete(data, shape), base)
         if errors := list(_check_defaults(instance, (), base)):
             raise ValidationError.from_exception_data(model.__name__, errors)
+        refused = nested.errors
     except ValidationError as error:
-        problems = _Translation(context, prefix).problems(error)
-        missing = tuple(problem for problem in problems if problem.code == "missing-value")
-        is_set = bool(data) or (bool(prefix) and section is not None)
-        return Bound(None, tuple(p for p in problems if p not in missing), missing, is_set)
+        refused = [*nested.errors, *error.errors(include_url=False)]
     except PydanticUserError:
         try:
             model.model_rebuild(_parent_namespace_depth=0)
         except NameError as error:
             return Bound(None, (_describe_undefined_name(model, error),))
         raise
-    return Bound(instance)
+    if not refused:
+        return Bound(instance)
+    problems = _Translation(context, prefix).problems(refused)
+    missing = tuple(problem for problem in problems if problem.code == "missing-value")
+    is_set = bool(data) or (bool(prefix) and section is not None)
+    return Bound(None, tuple(problem for problem in problems if problem not in missing), missing, is_set)
 
 
-def _validate_model(model: type[ConfigProperties], data: object, context: dict[str, Any]) -> ConfigProperties:
+def _validate_model(model: type[M], data: object, context: dict[str, Any]) -> M:
     """Return the properties for some values. A plain `timedelta` accepts the texts of a `Duration`, too.
 
     Only texts that pydantic has refused are converted, so that the model's own validators see what was written.
@@ -177,7 +185,7 @@ def _parts(value: object) -> Iterator[tuple[Any, str, Any]]:
         is_strict = value.model_config.get("validate_default", False)
         for name, info in type(value).model_fields.items():
             is_valid = is_strict or name in value.model_fields_set
-            yield key_of(name, info), name, None if is_valid else Annotated[info.annotation, info]
+            yield key_of(name, info), name, None if is_valid else _annotate(info)
     elif is_dataclass(value):
         hints = get_type_hints(type(value), include_extras=True)
         yield from ((field.name, field.name, hints[field.name]) for field in fields(value) if field.init)
@@ -186,26 +194,9 @@ def _parts(value: object) -> Iterator[tuple[Any, str, Any]]:
         yield from ((key, "", None) for key in keys)
 
 
-def plain_output(value: object) -> object:
-    """Return a value of a model as plain data for people. It works for every value, and shows no secrets."""
-    if isinstance(value, BaseModel):
-        return {
-            key_of(name, info): plain_output(getattr(value, name)) for name, info in type(value).model_fields.items()
-        }
-    if isinstance(value, Mapping):
-        return {str(key): plain_output(inner) for key, inner in value.items()}
-    if isinstance(value, (list, tuple, set, frozenset)):
-        return [plain_output(inner) for inner in value]
-    if isinstance(value, timedelta):
-        return format_duration(value)
-    if isinstance(value, bytes | bytearray):
-        return str(text_of_bytes(bytes(value)))
-    if is_dataclass(value) and not isinstance(value, type):
-        return {field.name: plain_output(getattr(value, field.name)) for field in fields(value)}
-    try:
-        return to_jsonable_python(value, fallback=lambda other: f"<{type(other).__name__}>")
-    except ValueError:  # such as an enum of bytes
-        return f"<{type(value).__name__}>"
+def _annotate(info: FieldInfo) -> object:
+    """Return the type of a field with its rules. Outside of its model, pydantic would warn about an alias."""
+    return Annotated[(info.annotation, *info.metadata)] if info.metadata else info.annotation
 
 
 class _Translation:
@@ -215,10 +206,10 @@ class _Translation:
         self._context = context
         self._prefix = prefix
 
-    def problems(self, error: ValidationError) -> list[ConfigProblem]:
+    def problems(self, details: Iterable[ErrorDetails]) -> list[ConfigProblem]:
         """Return one problem for each place. The errors of all members of a union have the same place."""
         places: dict[KeyPath, list[ErrorDetails]] = {}
-        for detail in error.errors(include_url=False):
+        for detail in details:
             if detail["type"] == "default_factory_not_called":  # the invalid field that it depends on is reported
                 continue
             places.setdefault(self._path(detail), []).append(detail)
@@ -255,11 +246,13 @@ class _Translation:
         if first["type"] == "extra_forbidden":
             where = self._context.shape.at(path[:-1]) or Shape()
             return unknown_key(str(path[-1]), where, path[:-1], self._origin(path, True), self._context.shape)
+        if of_key := [detail for detail in details if detail["loc"][-1:] == (_KEY,)]:
+            return self._refused_key(path, of_key)
         value = self._context.root.find(path)
         shape = self._context.shape.at(path)
         near: tuple[str, ...] = ()
-        if shape and value and isinstance(value.value, str) and value.value not in choices(shape):
-            near = near_matches(value.value, choices(shape))
+        if shape and value and isinstance(value.value, str) and value.value not in shape.choices:
+            near = near_matches(value.value, shape.choices)
         shown = self._shown(path, value, first["input"])
         reason = self._reason(details, shape)
         action = f"Set {key} to '{near[0]}'." if near else f"Correct the value of {key}."
@@ -268,6 +261,16 @@ class _Translation:
             action = f"{action} {shape.description}"
         message = self._scrubbed(_format_sentence(key, shown, reason) + self._elsewhere(path))
         return ConfigProblem("bad-value", message, self._origin(path), near, action, key=key)
+
+    def _refused_key(self, path: KeyPath, details: Sequence[ErrorDetails]) -> ConfigProblem:
+        """Return the problem for a key of a map that does not have the type of its keys."""
+        where = dotted(path[:-1])
+        around = self._context.shape.at(path[:-1])
+        shape = around.keys if around else None
+        near = near_matches(str(path[-1]), shape.choices) if shape else ()
+        message = _format_sentence(where, f"the key '{path[-1]}'", self._reason(details, shape))
+        action = f"Write '{near[0]}' instead of '{path[-1]}'." if near else f"Correct or remove this key of {where}."
+        return ConfigProblem("bad-value", message, self._origin(path, of_key=True), near, action, key=dotted(path))
 
     def _missing(self, path: KeyPath) -> ConfigProblem:
         key = dotted(path)
@@ -287,7 +290,7 @@ class _Translation:
             _extract_own_message(detail).removeprefix("is not ") for detail in details if _extract_own_message(detail)
         ]
         if own and shape:
-            own.extend([one_of(choices(shape))] if choices(shape) else [])
+            own.extend([one_of(shape.choices)] if shape.choices else [])
         wanted = " or ".join(dict.fromkeys(own)) or (expected(shape) if shape else "")
         return f"is not {wanted}" if wanted else (rules or [_rule(details[0])])[0]
 
@@ -398,7 +401,7 @@ def expected(shape: Shape) -> str:
     if shape.anything:
         return ""
     kinds = list(dict.fromkeys(filter(None, map(_describe_scalar_type, shape.scalars))))
-    allowed = choices(shape)
+    allowed = shape.choices
     if allowed:
         kinds.append(one_of(allowed))
     if shape.of_items:
@@ -411,17 +414,6 @@ def expected(shape: Shape) -> str:
 def one_of(allowed: Sequence[str]) -> str:
     """Return the description for a list of allowed values."""
     return f"one of: {', '.join(allowed)}" if len(allowed) > 1 else f"'{allowed[0]}'"
-
-
-def choices(shape: Shape) -> tuple[str, ...]:
-    """Return the values that a place accepts, if they can be listed."""
-    found: list[str] = []
-    for scalar in shape.scalars:
-        if get_origin(scalar) is Literal:
-            found.extend(str(choice) for choice in get_args(scalar))
-        elif isinstance(scalar, type) and issubclass(scalar, Enum):
-            found.extend(str(member.value) for member in scalar)
-    return tuple(dict.fromkeys(found))
 
 
 def _describe_scalar_type(scalar: object) -> str:

@@ -310,7 +310,8 @@ def _find_variable_places(
     if shape.items is not None and (index := _index(tokens[0])) is not None:
         yield from _prepend_step(index, _find_variable_places(tokens[1:], shape.items, None, whole))
     if shape.values is not None:
-        for count, key in _match_names(tokens, by_variable(below.children if below else ())):
+        known = [*(below.children if below else ()), *(shape.keys.choices if shape.keys else ())]
+        for count, key in _match_names(tokens, by_variable(known)):
             yield from _prepend_step(key, _find_variable_places(tokens[count:], shape.values, _at(below, key), whole))
         for count in _list_new_key_lengths(len(tokens), shape.values, whole):
             key = "_".join(tokens[:count]).lower()

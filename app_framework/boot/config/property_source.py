@@ -11,7 +11,7 @@ from decimal import Decimal
 from enum import Enum
 from pathlib import PurePath
 
-from pydantic import SecretBytes, SecretStr
+from pydantic import Secret, SecretBytes, SecretStr
 
 from app_framework.boot.config.properties import format_duration
 from app_framework.boot.origin import Origin
@@ -133,6 +133,8 @@ def from_python(value: object, origin: Origin) -> ConfigValue:
     Raises:
         TypeError: if the value contains an object that a configuration file cannot express.
     """
+    if isinstance(value, Secret | SecretStr | SecretBytes):
+        value = value.get_secret_value()
     if isinstance(value, Mapping):
         children = {str(key): from_python(child, origin) for key, child in value.items()}
         return ConfigValue(children, origin, origin)
@@ -149,10 +151,6 @@ def _convert_scalar(value: object) -> str | int | float | bool | None:
         return _convert_scalar(value.value)
     if value is None or isinstance(value, (str, int, float)):
         return value
-    if isinstance(value, SecretStr):
-        return value.get_secret_value()
-    if isinstance(value, SecretBytes):
-        return text_of_bytes(value.get_secret_value())
     if isinstance(value, bytes):
         return text_of_bytes(value)
     if isinstance(value, timedelta):

@@ -14,7 +14,7 @@ from functools import cache, cached_property, lru_cache
 from pathlib import PurePath
 from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
-from pydantic import BaseModel, SecretBytes, SecretStr, create_model
+from pydantic import BaseModel, Secret, SecretBytes, SecretStr, create_model
 from pydantic.fields import FieldInfo
 
 from app_framework._internal.installation import install_command
@@ -28,6 +28,8 @@ from app_framework.errors import near_matches
 
 _LISTS = (list, tuple, set, frozenset, Sequence, AbstractSet, Iterable)
 _MAPS = (dict, Mapping)
+_STAND_INS: dict[type[BaseModel], type] = {}
+"""The dataclass or `TypedDict` for each model of `_as_model`."""
 
 
 @dataclass(eq=False)
@@ -39,10 +41,12 @@ class Shape:
     sections: dict[str, Shape] = field(default_factory=dict)  # the shapes of keys that come from the prefixes of models
     of_items: tuple[object, ...] = ()  # the annotations of list items
     of_values: tuple[object, ...] = ()  # the annotations of map values. The user chooses the keys of a map.
+    of_keys: tuple[object, ...] = ()  # the annotations of these keys
     anything: bool = False  # whether every value is accepted
     optional: bool = False  # whether null is accepted
     open: bool = False  # whether unknown keys are accepted, because their models are not claimed yet
     located: bool = False  # whether text is a path relative to its file
+    secret: bool = False  # whether the value, and everything in it, must not be shown
     deprecated: Deprecated | None = None  # the deprecation marker of the field
     description: str = ""  # the description of the field, for messages
 
@@ -69,6 +73,11 @@ class Shape:
         """The shape of the values of a map with free keys, or None if the keys are fixed."""
         return _build_union_shape(self.of_values)
 
+    @cached_property
+    def keys(self) -> Shape | None:
+        """The shape of the free keys of a map, or None if it is not known."""
+        return _build_union_shape(self.of_keys)
+
     @property
     def has_fields(self) -> bool:
         """True if a map with known keys is accepted."""
@@ -85,9 +94,15 @@ class Shape:
         return self.open or self.anything or bool(self.of_values) or any(map(_takes_any_key, self.models))
 
     @cached_property
-    def secret(self) -> bool:
-        """True if the value must not be shown."""
-        return any(scalar in (SecretStr, SecretBytes) for scalar in self.scalars)
+    def choices(self) -> tuple[str, ...]:
+        """The accepted values, if they can be listed."""
+        found: list[str] = []
+        for scalar in self.scalars:
+            if get_origin(scalar) is Literal:
+                found.extend(str(choice) for choice in get_args(scalar))
+            elif isinstance(scalar, type) and issubclass(scalar, Enum):
+                found.extend(str(member.value) for member in scalar)
+        return tuple(dict.fromkeys(found))
 
     @cached_property
     def wants_text(self) -> bool:
@@ -102,7 +117,7 @@ class Shape:
     @cached_property
     def wants_bytes(self) -> bool:
         """True if bytes are accepted."""
-        return bytes in self.scalars or SecretBytes in self.scalars
+        return any(isinstance(scalar, type) and issubclass(scalar, bytes | SecretBytes) for scalar in self.scalars)
 
     @cached_property
     def takes_boolean(self) -> bool:
@@ -196,10 +211,12 @@ def joined(one: Shape, other: Shape) -> Shape:
         sections=sections,
         of_items=(*one.of_items, *other.of_items),
         of_values=(*one.of_values, *other.of_values),
+        of_keys=(*one.of_keys, *other.of_keys),
         anything=one.anything or other.anything,
         optional=one.optional or other.optional,
         open=one.open or other.open,
         located=one.located or other.located,
+        secret=one.secret or other.secret,
         deprecated=one.deprecated or other.deprecated,
         description=one.description or other.description,
     )
@@ -231,11 +248,39 @@ def _build_class_shape(annotation: object, kind: object, arguments: tuple[object
     if isinstance(annotation, type) and (is_dataclass(annotation) or hasattr(annotation, "__required_keys__")):
         return Shape(models=(_as_model(annotation),))
     if kind in _MAPS:
-        return Shape(of_values=(arguments[1] if len(arguments) == 2 else Any,))
+        return Shape(of_values=(arguments[1] if len(arguments) == 2 else Any,), of_keys=arguments[:1])
     if kind in _LISTS:
         items = tuple(argument for argument in arguments if argument is not Ellipsis)
         return Shape(of_items=items or (Any,))
-    return Shape(scalars=(annotation,))
+    if isinstance(kind, type) and issubclass(kind, Secret):
+        return replace(_build_shape(_find_secret_type(annotation)), secret=True)
+    return Shape(scalars=(annotation,), secret=_mentions_secret(annotation))
+
+
+def _find_secret_type(annotation: object) -> object:
+    """Return the type inside of a `Secret`. A subclass names it in its bases."""
+    if arguments := get_args(annotation):
+        return arguments[0]
+    bases = getattr(annotation, "__orig_bases__", ())
+    return next((_find_secret_type(base) for base in bases if _mentions_secret(base)), Any)
+
+
+def _mentions_secret(annotation: object) -> bool:
+    """Return whether a type is that of a secret, or of a collection with secrets."""
+    kind = get_origin(annotation) or annotation
+    if isinstance(kind, type) and issubclass(kind, Secret | SecretStr | SecretBytes):
+        return True
+    return any(map(_mentions_secret, get_args(annotation)))
+
+
+def model_of(kind: type) -> type[BaseModel]:
+    """Return a model with the fields of a class."""
+    return kind if issubclass(kind, BaseModel) else _as_model(kind)
+
+
+def class_of(model: type[BaseModel]) -> type:
+    """Return the class whose fields a model has: a dataclass, a `TypedDict`, or the model itself."""
+    return _STAND_INS.get(model, model)
 
 
 @cache
@@ -248,7 +293,9 @@ def _as_model(annotation: type) -> type[BaseModel]:
     if is_dataclass(annotation):
         hints = {declared.name: hints[declared.name] for declared in fields(annotation) if declared.init}
     optional: dict[str, Any] = {name: (hint, None) for name, hint in hints.items()}
-    return create_model(annotation.__name__, **optional)
+    model: type[BaseModel] = create_model(annotation.__name__, **optional)
+    _STAND_INS[model] = annotation
+    return model
 
 
 def _build_union_shape(annotations: Iterable[object]) -> Shape | None:

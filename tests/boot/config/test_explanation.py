@@ -52,7 +52,8 @@ def test_an_unknown_key_names_near_ones(folder: ConfigFolder) -> None:
 def test_a_section_may_be_explained_whole(folder: ConfigFolder) -> None:
     """Secrets inside stay masked."""
     settings = folder.load(inline="nats: {token: hunter2, enabled: false}").explain("nats")
-    assert settings[0].value == {"token": "******", "enabled": False}
+    assert settings[0].written == {"token": "******", "enabled": False}
+    assert settings[0].value == {**settings[0].written, "connect-timeout": "2s", "servers": ["nats://127.0.0.1:4222"]}
     assert settings[-1].source == "default of NatsProperties"
 
 
