@@ -6,6 +6,7 @@ import inspect
 import types
 from collections.abc import Iterator, Mapping
 
+from app_framework._internal.attributes import read_variables
 from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.decorators import (
     AutoConfigurationMarker,
@@ -45,7 +46,7 @@ _METHODS = (types.FunctionType, staticmethod, classmethod)
 
 def idle_markers_of_module(module: types.ModuleType) -> Iterator[str]:
     """Yield a warning for each function of a source module whose marker is not used."""
-    for function in list(vars(module).values()):
+    for function in read_variables(module).values():
         if inspect.isfunction(function):
             if (hidden := _find_hidden_function(function)) is not None and hidden.__module__ == module.__name__:
                 yield _describe_hidden_function(hidden)
@@ -76,7 +77,7 @@ def idle_markers_of_component(definition: Definition) -> Iterator[str]:
             "events, because there can be many. Make it a Singleton"
         )
     own = [base for base in reversed(cls.__mro__[:-1]) if not base.__module__.startswith("app_framework.")]
-    for member in {name: value for base in own for name, value in vars(base).items()}.values():
+    for member in {name: value for base in own for name, value in read_variables(base).items()}.values():
         if (hidden := _find_hidden_function(member)) is not None:
             yield _describe_hidden_function(hidden)
         elif inspect.isroutine(member):
@@ -152,7 +153,7 @@ def _find_hidden_function(member: object) -> types.FunctionType | None:
     elif inspect.isfunction(member) and member.__closure__ and not markers_of(member):
         is_wrapper = member.__code__.co_flags & inspect.CO_VARARGS or "<locals>" in member.__qualname__
         inner = [_content(cell) for cell in member.__closure__] if is_wrapper else []
-    marked = (function for function in inner if inspect.isfunction(function))
+    marked = (function for function in inner if type(function) is types.FunctionType)
     return next((function for function in marked if name_decorator(next(iter(markers_of(function)), None))), None)
 
 

@@ -273,9 +273,10 @@ def _mentions_secret(annotation: object) -> bool:
     return any(map(_mentions_secret, get_args(annotation)))
 
 
-def model_of(kind: type) -> type[BaseModel]:
+def model_of(kind: Any) -> type[BaseModel]:
     """Return a model with the fields of a class."""
-    return kind if issubclass(kind, BaseModel) else _as_model(kind)
+    model: type[BaseModel] = kind if issubclass(kind, BaseModel) else _as_model(kind)
+    return model
 
 
 def class_of(model: type[BaseModel]) -> type:

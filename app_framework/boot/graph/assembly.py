@@ -15,6 +15,7 @@ from pkgutil import resolve_name
 from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, get_args, get_origin
 
+from app_framework._internal.attributes import read_variables
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_annotations, read_hints
 from app_framework.boot.autowiring.class_cache import cached_by_class
 from app_framework.boot.autowiring.forms import alternatives, unwrap
@@ -233,7 +234,7 @@ def property_models(
         keys.update(dict.fromkeys(key for marker in markers for key in marker.keys))
     found.update(dict.fromkeys(source for source in sources if is_model(source)))
     for module in import_scanned(sources):
-        found.update({member: None for member in vars(module).values() if _is_model_of(module, member)})
+        found.update({member: None for member in read_variables(module).values() if _is_model_of(module, member)})
     shape = shape_of_models(found) if keys else Shape()
     return (*found, *(model_of_key(key) for key in keys if shape.at(segments(key)) is None))
 

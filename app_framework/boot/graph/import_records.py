@@ -11,13 +11,15 @@ import contextlib
 import importlib.util
 import sys
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from importlib.machinery import ModuleSpec
 from itertools import accumulate
-from types import FunctionType, GetSetDescriptorType, MemberDescriptorType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any
+
+from app_framework._internal.attributes import is_unloaded, read_attributes
 
 _RECORD = "_af_import_record"
 """The attribute of a module's spec. A module is imported once, so later scans in the process need its record, too."""
@@ -85,6 +87,7 @@ def record_imports(packages: Iterable[str], sources: Iterable[object]) -> Iterat
     """
     recorder = _Recorder({package.partition(".")[0] for package in packages})
     recorder.watch_existing(sources)
+    recorder.watch_unloaded()
     with contextlib.ExitStack() as hooks:
         # A finder in `sys.meta_path` would not do: hooks such as typeguard's put theirs before it, at any time.
         for owner in (sys.modules["importlib._bootstrap"], importlib.util):
@@ -108,7 +111,7 @@ def _wrap(owner: ModuleType, name: str, wrapper: Callable[..., object]) -> Itera
 
 
 def _find_record(module: object) -> ImportRecord | None:
-    return getattr(_read_attributes(module).get("__spec__"), _RECORD, None)
+    return getattr(read_attributes(module).get("__spec__"), _RECORD, None)
 
 
 class _Recorder:
@@ -130,15 +133,24 @@ class _Recorder:
             return
         self._watch(sources)
         for name, module in sys.modules.copy().items():
-            variables = _read_attributes(module)
+            variables = read_attributes(module)
             if self._is_own(name, variables.get("__file__")):
                 self._watch(list(variables.values()))
+
+    def watch_unloaded(self) -> None:
+        """Record the lazy modules from before the scan when they run. The author's program may never use them."""
+        for name, module in sys.modules.copy().items():
+            spec = read_attributes(module).get("__spec__") if is_unloaded(module) else None
+            if spec is not None and self._is_own(name, spec.origin):
+                spec.loader = _RecordingLoader(spec, self)
 
     def stop(self) -> None:
         """Record nothing more, even if a module has retained a hook or a loader. Note the modules without a record."""
         self._thread = None
         for name, module in sys.modules.copy().items():
             if name in self._earlier or name.partition(".")[0] not in self._packages or _is_namespace(module):
+                continue
+            if is_unloaded(module):
                 continue
             record = _find_record(module)
             if record is None or record.module != name:  # a module may put another one in its place
@@ -173,7 +185,7 @@ class _Recorder:
         module = original_import(name, globals, locals, fromlist, level)
         if self._running and threading.get_ident() == self._thread:
             _, record = self._running[-1]
-            full_name = _read_attributes(module).get("__name__", name) if level else name
+            full_name = read_attributes(module).get("__name__", name) if level else name
             record.imported.update(accumulate(full_name.split("."), "{}.{}".format))
             if isinstance(fromlist, tuple | list):
                 record.imported.update(f"{full_name}.{member}" for member in fromlist)
@@ -221,7 +233,7 @@ class _Recorder:
             if vars(after) != vars(before):
                 record.changes.append(WebChange(application, before, after))
                 self._applications[id(application)] = (application, after)
-        record.created += self._watch(list(_read_attributes(module).values()))
+        record.created += self._watch(list(read_attributes(module).values()))
 
     def _watch(self, values: Iterable[object]) -> list[object]:
         """Watch the routers and applications among some values and their attributes. Return the new ones."""
@@ -231,10 +243,10 @@ class _Recorder:
         for value in _list_with_held(values):
             if id(value) in self._routers or id(value) in self._applications:
                 continue
-            if issubclass(type(value), application_class) and "router" in _read_attributes(value):
+            if issubclass(type(value), application_class) and "router" in read_attributes(value):
                 self._applications[id(value)] = (value, _read_application(value))
                 new.append(value)
-            elif issubclass(type(value), router_class) and "routes" in _read_attributes(value):
+            elif issubclass(type(value), router_class) and "routes" in read_attributes(value):
                 self._routers[id(value)] = (value, _read_router(value))
                 new.append(value)
         return new
@@ -262,7 +274,7 @@ class _RecordingLoader:
 
 def _is_namespace(module: object) -> bool:
     """Return whether a module is a package without `__init__.py`, which has no code."""
-    attributes = _read_attributes(module)
+    attributes = read_attributes(module)
     return "__path__" in attributes and attributes.get("__file__") is None
 
 
@@ -290,7 +302,7 @@ def _list_with_held(values: Iterable[object]) -> Iterator[object]:
         if issubclass(type(value), (type, ModuleType, FunctionType)):
             continue
         yield value
-        attributes = _read_attributes(value)
+        attributes = read_attributes(value)
         if "user_middleware" in attributes:  # the router of an application is watched with it
             continue
         yield from list(attributes.values())
@@ -298,16 +310,4 @@ def _list_with_held(values: Iterable[object]) -> Iterator[object]:
             if "app" not in attributes:
                 break
             yield attributes["app"]
-            attributes = _read_attributes(attributes["app"])
-
-
-def _read_attributes(target: object) -> Mapping[str, Any]:
-    """Return the attributes of an object without asking it, because proxies and lazy modules would compute them."""
-    descriptor = next((vars(base)["__dict__"] for base in type(target).__mro__ if "__dict__" in vars(base)), None)
-    if type(descriptor) not in (GetSetDescriptorType, MemberDescriptorType):
-        return {}
-    try:
-        attributes = object.__getattribute__(target, "__dict__")
-    except Exception:  # a proxy that is written in C may fail in any way
-        return {}
-    return attributes if type(attributes) is dict else {}
+            attributes = read_attributes(attributes["app"])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 
+from app_framework._internal.attributes import read_variables
 from app_framework.boot.config.environment import Environment, UnknownPropertyError
 from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.config.missing_starters import KNOWN_STARTERS
@@ -68,5 +69,5 @@ def _may_be_declared_elsewhere(key: str, target: object, environment: Environmen
     name = getattr(target, "__module__", "")
     if name != "__main__" and not any(map(is_test, name.split("."))):
         return True
-    models = filter(is_model, list(getattr(sys.modules.get(name), "__dict__", {}).values()))
+    models = filter(is_model, read_variables(sys.modules.get(name)).values())
     return shape_of_models(models).at(path) is not None

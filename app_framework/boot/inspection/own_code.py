@@ -16,6 +16,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from app_framework._internal.attributes import is_unloaded, read_attributes
 from app_framework.boot.graph.scanning import Scan, is_left_out, is_test, list_modules
 
 FILES_MAX = 5_000
@@ -62,8 +63,12 @@ class OwnFile:
     def module(self) -> ModuleType | None:
         """The module, if it has been imported or is the running script."""
         for module in map(sys.modules.get, (self.name, "__main__")):
-            file = getattr(module, "__file__", None)
-            if file and (Path(file) == self.path or Path(file).resolve() == self.path.resolve()):
+            file = read_attributes(module).get("__file__")
+            if (
+                file
+                and not is_unloaded(module)
+                and (Path(file) == self.path or Path(file).resolve() == self.path.resolve())
+            ):
                 return module
         return None
 
@@ -170,13 +175,13 @@ def _list_around(package: str, packages: dict[str, list[str]], read: Sequence[Mo
     Its other parts may belong to other programs, as may a package without `__init__.py` around it.
     """
     outermost = package
-    while getattr(sys.modules.get(parent := outermost.rpartition(".")[0]), "__file__", None):
+    while read_attributes(sys.modules.get(parent := outermost.rpartition(".")[0])).get("__file__"):
         outermost = parent
     used = {package, *(module.__name__.rpartition(".")[0] for module in read)}
     for name, module in sorted(item for item in sys.modules.copy().items() if _is_within(item[0], outermost)):
         if name in used and not any(_is_within(name, listed_package) for listed_package in packages):
-            packages[name] = list(getattr(module, "__path__", ()))
-        if (file := getattr(module, "__file__", None)) and not any(map(is_left_out, name.split("."))):
+            packages[name] = list(read_attributes(module).get("__path__", ()))
+        if (file := read_attributes(module).get("__file__")) and not any(map(is_left_out, name.split("."))):
             yield OwnFile(name, Path(file))
 
 
@@ -196,7 +201,7 @@ def _list_top_level(folder: Path, packages: dict[str, list[str]], read: Iterable
             packages[name] = [str(folder / name)]
     # Other folders, such as `scripts` and `examples`, count only if the application uses them.
     for name in sorted({*names, *(module.__name__.partition(".")[0] for module in read)} & sys.modules.keys()):
-        paths = [Path(entry).resolve() for entry in vars(sys.modules[name]).get("__path__", ())]
+        paths = [Path(entry).resolve() for entry in read_attributes(sys.modules[name]).get("__path__", ())]
         own = [str(path) for path in paths if path.is_relative_to(folder) and _LIBRARIES.isdisjoint(path.parts)]
         if own and not is_left_out(name):
             packages[name] = own

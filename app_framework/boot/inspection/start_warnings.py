@@ -22,6 +22,7 @@ from app_framework.boot.graph.scanning import check_exclusions
 from app_framework.boot.graph.sources import read_beans
 from app_framework.boot.inspection.doubtful_conditions import check_condition
 from app_framework.boot.inspection.own_code import Home
+from app_framework.boot.inspection.unbound_settings import find_unbound_settings
 from app_framework.boot.inspection.unreached import find_unreached, list_package_folders, list_searched_files
 from app_framework.boot.starters import AutoConfiguration
 
@@ -65,6 +66,7 @@ def inspect_application(
     files = list_searched_files(home, sources, (starter.target for starter in starters), assembly.warnings)
     environment._check_unread(texts, profiles, list_package_folders(home, files))
     assembly.warnings += find_unreached(home, sources, definitions, files)
+    assembly.warnings += find_unbound_settings(files, environment)
 
 
 def inspect_created(assembly: Assembly, store: ComponentStore, environment: Environment) -> tuple[str, ...]:

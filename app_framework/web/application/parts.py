@@ -13,6 +13,8 @@ from typing import Any
 from starlette.applications import Starlette
 from starlette.routing import BaseRoute, Host, Mount, Router
 
+from app_framework._internal.attributes import read_variables
+
 WRAPPERS_MAX = 64
 """The most middleware that is searched for the application behind a mount."""
 
@@ -142,5 +144,5 @@ def _list_references(wrapper: object) -> Iterator[object]:
         yield from (*wrapper.args, *wrapper.keywords.values())
     else:
         owner = wrapper.__self__ if isinstance(wrapper, MethodType) else wrapper
-        yield from list(getattr(owner, "__dict__", {}).values())
+        yield from read_variables(owner).values()
         yield getattr(owner, "app", None)

@@ -9,6 +9,7 @@ from functools import cached_property
 from types import ModuleType
 from typing import TypeAlias
 
+from app_framework._internal.attributes import read_attributes
 from app_framework.boot.inspection.own_code import OwnFile
 
 NESTING_MAX = 4
@@ -151,7 +152,7 @@ def read_module(name: str) -> Values:
 def name_module(value: Value) -> str:
     """Return the name of the module that a value may be; empty if it is something else."""
     if isinstance(value, Existing) and issubclass(type(value.target), ModuleType):
-        return str(vars(value.target).get("__name__", ""))
+        return str(read_attributes(value.target).get("__name__", ""))
     return value.name if isinstance(value, NotImported) else ""
 
 

@@ -11,6 +11,7 @@ from enum import Enum
 from itertools import accumulate
 from types import FunctionType, MethodType
 
+from app_framework._internal.attributes import read_attributes
 from app_framework.boot.inspection.own_code import OwnFile
 from app_framework.web.application.inclusions.values import (
     NOTHING,
@@ -216,7 +217,7 @@ class Variables:
     def list_existing(self, module: str) -> Mapping[str, object]:
         """Return the present variables of a module; none if it has not been imported."""
         imported = self.files[module].module if module in self.files else sys.modules.get(module)
-        return getattr(imported, "__dict__", {})
+        return read_attributes(imported)
 
     def find_created(self, created: Created) -> Iterator[Existing]:
         """Yield the tracked objects in the variables of modules that a call may have created."""

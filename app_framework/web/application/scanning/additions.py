@@ -12,6 +12,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.routing import BaseRoute, Host, Mount
 
+from app_framework._internal.attributes import read_variables
 from app_framework.boot.config.errors import offer_to_ignore
 from app_framework.boot.graph.import_records import ImportRecord, WebChange, list_records, list_unobserved
 from app_framework.boot.inspection.source_text import SourceText
@@ -91,7 +92,7 @@ def _is_unlisted_router(target: object, code: ProjectCode) -> bool:
         return False
     for module in code.list_listed_modules(target):
         # The module of an application may still import a router that it no longer includes.
-        if module.__name__ == code.name_module(target) or not any(map(is_application, list(vars(module).values()))):
+        if module.__name__ == code.name_module(target) or not any(map(is_application, read_variables(module).values())):
             return False
     return True
 

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from functools import cached_property
 from types import ModuleType
 
+from app_framework._internal.attributes import read_variables
 from app_framework.boot.graph.scanning import Scan, import_scanned, is_left_out
 from app_framework.boot.inspection.own_code import Home, OwnFile, list_files_beside, list_own_files, list_source_files
 from app_framework.boot.inspection.source_text import list_imported_files, parse_text
@@ -99,7 +100,7 @@ def _list_outermost_packages(modules: Sequence[ModuleType]) -> list[ModuleType]:
 
 
 def _list_variables(module: ModuleType | None, target: object) -> list[str]:
-    return [name for name, value in list(getattr(module, "__dict__", {}).items()) if value is target]
+    return [name for name, value in read_variables(module).items() if value is target]
 
 
 def _name_created(file: OwnFile, target: object) -> str:
