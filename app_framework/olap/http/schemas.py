@@ -52,6 +52,7 @@ def _build_body_model(query: type, example: Mapping[str, Any], **types: Any) -> 
         example: the JSON of a query.
         **types: the types of fields that a query also accepts as values.
     """
+    # Under `python -OO` there are no docstrings, and so no descriptions.
     text, _, arguments = (getdoc(query) or "").partition("Args:\n")
     descriptions = dict(re.findall(r"^    (\w+): (.+(?:\n {8}.+)*)", arguments, re.MULTILINE))
     hints = get_type_hints(query) | types
@@ -59,13 +60,13 @@ def _build_body_model(query: type, example: Mapping[str, Any], **types: Any) -> 
     for field in fields(query):
         if field.init:
             default = field.default_factory() if field.default_factory is not MISSING else field.default
-            description = " ".join(descriptions[field.name].split()).replace("``", "`").replace("None", "null")
+            description = " ".join(descriptions.get(field.name, "").split()).replace("``", "`").replace("None", "null")
             made[field.name] = (
                 hints[field.name],
                 Field(
                     ... if default is MISSING else default,
                     alias=field.name.replace("_", "-"),
-                    description=f"{description[0].upper()}{description[1:]}",
+                    description=description[:1].upper() + description[1:],
                 ),
             )
     return create_model(
