@@ -12,13 +12,14 @@ import functools
 import itertools
 import os
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from app_framework.cli.failures import CommandError, NotPreparedError
+from app_framework.cli.project_file import ENTRY, read_project_target
 from app_framework.errors import did_you_mean, near_matches
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class Selection:
     config: Path | None = None  # a file or folder to use instead of the default locations
     profiles: tuple[str, ...] = ()  # the profiles to activate
     debug: bool = False  # whether to print tracebacks
+    is_of_project: bool = False  # whether `pyproject.toml` names the target, and not the command line
 
     @property
     def overlooks_main(self) -> bool:
@@ -75,7 +77,12 @@ class Selection:
                 search_first((self.config if self.config.is_dir() else self.config.parent).absolute())
             search_first(Path.cwd())
             return Application("application")
-        return find_application(self.target, Path.cwd())
+        try:
+            return find_application(self.target, Path.cwd())
+        except CommandError as error:
+            if self.is_of_project:
+                error.action = f"{error.action}\nThe name {self.target} is that of {ENTRY}."
+            raise
 
     def context(self) -> ApplicationContext:
         """Return the application before any auto-configuration decisions."""
@@ -137,13 +144,14 @@ def prepare(context: ApplicationContext, work: Callable[[ApplicationContext], No
 
 
 def selecting(
-    word: str | None = None, *, suggests_main: bool = True
+    word: str | None = None, *, suggests_main: bool = True, has_application: bool = True
 ) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Add the application and configuration options to a command, which receives them as one `Selection`.
 
     Args:
         word: the name of an additional argument, such as ``KEY``. An argument with a colon is always the application.
         suggests_main: whether errors suggest `main:app`; not for a command that uses it anyway, or never.
+        has_application: whether the application of `pyproject.toml` is used if none is named.
     """
 
     def decorate(function: Callable[..., None]) -> Callable[..., None]:
@@ -162,6 +170,8 @@ def selecting(
                 settings = (*settings, f"{_ENV_FILE}={','.join(env_file)}")
             profiles = tuple(name.strip() for option in profile for name in option.split(",") if name.strip())
             selection = Selection(target, settings, config, profiles, debug)
+            if target is None and has_application and (named := read_project_target()) is not None:
+                selection = replace(selection, target=named, is_of_project=True)
             try:
                 function(selection, **({"word": extra} if word else {}), **others)
             except CommandError as error:

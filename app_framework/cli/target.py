@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING
 
+from app_framework._internal.attributes import read_variables
 from app_framework.cli.failures import CommandError
 from app_framework.errors import did_you_mean, near_matches
 
@@ -112,7 +113,7 @@ def _explain_syntax_error(error: SyntaxError, folder: Path) -> CommandError:
 def _application(module: ModuleType, attribute: str) -> Application:
     from app_framework.boot import Application
 
-    there = {name: value for name, value in vars(module).items() if isinstance(value, Application)}
+    there = {name: value for name, value in read_variables(module).items() if isinstance(value, Application)}
     if attribute in there:
         return there[attribute]
     if not attribute and len(there) == 1:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from app_framework._internal.attributes import read_variables
 from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import as_json, say, table, toned
@@ -37,7 +38,7 @@ def check(selection: Selection, data: bool) -> None:
 
     Exit code 0 when the application would get as far as creating its components, otherwise 1, with a list of all
     problems. Data files must exist, but are not opened, so a missing column is only reported at startup.
-    The application is that of main.py in the current folder, unless you name another one.
+    The application is the one that pyproject.toml names, or else that of main.py, unless you name another one.
 
     With --data, it also loads the tables and builds the cubes, and changes nothing. It shows what the start would
     create, keep, rename, convert, reload, lose or refuse. The exit code is 1 if the start would be refused.
@@ -67,7 +68,7 @@ def _select_main(selection: Selection) -> Selection:
         with_main.application()
     except CommandError:
         module = sys.modules.get(MAIN_MODULE)
-        if module is None or any(isinstance(value, Application) for value in vars(module).values()):
+        if module is None or any(isinstance(value, Application) for value in read_variables(module).values()):
             raise
         say(f"{MAIN_MODULE}.py has no Application, so only the configuration is checked.")
         return selection

@@ -57,7 +57,7 @@ def command(name: str, starter: bool, sql: bool) -> None:
         say(f"requirements.txt adds the starters that are not installed yet: {', '.join(added)}.")
     elif not starter:
         _write_schema(folder)
-    run = "" if starter else "  af run main:app --reload --profile dev\n"
+    run = "" if starter else "  af run --reload --profile dev\n"
     say(
         f"\nNext:\n\n  cd {quote_argument(folder)}\n"
         f'  pip install -r requirements.txt -e ".[dev]"\n{run}  python -m pytest\n'

@@ -21,8 +21,9 @@ from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 def command(selection: Selection, ready_file: Path | None, reload: bool, reload_socket: int | None) -> None:
     """Run one node in the foreground.
 
-    MODULE:app names an Application, looked up in the current folder first. If omitted, the application is built
-    from application.yml and the installed starters. Every setting is an option: --server.port=0.
+    MODULE:app names an Application, looked up in the current folder first. If omitted, it is the one that
+    pyproject.toml names, or else it is built from application.yml and the installed starters. Every setting is an
+    option: --server.port=0.
     """
     if selection.overlooks_main and reload_socket is None:
         say(selection.suggest_main())

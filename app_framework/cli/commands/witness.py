@@ -22,7 +22,7 @@ NOT_FOR_A_WITNESS = ("database", "olap")
 
 
 @click.command("witness", **TAKES_SETTINGS)
-@selecting(suggests_main=False)
+@selecting(suggests_main=False, has_application=False)
 @click.option("--peer", metavar="URL-or-HOST:PORT", multiple=True, help="A running node to join. Can be repeated.")
 @click.option("--name", metavar="N", help="Name of the witness. Default: `witness`.")
 @click.option("--port", metavar="P", type=click.IntRange(0, 65535), help="HTTP port. Default: any free port.")

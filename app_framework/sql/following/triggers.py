@@ -12,6 +12,7 @@ latter for logical replication, and for partitions or children that a statement 
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 
 from alembic import op
 from sqlalchemy import Connection, text
@@ -183,12 +184,7 @@ def upgrade_triggers(connection: Connection) -> None:
 
     Triggers that somebody has disabled or dropped stay so, as do those of other owners. This commits.
     """
-    followed = text(
-        "SELECT tgrelid::regclass::text FROM pg_trigger JOIN pg_class ON pg_class.oid = tgrelid"
-        f" WHERE tgname = 'follow_insert' AND tgfoid IN ({OUR_FUNCTIONS})"
-        " AND pg_has_role(relowner, 'USAGE') AND NOT pg_is_in_recovery()"
-    )
-    for table in connection.scalars(followed).all():
+    for table in list_maintained_tables(connection):
         try:
             if read_recording(connection, table).needs_upgrade:
                 connection.execute(text(f"SELECT pg_advisory_xact_lock({_UPGRADE_LOCK})"))
@@ -199,6 +195,16 @@ def upgrade_triggers(connection: Connection) -> None:
             reason = str(error.orig).partition("\n")[0]
             _logger.warning("the triggers of table %s were not upgraded: %s. Run `af migrate` again", table, reason)
     connection.commit()
+
+
+def list_maintained_tables(connection: Connection) -> Sequence[str]:
+    """Return the followed tables whose triggers the user of a connection can renew."""
+    followed = text(
+        "SELECT tgrelid::regclass::text FROM pg_trigger JOIN pg_class ON pg_class.oid = tgrelid"
+        f" WHERE tgname = 'follow_insert' AND tgfoid IN ({OUR_FUNCTIONS})"
+        " AND pg_has_role(relowner, 'USAGE') AND NOT pg_is_in_recovery()"
+    )
+    return connection.scalars(followed).all()
 
 
 def _upgrade_table(connection: Connection, table: str) -> None:

@@ -110,3 +110,21 @@ def test_two_heads_are_merged(project: Af, folder: Path) -> None:
     assert "'left'" in merged.read_text()
     assert "'right'" in merged.read_text()
     assert project("migrate").output.count("done: ") == 3
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("words", [[], ["status"], ["sql"]], ids=str)
+def test_without_an_application_and_a_folder_nothing_succeeds(project: Af, folder: Path, words: list[str]) -> None:
+    (folder / "main.py").unlink()
+    done = project("migrate", *words)
+    assert (done.exit_code, "MODULE:app" in done.output) == (1, True)
+
+
+@pytest.mark.slow
+def test_a_configured_folder_must_exist_until_a_migration_creates_it(project: Af, folder: Path) -> None:
+    (folder / "application.yml").write_text("sql: {url: 'sqlite:///shop.db', migrations: changes}\n")
+    done = project("migrate")
+    assert (done.exit_code, "sql.migrations names the folder" in done.output) == (1, True)
+    assert project("migrate", "new", "the orders").exit_code == 0
+    assert project("migrate").exit_code == 0
+    assert "orders" in tables(folder)
