@@ -38,7 +38,6 @@ from app_framework.olap.model.dimension import (
     Hierarchy,
     Level,
     explain_bridged,
-    levels_of,
     place_of,
 )
 from app_framework.olap.model.expressions import ExpressionReader
@@ -98,8 +97,7 @@ class LevelComputer:
             self._reader.add(path, "TYPE_MISMATCH", f"a level cannot have members of type {kind.name}.")
             return None
         computed = Computed(sql, tuple(read.values()))
-        rule = self._model.joins.rule  # filters by this level test it first
-        joins = frozenset(path for level in (*computed.of, *(levels_of(rule) if rule else ())) for path in level.joins)
+        joins = frozenset(path for level in computed.of for path in level.joins)
         over_rows = computed.over(lambda level: level.sql)
         own = Level(name, name, name, 0, kind, over_rows, joins, expression, computed=computed)
         return self._add_to_calendar(own, computed)

@@ -24,6 +24,9 @@ if TYPE_CHECKING:
     from app_framework.olap.planner.stages import AggregateRows
 
 
+HIDDEN_VALUE = "a value does not fit its type"
+"""The reason of an error under a rule. That of the engine quotes the value."""
+
 Aggregating = Callable[["Cursor"], AbstractContextManager["AggregateRows | None"]]
 
 
@@ -62,4 +65,4 @@ def _find_failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> 
 
 def _hide_values(error: EngineError, plan: QueryPlan) -> EngineError:
     """Return the error without its reason if that may quote the value of a row that the user must not read."""
-    return error if plan.tree.rule is None else EngineError(error.path, "a value does not fit its type", error.kind)
+    return error if plan.tree.rule is None else EngineError(error.path, HIDDEN_VALUE, error.kind)

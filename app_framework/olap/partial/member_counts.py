@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -17,17 +18,22 @@ from app_framework.database.errors import EngineError, ResultTooLargeError
 from app_framework.database.model.datatype import BIGINT
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.olap.aggregates.joined_changes import JoinedChanges
+from app_framework.olap.errors import QueryError
 from app_framework.olap.model.aggregation import COUNT
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.model.dimension import JoinTree, Level
 from app_framework.olap.partial.executor import PartialExecutor
 from app_framework.olap.partial.paths import CountedPaths, PathLevel, Paths, WrongPathsError
 from app_framework.olap.partial.query import PartialCell, PartialCuboid, PartialQuery
+from app_framework.olap.planner.guards import can_fail
 
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.versions.history import DataView
     from app_framework.database.versions.holds import Hold
+
+_log = logging.getLogger(__name__)
 
 _ROWS = AggregateMeasure(
     name="rows", kind="count", text="count(*)", type=BIGINT, partial="mergeable", aggregation=COUNT
@@ -64,13 +70,18 @@ class MemberCounts:
         self._hierarchies = hierarchies
         self._members_max = members_max
         self._timeout_s = timeout_s
-        self._executor = PartialExecutor(replace(model, measures={_ROWS.name: _ROWS}), database, rows_max=members_max)
-        by_name = {level.full_name: level for level in model.levels}
-        self._levels = [[by_name[level.name] for level in levels] for levels in hierarchies.values()]
+        self._use_model(replace(model, measures={_ROWS.name: _ROWS}))
+        self._is_tolerant = False
         self._joins = {path for levels in self._levels for level in levels for path in level.joins | level.order.joins}
         self._joined = JoinedChanges(self._tree, self._joins)
         self._counts: _Counts | None = None
         self._hold: Hold | None = None
+
+    def _use_model(self, model: CubeModel) -> None:
+        self._model = model
+        self._executor = PartialExecutor(model, self._database, rows_max=self._members_max)
+        by_name = {level.full_name: level for level in model.levels}
+        self._levels = [[by_name[level.name] for level in levels] for levels in self._hierarchies.values()]
 
     async def read(self) -> tuple[int, dict[str, Paths]]:
         """Return the newest version and the paths in it. Unchanged paths are the same objects as before.
@@ -103,7 +114,16 @@ class MemberCounts:
             for name in hierarchies
         )
         query = PartialQuery(tuple(cuboids), timeout_s=self._timeout_s, rows_max=self._members_max)
-        result = await self._executor.answer(query)
+        try:
+            result = await self._executor.answer(query)
+        except QueryError as error:
+            if self._is_tolerant:
+                raise
+            # Without published members, the data cube would answer nobody, because of one value of one tenant.
+            _log.warning("cube %r publishes the member null for some rows. Correct them: %s", self._model.name, error)
+            self._is_tolerant = True
+            self._use_model(_tolerate_values(self._model))
+            result = await self._executor.answer(query)
         found = {}
         for name, table in zip(hierarchies, result.tables, strict=True):
             found[name] = CountedPaths.read(self._hierarchies[name], table)
@@ -155,3 +175,22 @@ class MemberCounts:
             f" GROUP BY GROUPING SETS ({', '.join(f'({grouping})' for grouping in groupings)})"
             f" HAVING n <> 0 LIMIT {self._members_max + 1}"
         )
+
+
+def _tolerate_values(model: CubeModel) -> CubeModel:
+    """Return a model whose levels have the member null where they cannot be computed."""
+    dimensions = []
+    for dimension in model.dimensions:
+        hierarchies = (
+            replace(hierarchy, levels=tuple(_tolerate_level(level, model.joins) for level in hierarchy.levels))
+            for hierarchy in dimension.hierarchies
+        )
+        dimensions.append(replace(dimension, hierarchies=tuple(hierarchies)))
+    return replace(model, dimensions=tuple(dimensions))
+
+
+def _tolerate_level(level: Level, tree: JoinTree) -> Level:
+    if not can_fail(level, tree):
+        return level
+    order = replace(level.order, key=f"TRY({level.order.key})") if level.order.key else level.order
+    return replace(level, sql=f"TRY({level.sql})", order=order)

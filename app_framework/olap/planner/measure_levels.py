@@ -52,6 +52,10 @@ class MeasuredRows(RowSource):
         """Return the SQL that tests whether the user may read a row."""
         return self._rows.rule_sql()
 
+    def can_fail(self, level: Level) -> bool:
+        """Return whether a level fails for some values."""
+        return self._rows.can_fail(level)
+
     def sort_key(self, level: Level, member: str) -> str:
         """Return the SQL of a level's sort key over a row. Levels from measures have none."""
         return self._rows.sort_key(level, member)

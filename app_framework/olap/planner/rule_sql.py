@@ -16,7 +16,7 @@ from app_framework.olap.query import member_text
 
 def write_rule(rule: Condition, facts: RowSource) -> str:
     """Return the condition of a rule as SQL without parameters, which the source of a table cannot have."""
-    return _LiteralWriter(facts).write(rule)
+    return _LiteralWriter(facts).write_rule(rule)
 
 
 class _LiteralWriter(ConditionWriter):
